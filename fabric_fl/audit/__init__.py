@@ -1,4 +1,4 @@
-"""Audit: nobody has to be believed.
+"""Independent audit of a task: recompute its results from the ledger's records and the blobs.
 
 ``replay_task`` recomputes a task's rounds from a ledger's records and the blobs, ``replay`` those that were committed.
 ``export`` writes all that is needed for that into one file, which ``verify`` checks without network, ledger or

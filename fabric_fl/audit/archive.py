@@ -1,4 +1,4 @@
-"""The file that an export is: a POSIX tar archive in exactly one possible form.
+"""The export's file format: a canonical POSIX tar archive, in which any changed byte is detected.
 
 Every byte of it follows from the contents: members in the order of the manifest, which is the first, headers without
 owner, time or mode, padding of zeros, two empty blocks at the end. So whatever byte is changed, it either no longer
@@ -25,9 +25,9 @@ END = bytes(2 * BLOCK)
 MANIFEST = "manifest.json"
 SUM = "manifest.sha256"
 _LARGEST_MANIFEST = 1 << 25
-"""Bytes of a manifest: 200,000 files. Once it is read, JSON takes up to twenty times its length in memory."""
+"""Maximum size of a manifest in bytes (about 200,000 files). Parsed JSON takes up to twenty times as much memory."""
 _LARGEST_WHOLE = 1 << 27
-"""Bytes of a member that is read at once. gRPC does not bring a peer any block of more than 100 MiB."""
+"""Maximum size in bytes of a member that is read into memory. gRPC delivers no block of more than 100 MiB to a peer."""
 _STREAMED = "blobs/"
 _CHUNK = 1 << 20
 
@@ -37,9 +37,9 @@ class Member:
     """A file in the archive.
 
     Attributes:
-        offset: Where its bytes begin.
-        size: Bytes.
-        sha256: Hex.
+        offset: Position of the file's first byte in the archive.
+        size: Size in bytes.
+        sha256: Hexadecimal SHA-256 digest of the content.
     """
 
     name: str
@@ -54,7 +54,7 @@ class Archive:
 
     Attributes:
         about: The manifest without its list of files.
-        findings: What does not fit; then members may be missing.
+        findings: Deviations from the format or the manifest. If there are any, members may be missing.
     """
 
     path: Path
@@ -95,16 +95,16 @@ def write(path: Path, about: Mapping[str, Any], files: Mapping[str, bytes | Path
     """Write an archive; equal contents give equal bytes.
 
     Args:
-        path: Where to; replaced if it is there.
-        about: Goes into the manifest.
-        files: Contents by name, in the order that they are to have.
+        path: File to write. An existing file is replaced.
+        about: Metadata to store in the manifest.
+        files: Contents by member name, in archive order.
 
     Raises:
-        FabricFLError: It is more than `read` takes (FL-AUDIT-EXPORT-SIZE).
+        FabricFLError: The manifest is larger than `read` accepts (FL-AUDIT-EXPORT-SIZE).
     """
     listed = []
     for name, content in files.items():
-        with _opened(content) as source:
+        with _open_content(content) as source:
             digest = hashlib.sha256()
             for chunk in iter(lambda: source.read(_CHUNK), b""):
                 digest.update(chunk)
@@ -118,7 +118,7 @@ def write(path: Path, about: Mapping[str, Any], files: Mapping[str, bytes | Path
         )
     with path.open("wb") as target:
         _add(target, MANIFEST, manifest)
-        _add(target, SUM, _sum(manifest))
+        _add(target, SUM, _checksum_line(manifest))
         for name, content in files.items():
             _add(target, name, content)
         target.write(END)
@@ -131,32 +131,32 @@ def read(path: Path) -> Archive:
 
 
 def _read(path: Path, file: BinaryIO) -> Archive:
-    size = _size(file, MANIFEST)
+    size = _read_header_size(file, MANIFEST)
     if size is None or size > _LARGEST_MANIFEST:
         return _broken(path, f"the header of {MANIFEST}", 0)
     manifest = file.read(size)
     if len(manifest) != size or file.read(-size % BLOCK).strip(b"\0"):
         return _broken(path, f"the padding after {MANIFEST}", BLOCK + size)
     start = file.tell()
-    if _size(file, SUM) != len(_sum(b"")):
+    if _read_header_size(file, SUM) != len(_checksum_line(b"")):
         return _broken(path, f"the header of {SUM}", start)
-    if file.read(len(_sum(b""))) != _sum(manifest):
+    if file.read(len(_checksum_line(b""))) != _checksum_line(manifest):
         return _broken(path, f"{MANIFEST}, or its digest that follows it from byte {start + BLOCK} on,", BLOCK)
-    if file.read(-len(_sum(b"")) % BLOCK).strip(b"\0"):
-        return _broken(path, f"the padding after {SUM}", start + BLOCK + len(_sum(b"")))
+    if file.read(-len(_checksum_line(b"")) % BLOCK).strip(b"\0"):
+        return _broken(path, f"the padding after {SUM}", start + BLOCK + len(_checksum_line(b"")))
     try:
         about = json.loads(manifest)
-        listed = _listed(about.pop("files"))
+        listed = _parse_file_list(about.pop("files"))
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return _broken(path, f"{MANIFEST}, which is not a manifest,", BLOCK)
-    return _members(path, file, about, listed)
+    return _read_members(path, file, about, listed)
 
 
-def _listed(files: Any) -> list[Member]:
-    """Read a manifest's list.
+def _parse_file_list(files: Any) -> list[Member]:
+    """Parse and validate the manifest's list of files.
 
     Raises:
-        ValueError: It says what nobody could have written into an archive.
+        ValueError: The list cannot be that of a valid archive.
     """
     members = []
     if not isinstance(files, list):
@@ -173,7 +173,7 @@ def _listed(files: Any) -> list[Member]:
     return members
 
 
-def _members(path: Path, file: BinaryIO, about: Mapping[str, Any], listed: list[Member]) -> Archive:
+def _read_members(path: Path, file: BinaryIO, about: Mapping[str, Any], listed: list[Member]) -> Archive:
     findings, members = [], {}
     for entry in listed:
         start = file.tell()
@@ -204,7 +204,7 @@ def _finding(part: str, offset: int) -> Finding:
     return Finding("file", None, f"{part} has been changed", f"byte {offset}")
 
 
-def _size(file: BinaryIO, name: str) -> int | None:
+def _read_header_size(file: BinaryIO, name: str) -> int | None:
     """Read a header; return the size that it states, None if it is not the one header for that name and size."""
     header = file.read(BLOCK)
     try:
@@ -223,13 +223,13 @@ def _header(name: str, size: int) -> bytes:
 def _add(target: BinaryIO, name: str, content: bytes | Path) -> None:
     size = len(content) if isinstance(content, bytes) else content.stat().st_size
     target.write(_header(name, size))
-    with _opened(content) as source:
+    with _open_content(content) as source:
         for chunk in _chunks(source, size):
             target.write(chunk)
     target.write(bytes(-size % BLOCK))
 
 
-def _opened(content: bytes | Path) -> BinaryIO:
+def _open_content(content: bytes | Path) -> BinaryIO:
     if isinstance(content, Path):
         return content.open("rb")
     return io.BytesIO(content)
@@ -244,6 +244,6 @@ def _chunks(source: BinaryIO, size: int) -> Iterator[bytes]:
         yield chunk
 
 
-def _sum(manifest: bytes) -> bytes:
+def _checksum_line(manifest: bytes) -> bytes:
     """Return what `sha256sum --check` reads."""
     return f"{hashlib.sha256(manifest).hexdigest()}  {MANIFEST}\n".encode()

@@ -1,4 +1,4 @@
-"""Whether privacy budgets have paid for all updates with noise, and for nothing else."""
+"""Audit privacy budgets: each must have been charged exactly for the organisation's differentially private updates."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ _NOTHING = (0,) * len(privacy_accountant.ORDERS)
 
 
 def check_budgets(ledger: FLLedger, task: Task) -> Iterator[Finding]:
-    """Yield trainers whose budget for a task's purpose is not what their updates have cost, over all its tasks."""
+    """Yield a finding for each trainer whose privacy budget differs from the cost of its updates.
+
+    Costs are added over all tasks that have the same purpose as `task`.
+    """
     if task.privacy is None:
         return
     before = _budgets(ledger, task)
@@ -23,11 +26,11 @@ def check_budgets(ledger: FLLedger, task: Task) -> Iterator[Finding]:
     for noisy in ledger.tasks():
         if noisy.purpose == task.purpose and noisy.privacy is not None:
             require_understood(noisy, f"the privacy budgets for {task.purpose} cannot be checked")
-            for trainer, times in _charged(ledger, noisy).items():
+            for trainer, times in _charge_counts(ledger, noisy).items():
                 costs[trainer] = privacy_accountant.added(costs.get(trainer, _NOTHING), noisy.cost, times)
     for trainer, budget in _budgets(ledger, task).items():
-        told = budget.recalled or _NOTHING  # what a ledger that was restored from a backup had forgotten
-        expected = privacy_accountant.added(costs.get(trainer, _NOTHING), told)
+        recalled = budget.recalled or _NOTHING  # what a ledger that was restored from a backup had forgotten
+        expected = privacy_accountant.added(costs.get(trainer, _NOTHING), recalled)
         if budget.spent != expected and budget == before.get(trainer):  # another task may have charged it meanwhile
             differs = f"holds {budget.spent[0]} at the first order, and its updates have cost {expected[0]}"
             yield Finding("budget", trainer, f"its privacy budget for {task.purpose} {differs}")
@@ -38,17 +41,17 @@ def _budgets(ledger: FLLedger, task: Task) -> dict[str, Budget]:
     return {trainer: budgets[trainer] for trainer in task.trainers if trainer in budgets}
 
 
-def _charged(ledger: FLLedger, task: Task) -> dict[str, int]:
-    """Return for how many models each trainer has sent updates, and how often it has paid for one again."""
+def _charge_counts(ledger: FLLedger, task: Task) -> dict[str, int]:
+    """Return each trainer's number of charges: one per model that it sent an update for, plus repeated charges."""
     made = {round_.number: round_.j for round_ in ledger.rounds(task.id)}
     models: dict[str, set[int]] = {}
     for update in ledger.records(Update, {"task": task.id}):
         models.setdefault(update.participant, set()).add(made[update.round])
-    return {trainer: len(paid) + _paid_again(ledger, task, trainer) for trainer, paid in models.items()}
+    return {trainer: len(paid) + _repeated_charges(ledger, task, trainer) for trainer, paid in models.items()}
 
 
-def _paid_again(ledger: FLLedger, task: Task, trainer: str) -> int:
-    """Return how often a trainer has paid for a lost update, as far as the record tells without its history."""
+def _repeated_charges(ledger: FLLedger, task: Task, trainer: str) -> int:
+    """Return how often a trainer was charged again for a lost update. Without key history, this is at most 1."""
     try:
         versions = [version.record or {} for version in ledger.history(Charge.key_of(task.id, trainer))]
     except (LedgerRefused, EvaluateError):

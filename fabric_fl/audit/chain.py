@@ -1,8 +1,9 @@
-"""Blocks, judged anew: hashes, signatures, endorsement policies, read conflicts, and the contract's own rules.
+"""Re-validate a channel's blocks: hashes, signatures, endorsement policies, read conflicts and the contract's rules.
 
-Validity flags are a peer's word; here they are recomputed from block 0 on, and with them the world state. And since
-enough endorsers together could sign anything, every valid call of the contract is executed once more: what it wrote
-must be what its rules write, and depend on what they read; nothing else may write where the contract does.
+The validation flags that a peer recorded are not trusted. They are recomputed from block 0 on, and with them the world
+state. Colluding endorsers could sign anything, so every valid call of the contract is also re-executed: its writes must
+match, and its read set must hold every key that the contract reads. No other chaincode may write to the contract's
+namespace.
 """
 
 from __future__ import annotations
@@ -42,12 +43,12 @@ from hlf.protoutil import (
 )
 
 _NAMES = transaction_pb2.TxValidationCode
-_FOUND_LATER = (VALID, transaction_pb2.MVCC_READ_CONFLICT, transaction_pb2.PHANTOM_READ_CONFLICT)
+_CODES_AFTER_ENDORSEMENT = (VALID, transaction_pb2.MVCC_READ_CONFLICT, transaction_pb2.PHANTOM_READ_CONFLICT)
 _BLOCK_POLICY = "/Channel/Orderer/BlockValidation"
 
 
-class ChainBroken(ValueError):  # noqa: N818 -- what it is
-    """A block after which nothing can be judged."""
+class ChainBroken(ValueError):  # noqa: N818 -- it names the condition
+    """A block is invalid in a way that prevents checking the blocks after it."""
 
     def __init__(self, finding: Finding) -> None:
         super().__init__(str(finding))
@@ -55,19 +56,20 @@ class ChainBroken(ValueError):  # noqa: N818 -- what it is
 
 
 class Chain:
-    """A channel's blocks from the first on.
+    """Validates a channel's blocks in order, from block 0, and rebuilds the world state.
 
     Args:
-        channel: Its name.
-        chaincode: The contract's.
+        channel: Name of the channel.
+        chaincode: Name of the contract on the channel.
 
     Attributes:
-        transactions: How many were judged.
-        unjudged: How many had endorsements that only a peer of the channel can judge, by chaincode and reason.
-        config: The newest configuration.
-        roots: Every root certificate that has counted so far, and the block since which, by MSP id.
-        ledger: What the blocks give.
-        tip: The newest block's hash, which peers tell as well.
+        transactions: Number of transactions validated so far.
+        unjudged: Number of transactions whose endorsements only a peer of the channel can check, by chaincode and
+            reason.
+        config: The latest channel configuration.
+        roots: By MSP ID, every root certificate so far, with the number of the block that introduced it.
+        ledger: The ledger rebuilt from the blocks.
+        tip: Hash of the latest block, which can be compared with a peer's.
     """
 
     config: ChannelConfig
@@ -89,7 +91,7 @@ class Chain:
         return self.ledger.tip_hash
 
     def add(self, number: int, data: bytes) -> list[Finding]:
-        """Judge the next block; return what does not hold in it.
+        """Validate and commit the next block, and return the findings about it.
 
         Raises:
             ChainBroken: It is not the next block, or cannot be read.
@@ -148,12 +150,12 @@ class Chain:
             self._configure(block)
 
     def _judged(self, block: common_pb2.Block, recorded: bytes) -> list[int]:
-        """Return the transactions' codes; the peers' word where only they can judge a chaincode's endorsements."""
+        """Return each transaction's validation code, keeping the recorded one if only a peer can check endorsements."""
         codes = self._validator.validate(block)
         for index, unjudged in self._validator.unjudged.items():
             if codes[index] == VALID:
                 self.unjudged[unjudged] += 1
-                if index < len(recorded) and recorded[index] not in _FOUND_LATER:
+                if index < len(recorded) and recorded[index] not in _CODES_AFTER_ENDORSEMENT:
                     codes[index] = recorded[index]
         return codes
 
@@ -169,19 +171,19 @@ class Chain:
         newest = block.header.number if is_configuration(block) else self._last_config
         if value.last_config.index != newest:
             yield Finding("orderer", None, f"names block {value.last_config.index} as the configuration", where)
-        # Older places of what is signed in this one; nobody else vouches for them.
+        # These legacy metadata slots are unsigned, so compare them with the signed values.
         for slot, expected in (
             (LAST_CONFIG, value.last_config.SerializeToString()),
             (ORDERER, value.consenter_metadata),
         ):
             if block.metadata.metadata[slot] and block_metadata(block, slot).value != expected:
                 yield Finding("orderer", None, f"metadata {slot} differs from what the orderer has signed", where)
-        moments = [moment for envelope in block.data.data if (moment := _moment(envelope))]
+        moments = [moment for envelope in block.data.data if (moment := _timestamp(envelope))]
         for signer in signers:
-            yield from _in_time(signer, max(moments, default=None), "the orderer", where)
+            yield from _check_certificate_period(signer, max(moments, default=None), "the orderer", where)
 
     def _signed(self, metadata: common_pb2.Metadata, header: bytes) -> Iterator[SignedData]:
-        """Raft's orderers sign with their certificate, SmartBFT's with a number that the configuration explains."""
+        """Yield the orderers' signatures. Raft's carry a certificate, SmartBFT's a consenter ID from the config."""
         for signature in metadata.signatures:
             if signature.signature_header:
                 creator = unmarshal(common_pb2.SignatureHeader, signature.signature_header).creator
@@ -201,7 +203,7 @@ class Chain:
                     continue
                 place = f"{where}, transaction {index}"
                 envelope = unpack_envelope(data)
-                for finding in self._certificates(envelope, _moment(data), place):
+                for finding in self._certificates(envelope, _timestamp(data), place):
                     yield index, finding
                 call = unpack_transaction(envelope.payload.data)
                 action = call.chaincode_action
@@ -218,15 +220,15 @@ class Chain:
     def _certificates(
         self, envelope: UnpackedEnvelope, moment: datetime.datetime | None, place: str
     ) -> Iterator[Finding]:
-        """Who signed had a certificate that was valid when the transaction, by its own word, was made.
+        """Check that every signer's certificate was valid at the transaction's own timestamp.
 
-        Endorsers for whom nobody vouches (any more) were passed over, as peers do: the others were enough.
+        Endorsers whose identity is not valid are skipped, as peers do: the others satisfied the policy.
         """
         creator = self._signatures.deserialize(envelope.signature_header.creator)
-        yield from _in_time(creator, moment, "the creator", place)
+        yield from _check_certificate_period(creator, moment, "the creator", place)
         action = unpack_transaction(envelope.payload.data).action_payload.action
         for endorser in self._signatures.valid_identities(signed_endorsements(action)):
-            yield from _in_time(endorser, moment, "the endorser", place)
+            yield from _check_certificate_period(endorser, moment, "the endorser", place)
 
 
 def _read(data: bytes) -> common_pb2.Block:
@@ -236,14 +238,16 @@ def _read(data: bytes) -> common_pb2.Block:
     return block
 
 
-def _in_time(identity: Identity, moment: datetime.datetime | None, who: str, where: str) -> Iterator[Finding]:
+def _check_certificate_period(
+    identity: Identity, moment: datetime.datetime | None, who: str, where: str
+) -> Iterator[Finding]:
     certificate = identity.certificate
     if moment and not certificate.not_valid_before_utc <= moment <= certificate.not_valid_after_utc:
         message = f"{who}'s certificate was not valid on {moment:%Y-%m-%d %H:%M}"
         yield Finding("certificate", identity.msp_id, message, where)
 
 
-def _moment(envelope: bytes) -> datetime.datetime | None:
+def _timestamp(envelope: bytes) -> datetime.datetime | None:
     try:
         timestamp = unpack_envelope(envelope).channel_header.timestamp
         return datetime.datetime.fromtimestamp(timestamp.seconds, datetime.UTC)

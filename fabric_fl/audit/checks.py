@@ -1,6 +1,6 @@
-"""Whether a round's records fit together: selection, openings, proofs, medians and payments, computed again.
+"""Consistency checks of a round's records: selection, commitments, proofs, median scores and payments.
 
-Scores themselves cannot be recomputed, because holdouts are private; they are held to what was committed to.
+Scores cannot be recomputed, because held-out records are private. They are checked against their commitments.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ class RoundRecords:
     """All that the ledger holds of a committed round.
 
     Attributes:
-        before: The round before it; None for the first.
-        refused: Whose updates for the model before it were refused, with the code.
-        scored: Its settlement, where there is one.
-        standings: What the settlements before it make of the task's standings; checking it adds this round's.
+        before: The previous round; None for the first.
+        refused: Error code by organisation, for the rejected updates of the previous model.
+        scored: The round's settlement, if there is one.
+        standings: Contributions according to the earlier settlements. Checking the round adds its own.
     """
 
     task: Task
@@ -42,30 +42,30 @@ class RoundRecords:
 
 
 def check(records: RoundRecords, about: Circumstances) -> Iterator[Finding]:
-    """Yield what does not follow from the other records, with the organisation that it concerns, if any.
+    """Yield a finding for each record of a committed round that does not follow from the other records.
 
-    A finding of the kind `undecided` is about what the records do not tell.
+    A finding of the kind `undecided` means that the records are not sufficient to decide.
     """
     if records.model.base != records.round.base:
         yield Finding("base", None, f"round {records.round.number} and its model name different bases")
     yield from check_selection(records.task, records.round, records.before, records.refused, about)
-    yield from _commitments(records)
-    yield from _proofs(records)
+    yield from _check_commitments(records)
+    yield from _check_proofs(records)
     openings = {opening.organisation: opening for _, opening in records.attested if opening is not None}
-    yield from _scores(records, openings)
+    yield from _check_scores(records, openings)
     if records.scored is not None and records.scored.settlement is not None:
-        yield from _scorers(records, records.scored.settlement, about)
-        yield from _settlement(records, records.scored.settlement, openings)
+        yield from _check_scorers(records, records.scored.settlement, about)
+        yield from _check_settlement(records, records.scored.settlement, openings)
 
 
 def escrow(task: Task, head: Head, settlements: Sequence[Settlement], held: int) -> Iterator[Finding]:
-    """Yield mistakes in the rest of a task's budget: what no settlement has paid, until it returns to the sponsor.
+    """Yield a finding unless a task's escrow holds its unpaid reward budget, or 0 once the task is fully settled.
 
     Args:
         task: The task.
-        head: Where it stands.
-        settlements: Of all its rounds.
-        held: What the ledger holds for it.
+        head: The task's current status.
+        settlements: Settlements of all its rounds.
+        held: Amount in the task's escrow on the ledger.
     """
     rest = task.budget - sum(sum(settlement.payments.values()) for settlement in settlements)
     expected = rest if head.status == RUNNING or head.unsettled else 0
@@ -75,17 +75,17 @@ def escrow(task: Task, head: Head, settlements: Sequence[Settlement], held: int)
 
 
 def check_standings(held: Iterable[Standing | Merit], computed: Standings) -> Iterator[Finding]:
-    """Yield the participants whose standing on the ledger does not follow from the settlements of the task."""
+    """Yield a finding for each organisation whose recorded contribution does not follow from the settlements."""
     recorded = {standing.participant: standing for standing in held}
     for organisation in sorted({*recorded, *computed.changed}):
-        was, expected = (_points(standings.get(organisation)) for standings in (recorded, computed.changed))
+        was, expected = (_format_standing(standings.get(organisation)) for standings in (recorded, computed.changed))
         if was != expected:
             yield Finding(
                 "standings", organisation, f"its contribution is {was}; by the opened scores it is {expected}"
             )
 
 
-def _points(standing: Standing | Merit | None) -> str:
+def _format_standing(standing: Standing | Merit | None) -> str:
     if isinstance(standing, Merit):
         return f"helped {astuple(standing.helped)}, new {astuple(standing.new)}"
     return f"{standing.credit}, {standing.mean}, {standing.doubt}" if standing else "none"
@@ -98,14 +98,14 @@ def check_selection(
 
     Args:
         task: The task.
-        round_: The round, whatever came of it.
-        before: The round before it; None for the first.
-        refused: Whose updates for the model before it were refused, with the code.
-        about: Says who could be selected then.
+        round_: The round, committed or not.
+        before: The previous round; None for the first.
+        refused: Error code by organisation, for the rejected updates of the previous model.
+        about: Source of each trainer's eligibility at that time.
     """
     if before is None and task.joined and not round_.selected:
         return  # the task ended before its trainers had joined
-    moved = _moved(before, refused)
+    moved = _moved_to_end(before, refused)
     if round_.moved != moved:
         who = _first_difference(round_.moved, moved)
         yield Finding(
@@ -115,31 +115,33 @@ def check_selection(
         if about.declared(participant, round_.number) is False:
             yield Finding("selection", participant, "was selected and has declared no data that covers this round")
     if task.scoring.is_cumulative:
-        yield from _turns(round_.turns or {}, selection.turns_after(before))
-    everybody = selection.order(task.lot, round_.j, round_.base, task.trainers, round_.moved, round_.turns)
+        yield from _check_turns(round_.turns or {}, selection.turns_after(before))
+    order = selection.order(task.lot, round_.j, round_.base, task.trainers, round_.moved, round_.turns)
     groups = task.groups
     selected = tuple(group for group in groups if group[0] in round_.selected)
     if round_.groups != (selected if groups else None):
         yield Finding("selection", None, f"the round's groups are {round_.groups}; by the task they are {selected}")
-    if round_.selected == tuple(everybody[: task.k]):
+    if round_.selected == tuple(order[: task.k]):
         return
-    could = {organisation: about.eligible(organisation, round_.number) for organisation in everybody}
-    for group in groups:  # who is with somebody that cannot be selected is not selected either
-        together = [could[member] for member in group]
-        could |= dict.fromkeys(group, False if False in together else None if None in together else True)
+    eligible = {organisation: about.eligible(organisation, round_.number) for organisation in order}
+    for group in groups:  # a group is eligible only if all its members are
+        together = [eligible[member] for member in group]
+        eligible |= dict.fromkeys(group, False if False in together else None if None in together else True)
     expected = tuple(
-        [organisation for organisation in everybody if organisation in round_.selected or could[organisation]][: task.k]
+        [organisation for organisation in order if organisation in round_.selected or eligible[organisation]][: task.k]
     )
     if round_.selected != expected:
         who = _first_difference(round_.selected, expected)
-        passed = [organisation for organisation in expected if organisation not in round_.selected]
-        told = f"; passed over: {_names(passed)}" if passed else ""
+        skipped = [organisation for organisation in expected if organisation not in round_.selected]
+        skipped_note = f"; passed over: {_names(skipped)}" if skipped else ""
         yield Finding(
-            "selection", who, f"{_names(round_.selected)} were selected; the rules give {_names(expected)}{told}"
+            "selection",
+            who,
+            f"{_names(round_.selected)} were selected; the rules give {_names(expected)}{skipped_note}",
         )
         return
-    for participant in everybody[: everybody.index(expected[-1])] if len(expected) == task.k else everybody:
-        if participant not in round_.selected and could[participant] is None and not about.is_executed:
+    for participant in order[: order.index(expected[-1])] if len(expected) == task.k else order:
+        if participant not in round_.selected and eligible[participant] is None and not about.is_executed:
             message = (
                 "was skipped, and this ledger's records do not show whether it was active and had declared data "
                 "then; `fabric-fl audit verify FILE`, with an export, executes the selection itself"
@@ -147,13 +149,13 @@ def check_selection(
             yield Finding("undecided", participant, message)
 
 
-def _turns(held: Mapping[str, int], computed: Mapping[str, int]) -> Iterator[Finding]:
+def _check_turns(held: Mapping[str, int], computed: Mapping[str, int]) -> Iterator[Finding]:
     for participant, was, expected in _differing(held, computed):
         yield Finding("selection", participant, f"was selected {expected or 0} times before, and not {was or 0}")
 
 
-def _moved(before: Round | None, refused: Mapping[str, str]) -> tuple[str, ...]:
-    """Who comes last: after a commit those whose updates were refused, after an abort those who failed as well."""
+def _moved_to_end(before: Round | None, refused: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the trainers moved to the end of the order: the rejected, and after an abort also those that missed it."""
     if before is None:
         return ()
     if before.status != ABORTED:
@@ -161,7 +163,7 @@ def _moved(before: Round | None, refused: Mapping[str, str]) -> tuple[str, ...]:
     return selection.move(before.moved, (*before.missed, *selection.invalid(before.refused)))
 
 
-def _commitments(records: RoundRecords) -> Iterator[Finding]:
+def _check_commitments(records: RoundRecords) -> Iterator[Finding]:
     round_ = records.round
     for update, reveal in records.updates:
         if reveal is None:
@@ -179,7 +181,7 @@ def _commitments(records: RoundRecords) -> Iterator[Finding]:
             yield Finding("opening", update.participant, "the reveal does not open the commitment")
 
 
-def _proofs(records: RoundRecords) -> Iterator[Finding]:
+def _check_proofs(records: RoundRecords) -> Iterator[Finding]:
     record, round_ = records.model, records.round
     by_organisation = {attestation.organisation: attestation for attestation, _ in records.attested}
     counted = [organisation for organisation in dict.fromkeys(record.attested_by) if organisation in round_.validators]
@@ -195,7 +197,7 @@ def _proofs(records: RoundRecords) -> Iterator[Finding]:
         yield Finding("quorum", None, f"{len(counted)} organisations attested, and {round_.q} are a quorum")
 
 
-def _scores(records: RoundRecords, openings: Mapping[str, Opening]) -> Iterator[Finding]:
+def _check_scores(records: RoundRecords, openings: Mapping[str, Opening]) -> Iterator[Finding]:
     for attestation, _ in records.attested:
         opening = openings.get(attestation.organisation)
         if opening is None or not settlement.agrees(attestation, records.model):
@@ -213,8 +215,8 @@ def _scores(records: RoundRecords, openings: Mapping[str, Opening]) -> Iterator[
             yield Finding("scores", opening.organisation, "the opened scores are not those that were committed to")
 
 
-def _scorers(records: RoundRecords, held: Settlement, about: Circumstances) -> Iterator[Finding]:
-    """Yield whose committed scores were left out: only q votes, or the consortium, may settle without them."""
+def _check_scorers(records: RoundRecords, held: Settlement, about: Circumstances) -> Iterator[Finding]:
+    """Yield validators whose committed scores were ignored. Only q votes or a cancellation allow such a settlement."""
     for attestation, _ in records.attested:
         organisation = attestation.organisation
         if (
@@ -236,7 +238,7 @@ def _scorers(records: RoundRecords, held: Settlement, about: Circumstances) -> I
             yield Finding("undecided", organisation, message)
 
 
-def _settlement(records: RoundRecords, held: Settlement, openings: Mapping[str, Opening]) -> Iterator[Finding]:
+def _check_settlement(records: RoundRecords, held: Settlement, openings: Mapping[str, Opening]) -> Iterator[Finding]:
     agreeing = {
         attestation.organisation for attestation, _ in records.attested if settlement.agrees(attestation, records.model)
     }
@@ -270,7 +272,7 @@ def _differing(held: Mapping[str, int], computed: Mapping[str, int]) -> Iterator
 
 
 def _first_difference(held: Sequence[str], computed: Sequence[str]) -> str | None:
-    """Return the first organisation that stands in another's place, is one too many, or is missing."""
+    """Return the first organisation at which two sequences differ, or None if they are equal."""
     length = min(len(held), len(computed))
     at = next((index for index in range(length) if held[index] != computed[index]), length)
     return next(iter((*held[at : at + 1], *computed[at : at + 1])), None)
@@ -288,33 +290,35 @@ def check_missed(
     *,
     ends: bool,
 ) -> Iterator[Finding]:
-    """Yield who is recorded as missed or refused and was not, and the other way round.
+    """Yield a finding for each trainer that an aborted round records wrongly as missed, arrived or rejected.
 
     Args:
-        round_: An aborted round; after a committed one nobody is moved for what is missing.
-        updates: Of the round.
-        attested: Its attestations.
-        about: Has its votes.
-        ends: Whether the task ended with it. It may have been aborted for that alone, and then nobody is blamed.
+        round_: An aborted round. A committed round does not demote trainers for missing updates.
+        updates: The round's updates.
+        attested: The round's attestations.
+        about: Source of the votes to abort.
+        ends: Whether the task ended with this round. If that caused the abort, no trainer is blamed.
     """
-    expected = _failed(round_, updates, attested)
+    expected = _missed_trainers(round_, updates, attested)
     if ends and not round_.missed:
         return
     for participant in round_.selected:
         if (participant in round_.missed) != (participant in expected):
-            told = (
+            problem = (
                 "is recorded as missed, but arrived"
                 if participant in round_.missed
                 else "failed, but is not recorded as missed"
             )
-            yield Finding("missed", participant, f"its update {told}")
+            yield Finding("missed", participant, f"its update {problem}")
     blamed = abort.blamed(round_, about.abort_votes(round_)) if round_.refused else {}
     for participant, code in round_.refused.items():
         if blamed.get(participant) != code:
             yield Finding("missed", participant, f"its update is recorded as {code}, but fewer than q votes say so")
 
 
-def _failed(round_: Round, updates: Sequence[SubmittedUpdate], attested: Sequence[Attested]) -> tuple[str, ...]:
+def _missed_trainers(
+    round_: Round, updates: Sequence[SubmittedUpdate], attested: Sequence[Attested]
+) -> tuple[str, ...]:
     """Return the participants whose update did not arrive, by the contract's rule for aborted rounds."""
     if round_.set is None:
         submitted = {update.participant for update, _ in updates}

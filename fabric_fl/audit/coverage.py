@@ -1,4 +1,4 @@
-"""Which rounds of an export could be recomputed, and why the others could not."""
+"""Recompute the rounds of an export, and list those that cannot be checked, with the reason."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class UncheckedRound:
-    """A committed round whose model nobody has recomputed here.
+    """A committed round whose model could not be recomputed from the export.
 
     Attributes:
         committed: Digest of the model on the ledger.
         why: What the export lacks.
-        dissents: Who attested something else; whose result is right the export does not tell.
+        dissents: Attestations of another result. The export does not show which result is correct.
     """
 
     number: int
@@ -42,7 +42,7 @@ class UncheckedRound:
 
 @dataclass(frozen=True)
 class Recomputed:
-    """What became of a task's rounds: each committed one is in `rounds` or `unchecked`."""
+    """The result of recomputing an export. Each committed round is in either `rounds` or `unchecked`."""
 
     rounds: tuple[RoundReplay, ...] = ()
     unchecked: tuple[UncheckedRound, ...] = ()
@@ -57,13 +57,13 @@ def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], di
     otherwise counts as unchecked, never as right.
 
     Args:
-        ledger: What the export's blocks give.
+        ledger: The ledger rebuilt from the export's blocks.
         reader: The export's blobs.
-        about: Its manifest.
+        about: The export's manifest.
         directory: Where recomputed models are written.
 
     Raises:
-        BlobStoreError: There is no room for them.
+        BlobStoreError: The recomputed models cannot be written.
     """
     task, withheld = about["task"], set(about.get("withheld", ()))
     findings: list[Finding] = []
@@ -73,7 +73,7 @@ def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], di
     committed: list[tuple[int, int]] = []
     models: dict[int, str] = {}
     try:
-        ledger.task(task)  # of one that is not there no rounds are listed either
+        ledger.task(task)  # raises for an unknown task, which `rounds` does not
         committed = [(round_.number, round_.j) for round_ in ledger.rounds(task) if round_.status == COMMITTED]
         models |= {number: ledger.model(task, j).digest for number, j in committed}
         if about["blobs"]:
@@ -99,7 +99,7 @@ def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], di
     except (BlobCorruptError, BlobUnavailableError, BlobError) as error:
         findings.append(Finding("task", None, str(error)))
     except FabricFLError:
-        raise  # what is this machine's fault is not a finding
+        raise  # a local failure is not a finding
     except OSError as error:
         raise BlobStoreError(f"cannot write to {directory}: {error.strerror}") from error
     except Exception as error:  # noqa: BLE001 -- records that endorsers made up may be anything

@@ -1,7 +1,7 @@
-"""Attestations that do not follow from the updates, in committed and in other rounds.
+"""Find dissenting attestations: those whose result does not follow from the round's updates.
 
-A lie that was outvoted changes nothing that was committed, so this is not part of whether a task holds; it is signed,
-and stays on the ledger.
+A false attestation that was outvoted changes nothing that was committed, so it does not fail the audit. It is reported
+because it is signed and stays on the ledger.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ def dissents(
 ) -> Iterator[Finding]:
     """Yield a finding of the kind `dissent` for each attestation that differs from what is computed again.
 
-    Where that cannot be said, the finding is of the kind `undecided`. Who is counted in the quorum for a committed
-    result is judged with the result itself.
+    If that cannot be determined, the finding is of the kind `undecided`. Attestations in the quorum of a committed
+    result are skipped, because they are checked with that result.
 
     Args:
         round_: The round.
-        model: What it committed; None where it committed nothing.
-        attested: Its attestations, of any attempt.
-        recomputation: Of the round.
-        about: For the earlier versions of what was corrected.
+        model: The model that the round committed, or None.
+        attested: The round's attestations, of any attempt.
+        recomputation: Recomputes the round's result.
+        about: Source of the earlier versions of corrected attestations.
     """
     for newest, _ in attested:
         earlier = about.corrected(newest)
@@ -40,10 +40,10 @@ def dissents(
             yield Finding("undecided", newest.organisation, message, _where(newest))
         for attestation in (newest, *(earlier or ())):
             if model is None or attestation.result != model.result or attestation.organisation not in model.attested_by:
-                yield from _judged(round_, model, attestation, recomputation)
+                yield from _check_attestation(round_, model, attestation, recomputation)
 
 
-def _judged(
+def _check_attestation(
     round_: Round, model: Model | None, attestation: Attestation, recomputation: Recomputation
 ) -> Iterator[Finding]:
     given = recomputation.of((*attestation.included, *attestation.refused))
@@ -60,12 +60,12 @@ def _judged(
             message = f"it is not known whether its result follows from the updates: {given.message}"
             yield Finding("undecided", attestation.organisation, message, _where(attestation))
         return
-    different = ", ".join(_different(round_, attestation, given))
+    different = ", ".join(_differing_fields(round_, attestation, given))
     if different:
         message = f"has attested a result that does not follow from the updates: {different}"
         yield Finding("dissent", attestation.organisation, message, _where(attestation))
         return
-    sets = _sets(round_, model, attestation, recomputation)
+    sets = _describe_set_difference(round_, model, attestation, recomputation)
     if sets:
         yield Finding(
             "dissent",
@@ -75,7 +75,7 @@ def _judged(
         )
 
 
-def _different(round_: Round, attestation: Attestation, given: AggregationResult) -> Iterator[str]:
+def _differing_fields(round_: Round, attestation: Attestation, given: AggregationResult) -> Iterator[str]:
     if (attestation.included, dict(attestation.refused)) != (given.included, dict(given.refused)):
         yield "included"
     if attestation.model != given.model.digest:
@@ -98,7 +98,9 @@ def _different(round_: Round, attestation: Attestation, given: AggregationResult
         yield "proof"
 
 
-def _sets(round_: Round, model: Model | None, attestation: Attestation, recomputation: Recomputation) -> str:
+def _describe_set_difference(
+    round_: Round, model: Model | None, attestation: Attestation, recomputation: Recomputation
+) -> str:
     """Say which updates an attestation covers that the round does not, and the other way round."""
     if model is not None and attestation.attempt == model.attempt:
         expected = {*model.included, *model.refused}
@@ -107,9 +109,9 @@ def _sets(round_: Round, model: Model | None, attestation: Attestation, recomput
     else:
         expected = {*recomputation.revealed}
     covered = {*attestation.included, *attestation.refused}
-    told = [f"without {', '.join(sorted(expected - covered))}"] if expected - covered else []
-    told += [f"with {', '.join(sorted(covered - expected))}"] if covered - expected else []
-    return "; ".join(told)
+    differences = [f"without {', '.join(sorted(expected - covered))}"] if expected - covered else []
+    differences += [f"with {', '.join(sorted(covered - expected))}"] if covered - expected else []
+    return "; ".join(differences)
 
 
 def _where(attestation: Attestation) -> str:

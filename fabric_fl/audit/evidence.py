@@ -1,4 +1,4 @@
-"""The records that an auditor reads, as the peers answer them: what docs/audit.md asks Fabric's `peer` program for."""
+"""Collect a task's records for an auditor: the queries that docs/audit.md runs with Fabric's `peer` program."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ _FILTER = 2  # the metadata slot with a validation code for each transaction of 
 
 
 def records(network: Network, chaincode: str, profile: ConnectionProfile, task: str) -> dict[str, Any]:
-    """Return a task's records, the chain that they stand in, and who endorsed its newest transactions.
+    """Return a task's records, each peer's chain tip, and the endorsers of the latest block's transactions.
 
     Args:
         network: The channel.
-        chaincode: The contract's name there.
-        profile: In whose name each peer is asked; it names the peers.
+        chaincode: Name of the contract on the channel.
+        profile: Connection profile with the peers to query and the identity to use.
         task: The task's id.
 
     Raises:
@@ -60,7 +60,7 @@ def records(network: Network, chaincode: str, profile: ConnectionProfile, task: 
 
 
 def _validations(read: Query, task: str) -> Any:
-    """Return what organisations have signed of the task's models; nothing where the contract is older than that."""
+    """Return the signed validations of the task's models, or an empty list if the contract predates validations."""
     try:
         return read("validations:List", task)
     except EvaluateError as error:
@@ -120,7 +120,7 @@ def _transaction(data: bytes, code: int) -> dict[str, Any]:
 
 
 def _rounds(read: Query, task: str) -> list[Any]:
-    """Return every round: one after the other, until there is none."""
+    """Return the records of all the task's rounds, in order."""
     last = read("tasks:Status", task)["round"]
     count = last["number"] if last else 0
     return [read("rounds:Read", task, str(number)) for number in range(1, count + 1)]

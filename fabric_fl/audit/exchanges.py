@@ -1,4 +1,4 @@
-"""Whether what was exchanged in a cross-industry round agrees: between authors, and with what they published."""
+"""Audit the messages that parties exchanged in a round of a linked analysis (vertical federated learning)."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from fl_chaincode.records import Round, Task
 def check_exchanges(
     ledger: FLLedger, task: Task, round_: Round, updates: Iterable[SubmittedUpdate], means: Means
 ) -> Iterator[Finding]:
-    """Yield who has posted digests that differ, and whose update holds something else than it had posted.
+    """Yield a finding for each party whose posted digests disagree with another party's or with its own update.
 
-    The first are of the kind `exchange`: nobody went on after them, so that nothing wrong was committed.
+    Disagreements between parties are of the kind `exchange`. The round stopped there, so nothing wrong was committed.
     """
     if task.crossing is None:
         return
@@ -32,8 +32,8 @@ def check_exchanges(
         for name, authors in exchanged.differs.items():
             for author in authors:
                 others = [other for other in authors if other != author]
-                told = f"has another {name} than {listed(others)}" if others else f"has left out {name}"
-                yield Finding("exchange", author, told, f"round {round_.number}, exchange {number}")
+                problem = f"has another {name} than {listed(others)}" if others else f"has left out {name}"
+                yield Finding("exchange", author, problem, f"round {round_.number}, exchange {number}")
         for record in exchanged.records:
             posted.setdefault(record.organisation, {}).update(record.digests)
     for update, reveal in updates:
@@ -42,14 +42,14 @@ def check_exchanges(
         try:
             path = means.reader.fetch(reveal.digest, reveal.size, means.models.sources([update.participant]))
             tensors = decode_masked_update(path.read_bytes()).tensors
-        except (BlobUnavailableError, BlobError):  # which is told with the result
+        except (BlobUnavailableError, BlobError):  # reported when the round's result is checked
             continue
         for name, numbers in tensors.items():
             message = name.partition(":")[2]
             digest = hashlib.sha256(np.ascontiguousarray(numbers).data).hexdigest()
             if "." in message and posted.get(update.participant, {}).get(message) != digest:
-                told = f"its update holds another {message} than it had posted"
-                yield Finding("piece", update.participant, told, f"round {round_.number}")
+                problem = f"its update holds another {message} than it had posted"
+                yield Finding("piece", update.participant, problem, f"round {round_.number}")
 
 
 def _exchanges(ledger: FLLedger, round_: Round) -> Iterator[tuple[int, Exchanged]]:

@@ -1,4 +1,4 @@
-"""Writing all that an audit needs into one file."""
+"""Export a task's blocks, root certificates and blobs to one file, for an offline audit."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ ABOUT = {
     "task": str,
     "withheld": list,
 }
-"""What a manifest says besides the files. One of schema 1 does not say what was withheld."""
+"""The manifest's fields besides the list of files, with their types. Schema 1 has no `withheld`."""
 
 
 @dataclass(frozen=True)
@@ -38,7 +38,7 @@ class Exported:
     Attributes:
         missing: Digests of blobs that no store had any more.
         withheld: Numbers of the committed rounds whose updates its exporter does not validate.
-        without: Why it holds no blobs at all; empty where it does.
+        without: Reason why the export has no blobs; empty if it has them.
     """
 
     blocks: int
@@ -62,15 +62,15 @@ def export(
         network: The channel; its peer's blocks are exported.
         chaincode: The contract's name.
         task_id: The task.
-        path: The file.
-        reader: Where blobs are fetched; None for an export without.
-        organisation: MSP ID of the exporter. Only the updates of rounds that it validates are included. None for who
-            may read everything.
+        path: File to write.
+        reader: Source of the blobs; None for an export without blobs.
+        organisation: MSP ID of the exporter. Only the updates of rounds that it validates are included. None includes
+            all rounds.
 
     Raises:
         LedgerRefused: There is no such task.
         GatewayError: The peer's blocks could not be read.
-        FabricFLError: There are too many (FL-AUDIT-EXPORT-SIZE).
+        FabricFLError: There are too many blocks (FL-AUDIT-EXPORT-SIZE).
     """
     ledger = FLLedger.on(network, chaincode)
     task = ledger.task(task_id)

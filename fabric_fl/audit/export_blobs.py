@@ -1,4 +1,4 @@
-"""The blobs that an export holds: a round's updates are for those who validate it."""
+"""Collect the blobs for an export. A round's updates are included only if the exporter validates that round."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ class Blobs:
     """The blobs of a task that the exporter may read.
 
     Attributes:
-        files: By digest.
-        missing: Digests of those that no store has any more.
+        files: Blob files by digest.
+        missing: Digests of the blobs that no store has any more.
         withheld: Numbers of the committed rounds whose updates are left out, because the exporter does not validate
         them.
     """
@@ -29,11 +29,11 @@ class Blobs:
 
 
 def validated(rounds: Iterable[Round], organisation: str | None) -> set[int]:
-    """Return the numbers of the rounds that an organisation validates, or did when it was of their validators.
+    """Return the numbers of the rounds that list an organisation as a validator.
 
     Args:
-        rounds: A task's.
-        organisation: MSP id; None for who may read everything.
+        rounds: A task's rounds.
+        organisation: MSP ID; None selects all rounds.
     """
     return {round_.number for round_ in rounds if organisation is None or organisation in round_.validators}
 
@@ -41,10 +41,10 @@ def validated(rounds: Iterable[Round], organisation: str | None) -> set[int]:
 def collect(ledger: FLLedger, reader: BlobReader, task: Task, organisation: str | None = None) -> Blobs:
     """Fetch the initial model and every update that counted.
 
-    Where an update is missing or withheld what the round committed is fetched too: the next round starts from it.
+    If a round's updates are missing or withheld, its committed model is fetched, because the next round starts from it.
     """
     models = CommittedModels(ledger, reader, task, patience=0)
-    collected = _Collected(reader, models)
+    collected = _BlobCollector(reader, models)
     collected.model(0, task.model.initial)
     rounds = ledger.rounds(task.id)
     own, withheld = validated(rounds, organisation), []
@@ -61,7 +61,7 @@ def collect(ledger: FLLedger, reader: BlobReader, task: Task, organisation: str 
     return Blobs(dict(sorted(collected.files.items())), tuple(sorted(collected.missing)), tuple(withheld))
 
 
-class _Collected:
+class _BlobCollector:
     """The blobs that were found so far, and those that were not."""
 
     def __init__(self, reader: BlobReader, models: CommittedModels) -> None:
@@ -71,13 +71,13 @@ class _Collected:
         self.missing: set[str] = set()
 
     def updates(self, ledger: FLLedger, record: Model, number: int) -> bool:
-        """Fetch what counted in a round; tell whether all of it is there."""
+        """Fetch a round's included and rejected updates, and return whether all were available."""
         complete = True
         for update, reveal in ledger.updates(record.task, number):
             if reveal is None or update.participant not in {*record.included, *record.refused}:
                 continue
             if record.refused.get(update.participant) == "FL-BLOB-SIZE":
-                continue  # nobody ever read it
+                continue  # validators rejected it without reading it
             try:
                 sources = self._models.sources([update.participant, *record.attested_by])
                 path = self._reader.fetch(reveal.digest, reveal.size, sources)
@@ -96,8 +96,8 @@ class _Collected:
     def state(self, number: int, digest: str | None) -> None:
         """Fetch a server step's state, whose size follows from the layout of the initial model.
 
-        What a majority has committed as a model may be anything. Where the initial one is not a model either, there is
-        nothing that anybody could go on from.
+        A committed model may be malformed. If the initial model is malformed too, no round can be recomputed, so the
+        state is not needed.
         """
         if digest is None:
             return

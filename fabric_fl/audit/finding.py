@@ -1,4 +1,4 @@
-"""What an audit has to object to."""
+"""`Finding`: one problem that an audit reports."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Finding:
-    """Something that was recorded and does not hold.
+    """A recorded fact that failed an audit check.
 
     Attributes:
         what: The part that it concerns, such as ``model``, ``proof``, ``chain`` or ``file``.

@@ -1,9 +1,9 @@
-"""A task's models as if one organisation had not taken part: what its leaving or a withdrawn consent asks for.
+"""Rebuild a task's models without one organisation's updates, after it has left or consent was withdrawn.
 
-The others' updates are those that they revealed then. They were trained from models in which the organisation's part
-still was, so nobody trains again: sums, robust rule and server steps are computed again from the initial model on,
-each round from what the rebuilding itself reached, without that organisation's updates. A round in which nobody else
-was included, or fewer than the rule needs, leaves the model as it was.
+Nothing is retrained. The other updates are reused as revealed, although they were trained from models that the
+organisation had influenced. Sums, robust aggregation and server steps are recomputed from the initial model on, each
+round from the previous rebuilt model. A round with no other update, or with fewer than the aggregation rule needs,
+leaves the model unchanged.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ class RebuiltRound:
 
     Attributes:
         committed: Digest of the model that was committed.
-        included: Whose updates it is now made from.
-        rebuilt: Digest of the model now; the one before's where nobody is left.
-        state: Digest of the server step's state now; None before the first step.
-        kept: Why the model stayed as it was; empty where it did not.
+        included: Organisations whose updates are in the rebuilt model.
+        rebuilt: Digest of the rebuilt model; that of the previous one if no update is left.
+        state: Digest of the rebuilt server optimiser state; None before the first step.
+        kept: Reason why the model is unchanged; empty if it changed.
     """
 
     number: int
@@ -55,17 +55,17 @@ def without(
     """Rebuild every committed round without one organisation; leave the last model in `target`, its state beside it.
 
     Args:
-        ledger: Read, never written.
+        ledger: The ledger, which is only read.
         reader: Where updates and the initial model are fetched.
         task_id: The task.
-        organisation: Whose updates are left out, one or several; of a masked task a whole group.
-        directory: Where the models of all rounds are written; emptied of them by whoever made it.
-        target: For the last model; see `state_beside` for the state.
+        organisation: The organisation or organisations to exclude. In a masked task they must form whole groups.
+        directory: Folder for the models of all rounds. The caller removes them.
+        target: File for the last model. `state_beside` gives the path of its state.
 
     Raises:
         FabricFLError: The organisation does not train for the task (FL-AUDIT-ORGANISATION), or is a part of a masked
             group (FL-AUDIT-GROUP), or nothing has been committed (FL-AUDIT-UNCOMMITTED). Nothing was written.
-        BlobUnavailableError: An update is not to be had any more.
+        BlobUnavailableError: An update is no longer available.
     """
     task = ledger.task(task_id)
     left_out = {organisation} if isinstance(organisation, str) else set(organisation)
@@ -125,7 +125,7 @@ def _require_trainers(task: Task, left_out: set[str]) -> None:
 
 
 def state_beside(target: Path) -> Path:
-    """Return where the server step's state of a model in `target` goes."""
+    """Return the path of the server optimiser state that belongs to the model file `target`."""
     return target.with_suffix(".state.safetensors")
 
 

@@ -1,4 +1,4 @@
-"""The ledger as an export's blocks give it: world state derived anew, and the contract's own queries over it."""
+"""Run the contract's queries on the world state that was rebuilt from an export's blocks."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class SnapshotState:
 
     Attributes:
         reads: The keys that a transaction has read by name.
-        writes: What it has written; None for a deletion.
+        writes: Values that the transaction has written, by key; None for a deletion.
     """
 
     def __init__(self, snapshot: Snapshot, chaincode: str) -> None:

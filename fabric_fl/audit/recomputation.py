@@ -1,4 +1,4 @@
-"""A round's sum and model, computed again from the revealed updates: from those that went in, or from any others."""
+"""Recompute a round's aggregate and model from any subset of its revealed updates."""
 
 from __future__ import annotations
 
@@ -37,15 +37,15 @@ from fl_chaincode.records import Model, Round, Task
 Files: TypeAlias = tuple[BlobFile, BlobFile | None]
 """A model and the server step's state; None for the initial model, from which it is made."""
 
-_OWN = {f"FL-AGGREGATE-{kind}" for kind in ("FLUSH-TO-ZERO", "STORAGE", "THREADS", "UNAVAILABLE")}
+_LOCAL_ERROR_CODES = {f"FL-AGGREGATE-{kind}" for kind in ("FLUSH-TO-ZERO", "STORAGE", "THREADS", "UNAVAILABLE")}
 """Errors that are the fault of this machine, not of a participant."""
 _CHUNK = 1 << 20  # bytes
-_LOST = Finding("blob", None, "the model before it has expired or cannot be read")
+_BASE_UNAVAILABLE = Finding("blob", None, "the model before it has expired or cannot be read")
 
 
 @dataclass(frozen=True)
 class Means:
-    """What every round of a task is computed again with.
+    """The inputs that the recomputations of all rounds of a task share.
 
     Attributes:
         layout: Names and shapes of every model of the task.
@@ -59,13 +59,13 @@ class Means:
 
 
 class Recomputation:
-    """One round, for each set of updates that is asked for.
+    """Recomputes one round, and caches the result for each set of updates.
 
     Args:
-        means: Of the task.
+        means: Inputs shared by all rounds of the task.
         round_: The round.
-        start: Where it starts, or why it cannot be computed.
-        updates: All that the ledger has of it.
+        start: Model and state that the round starts from, or a finding that says why they are unavailable.
+        updates: All updates of the round on the ledger.
         directory: Where outputs go.
     """
 
@@ -86,7 +86,7 @@ class Recomputation:
     def of(self, participants: Iterable[str]) -> AggregationResult | Finding:
         """Return the result of these participants' updates, or a finding that says why there is none.
 
-        A finding of the kind `blob` means that nobody can say. Only the first result leaves its files.
+        A finding of the kind `blob` means that an input is unavailable. Only the first result's files are kept.
 
         Raises:
             AggregationError: This process cannot compute it, or cannot write what it computes.
@@ -107,12 +107,12 @@ class Recomputation:
         except BlobUnavailableError as error:
             return Finding("blob", None, f"a blob has expired or cannot be read: {error.message}")
         except AggregationError as error:
-            if error.code in _OWN:
+            if error.code in _LOCAL_ERROR_CODES:
                 raise
             return Finding("result", None, f"the included updates cannot be summed: {error}")
-        except BlobError as error:  # of what it starts from; updates that are not valid are refused
+        except BlobError as error:  # raised for the base model; invalid updates are rejected instead
             return Finding("result", None, f"the model before it is not valid: {error}")
-        if self._found:  # only the first is gone on from; an attestation can name any updates, as often as it likes
+        if self._found:  # later rounds need only the first result, and attestations can name many sets
             shutil.rmtree(folder)
         return result
 
@@ -120,10 +120,10 @@ class Recomputation:
 def round_inputs(
     means: Means, round_: Round, updates: Iterable[SubmittedUpdate], participants: Iterable[str], start: Files
 ) -> RoundInputs:
-    """Return what validators sum of these participants' updates, on top of these model and state files.
+    """Return the inputs for aggregating these participants' updates onto the model and state in `start`.
 
     Raises:
-        BlobUnavailableError: An update is not to be had.
+        BlobUnavailableError: An update is unavailable.
     """
     task, wanted, groups = means.task, frozenset(participants), means.weights.of(round_)
     inputs, pieces = [], pieces_of(task, round_)
@@ -133,7 +133,7 @@ def round_inputs(
         header = expected_header(task, round_, update.participant, reveal.num_examples)
         path = None
         expected = header_of(header, means.layout, task.quantisation.bound, groups, pieces)
-        if expected and reveal.size == expected.file_size:  # nobody ever read an update of another size
+        if expected and reveal.size == expected.file_size:  # validators do not read an update of another size
             sources = means.models.sources([update.participant, *round_.validators])
             path = means.reader.fetch(reveal.digest, reveal.size, sources)
         inputs.append(UpdateInput(update.participant, path, reveal.digest, reveal.size, reveal.num_examples))
@@ -157,15 +157,15 @@ def round_inputs(
 
 
 def are_model(files: Files, task: Task, layout: Layout) -> bool:
-    """Return whether a round of the task can start from these files, of which only the digests are certain."""
+    """Return whether these files are a valid model and state for the task. A matching digest does not prove that."""
     model, state = files
-    if not _is(model, model_header(layout)):
+    if not _is_valid_tensor_file(model, model_header(layout)):
         return False
-    return state is None or _is(state, state_header(layout, server_step(task.server.to_json()).slots))
+    return state is None or _is_valid_tensor_file(state, state_header(layout, server_step(task.server.to_json()).slots))
 
 
-def _is(file: BlobFile, header: Header) -> bool:
-    """Return whether a file is of this header, and finite; in constant memory."""
+def _is_valid_tensor_file(file: BlobFile, header: Header) -> bool:
+    """Return whether a file has this header and only finite values. Uses constant memory."""
     prefix = header.encode()
     if file.size != header.file_size:
         return False
@@ -180,13 +180,13 @@ def _is(file: BlobFile, header: Header) -> bool:
 
 @dataclass(frozen=True)
 class Start:
-    """What a round, or the task's creation, left for the next rounds.
+    """The model and state from which the next round is recomputed.
 
     Attributes:
-        digest: Of the model that the ledger names.
-        committed: That model and its state; or why they are not to be had: a finding of the kind `blob`, or of another
-            where the right bytes are not a model, or not a state.
-        recomputed: What the replay reached in its place.
+        digest: Digest of the model on the ledger.
+        committed: That model and its state, or a finding: of the kind `blob` if they are unavailable, of another kind
+            if they are malformed.
+        recomputed: Model and state that the replay computed.
     """
 
     digest: str
@@ -195,18 +195,18 @@ class Start:
 
     @classmethod
     def after(cls, means: Means, record: Model, outcome: AggregationResult | Finding) -> Self:
-        """Return where rounds start after a committed one, of which the replay reached this."""
+        """Return the starting point after a committed round whose recomputation gave `outcome`."""
         if isinstance(outcome, Finding):
-            return cls(record.digest, _committed(means, record))
+            return cls(record.digest, _committed_files(means, record))
         files = outcome.model, outcome.state
         if (outcome.model.digest, outcome.state.digest) == (record.digest, record.state):
             return cls(record.digest, files, files)
-        return cls(record.digest, _committed(means, record), files)
+        return cls(record.digest, _committed_files(means, record), files)
 
     @classmethod
     def committed_by(cls, means: Means, record: Model) -> Self:
         """Return where rounds start after a committed one that is not recomputed."""
-        return cls(record.digest, _committed(means, record))
+        return cls(record.digest, _committed_files(means, record))
 
     def of(self, base: str) -> Files | Finding:
         """Return what a round with this base starts from, or why it cannot be recomputed."""
@@ -221,11 +221,11 @@ class Start:
         return self.committed
 
 
-def _committed(means: Means, record: Model) -> Files | Finding:
+def _committed_files(means: Means, record: Model) -> Files | Finding:
     try:
         committed = means.models.files(record.j)
     except BlobUnavailableError:
-        return _LOST
+        return _BASE_UNAVAILABLE
     except BlobError as error:
         return Finding("base", None, f"the model before it is not valid: {error.message}")
     files = committed.model, committed.state

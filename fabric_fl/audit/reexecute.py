@@ -1,9 +1,8 @@
-"""What a valid transaction wrote into the contract's part of the ledger, held to what the contract does.
+"""Re-execute a valid transaction, and compare its read/write set with what the contract produces.
 
-Endorsers who act together can sign any read/write set. The writes must be those of the call, executed once more on the
-state before the block. And the transaction must depend on all that the call reads: a peer compares the recorded reads,
-and no others, with what earlier transactions of the block have written. Who leaves them out spends an entry twice in
-one block, each time rightly from the state before it.
+Colluding endorsers can sign any read/write set. So the writes must equal those of the call, re-executed on the state
+before the block. The read set must also hold every key that the call reads, because a peer checks only recorded reads
+for conflicts with earlier transactions of the block. Omitting them would allow double spending within one block.
 """
 
 from __future__ import annotations
@@ -26,36 +25,39 @@ _log = logging.getLogger(__name__)
 def unexplained(
     state: SnapshotState, invoked: str, creator: bytes, args: Sequence[bytes], rwset: TxRWSet
 ) -> str | None:
-    """Return what is wrong with a valid transaction's writes, if the contract concerns it.
+    """Return a description of how a transaction's read/write set deviates from the contract, or None if it does not.
 
     Args:
         state: The contract's state before the block.
         invoked: The chaincode that was called.
-        creator: Who called, as the transaction carries it.
-        args: The call.
-        rwset: What its endorsers signed.
+        creator: Serialised identity of the caller.
+        args: Function name and arguments of the call.
+        rwset: Read/write set that the endorsers signed.
     """
     own = [part for part in rwset.namespaces if part.namespace == state.chaincode]
     if invoked != state.chaincode:
-        if any(map(_writes, own)):
+        if any(map(_has_writes, own)):
             return f"{invoked} was called, and wrote what only the contract may write: {_keys(own)}"
         return None
-    if elsewhere := [part.namespace for part in rwset.namespaces if part not in own and _writes(part)]:
+    if elsewhere := [part.namespace for part in rwset.namespaces if part not in own and _has_writes(part)]:
         return f"the contract was called, and {', '.join(elsewhere)} was written, which it never writes"
     if any(part.writes_metadata or part.collections for part in own):
         return "the contract was called, and wrote metadata or private data, which it never writes"
-    return _executed(state, creator, args, own)
+    return _compare_execution(state, creator, args, own)
 
 
-def _executed(state: SnapshotState, creator: bytes, args: Sequence[bytes], parts: Sequence[NsRWSet]) -> str | None:
+def _compare_execution(
+    state: SnapshotState, creator: bytes, args: Sequence[bytes], parts: Sequence[NsRWSet]
+) -> str | None:
     """Execute a call as its endorsers should have; return what is wrong with what they signed."""
     signed = {write.key: None if is_delete(write) else write.value for part in parts for write in part.kv.writes}
     function = "a call that is not text"
     try:
         function, *arguments = (argument.decode() for argument in args)
-        if isinstance(FUNCTIONS.get(function), Query):  # its answer is on no ledger, so nothing hangs on its execution
+        # a query's result is not on the ledger, so it need not be executed
+        if isinstance(FUNCTIONS.get(function), Query):
             return f"{function} only reads, and wrote {', '.join(sorted(signed))}" if signed else None
-        # What each operator had configured is not on the ledger; that the endorsers had the same is.
+        # The operators' configured member lists are not on the ledger, so use the one that all endorsers signed.
         own = signed.get(Consortium.key_of()) if function == "consortium:Init" else None
         consortium = Consortium.decode(own).organisations if own else ()
         dispatch(state, Caller.from_creator(creator), function, arguments, consortium)
@@ -67,8 +69,8 @@ def _executed(state: SnapshotState, creator: bytes, args: Sequence[bytes], parts
     if state.writes != signed:
         keys = sorted(key for key in {*signed, *state.writes} if signed.get(key) != state.writes.get(key))
         return f"{function} wrote what the contract does not write there: {', '.join(keys)}"
-    # Versions, and what the block wrote before, are for concurrency control, which sees recorded reads alone. Whoever
-    # writes makes point reads only, and one that writes nothing depends on nothing.
+    # Concurrency control checks versions and earlier writes in the block, but only for recorded reads. Functions that
+    # write make point reads only, and the reads of a call that writes nothing do not matter.
     recorded = {read.key for part in parts for read in part.kv.reads}
     unread = sorted(state.reads - recorded) if signed else []
     if unread:
@@ -76,7 +78,7 @@ def _executed(state: SnapshotState, creator: bytes, args: Sequence[bytes], parts
     return None
 
 
-def _writes(part: NsRWSet) -> bool:
+def _has_writes(part: NsRWSet) -> bool:
     return part.writes_something or part.writes_metadata
 
 

@@ -1,6 +1,6 @@
-"""Replay: what the ledger holds as decided, computed again from its records and the blobs.
+"""Replay a task: recompute each round's selection, model and payments, and compare them with the ledger.
 
-Nobody has to be believed: selection follows from the base model, each global model from the revealed updates, the
+Nothing is taken on trust: selection follows from the base model, each global model from the revealed updates, the
 quorum's proofs from the sum, and the payments from the opened scores. Scores themselves cannot be recomputed, because
 holdouts are private; they are checked against what was committed to.
 """
@@ -33,7 +33,7 @@ from fl_chaincode.records import ABORTED, COMMITTED, RUNNING, Escrow, Head, Meri
 __all__ = ["RoundReplay", "replay", "replay_task"]
 
 _NO_LAYOUT = Layout(("000:none",), ((0,),))
-"""Stands for the layout of an initial model that is not valid: nothing is computed from it."""
+"""Placeholder for the layout of an invalid initial model. Nothing is computed from it."""
 _PAST = Finding("blob", None, "not kept any more")
 
 
@@ -50,19 +50,19 @@ def replay(ledger: FLLedger, reader: BlobReader, task_id: str, directory: Path) 
 def replay_task(ledger: FLLedger, reader: BlobReader, task_id: str, directory: Path) -> TaskReplay:
     """Recompute every round of a task, each from the model that the replay itself reached.
 
-    After a committed round that differs or cannot be recomputed it goes on from what was committed there, so that each
-    round is judged by itself; and where that is not a model at all, from what should have been committed.
+    After a round that differs or cannot be recomputed, the replay continues from the committed model, so that each
+    round is checked independently. If the committed model is malformed, it continues from the recomputed one.
 
     Args:
-        ledger: read, never written.
+        ledger: the ledger, which is only read.
         reader: where updates and the initial model are fetched.
         task_id: the task.
         directory: where the recomputed models are written; the caller removes them.
 
     Raises:
         LedgerRefused: there is no such task.
-        AddedKindError: another package knows the kind of the task's model, which is not installed here.
-        BlobUnavailableError: the initial model is not to be had.
+        AddedKindError: the task's kind of model comes from a package that is not installed.
+        BlobUnavailableError: the initial model is unavailable.
         AggregationError: this process flushes subnormals to zero, as one that has loaded TensorFlow does, or cannot
             write what it recomputes.
     """
@@ -82,7 +82,7 @@ class Replay:
     Pass `is_executed` if every transaction of the ledger was executed again, as for an export.
 
     Attributes:
-        left: What is wrong with the task and belongs to none of its rounds; complete when the rounds are.
+        left: Findings about the task as a whole. Complete once `rounds` is exhausted.
     """
 
     def __init__(
@@ -173,7 +173,7 @@ class Replay:
             findings += self._accounted()
         recomputation = self._recomputation(round_, records.updates)
         outcome = recomputation.of((*record.included, *record.refused))
-        findings += _result(record, outcome)
+        findings += _check_result(record, outcome)
         findings += check_by_kind(self._task, self._start.of(round_.base), outcome)
         findings += dissents(round_, record, records.attested, recomputation, self._about)
         findings += check_exchanges(self._ledger, self._task, round_, records.updates, self._means)
@@ -186,7 +186,7 @@ class Replay:
             round_.j,
             record.digest,
             None if isinstance(outcome, Finding) else outcome.model.digest,
-            *_sorted(findings),
+            *_split_findings(findings),
             past=past,
         )
 
@@ -200,7 +200,7 @@ class Replay:
         if attested:
             findings += dissents(round_, None, attested, self._recomputation(round_, updates), self._about)
         findings += check_exchanges(self._ledger, self._task, round_, updates, self._means)
-        return UncommittedRound(round_.number, round_.j, round_.status, *_sorted(findings))
+        return UncommittedRound(round_.number, round_.j, round_.status, *_split_findings(findings))
 
     def _recomputation(self, round_: Round, updates: tuple[SubmittedUpdate, ...]) -> Recomputation:
         directory = self._directory / f"{round_.number:08d}"
@@ -208,7 +208,7 @@ class Replay:
 
 
 def _accounts(ledger: FLLedger, task: Task) -> tuple[tuple[ScoredRound, ...], Head, int, tuple[Standing | Merit, ...]]:
-    """Read settlements, head, escrow and standings as of one moment, also of a task that goes on meanwhile."""
+    """Return a consistent snapshot of settlements, head, escrow and standings, even while the task is running."""
     while True:
         head, held = ledger.status(task.id).head, ledger.record(Escrow.key_of(task.id))
         scores = ledger.scores(task.id).rounds
@@ -217,7 +217,7 @@ def _accounts(ledger: FLLedger, task: Task) -> tuple[tuple[ScoredRound, ...], He
             return scores, head, held["amount"], standings
 
 
-def _result(record: Model, result: AggregationResult | Finding) -> Iterator[Finding]:
+def _check_result(record: Model, result: AggregationResult | Finding) -> Iterator[Finding]:
     if isinstance(result, Finding):
         yield result
         if result.what != "blob":
@@ -251,8 +251,8 @@ def _outcomes(of: Model | AggregationResult) -> dict[str, str]:
     return dict.fromkeys(of.included, "included") | dict(of.refused)
 
 
-def _sorted(findings: list[Finding]) -> tuple[tuple[Finding, ...], tuple[Finding, ...], tuple[Finding, ...]]:
-    """Return the findings: what is wrong, what was outvoted, and what the records cannot show."""
+def _split_findings(findings: list[Finding]) -> tuple[tuple[Finding, ...], tuple[Finding, ...], tuple[Finding, ...]]:
+    """Split findings into errors, outvoted dissents, and questions that the records cannot decide."""
     outvoted, undecided = ("dissent", "exchange"), ("undecided",)
     wrong = tuple(finding for finding in findings if finding.what not in (*outvoted, *undecided))
     beside = (tuple(finding for finding in findings if finding.what in kinds) for kinds in (outvoted, undecided))

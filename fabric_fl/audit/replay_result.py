@@ -1,4 +1,4 @@
-"""What a replay says of a task: of its committed rounds, of the others, and of what is left in the end."""
+"""Results of a replay: for committed rounds, for uncommitted rounds, and for the whole task."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from fabric_fl.audit.finding import Finding
 
 IDENTICAL, DIFFERS, NOT_RECOMPUTED = "identical", "differs", "not recomputed"
-"""All is as it must be; something that was recorded is not; nothing is known to be wrong, and not all is known."""
+"""Outcomes of a replay: everything matches; a record is wrong; or no error was found, but something went unchecked."""
 
 
 @dataclass(frozen=True)
@@ -16,10 +16,10 @@ class RoundReplay:
 
     Attributes:
         committed: digest of the model on the ledger.
-        recomputed: digest that the replay reached; None where there is none, or a blob is no longer to be had.
-        findings: what does not hold, or could not be recomputed.
-        dissents: who attested something else, and was outvoted.
-        undecided: what the ledger's records do not tell.
+        recomputed: digest of the recomputed model; None if there is none, or a blob is unavailable.
+        findings: failed checks, and reasons why the round could not be recomputed.
+        dissents: outvoted attestations of another result.
+        undecided: questions that the ledger's records cannot decide.
         past: whether it was not recomputed because it is past the task's horizon, and its blobs are gone.
     """
 
@@ -47,12 +47,12 @@ class RoundReplay:
 
     @property
     def told(self) -> str:
-        """What is wrong with it; where nothing is, the outcome."""
+        """The findings as one line of text, or the outcome if there are none."""
         return "; ".join(map(str, self.findings)) or self.outcome
 
     @property
     def beside(self) -> tuple[Finding, ...]:
-        """What organisations attested in it that differs from what was committed."""
+        """The findings that do not affect the outcome: dissents and undecided questions."""
         return (*self.dissents, *self.undecided)
 
 
@@ -61,9 +61,9 @@ class UncommittedRound:
     """A round that has committed nothing: aborted, disputed, or still running.
 
     Attributes:
-        findings: what is wrong with its selection.
-        dissents: who attested what does not follow from the updates.
-        undecided: what the ledger's records do not tell, or blobs that are gone.
+        findings: errors in its selection, or in the trainers that it records as missed.
+        dissents: attestations that do not follow from the updates.
+        undecided: questions that cannot be decided from the records and the remaining blobs.
     """
 
     number: int
@@ -75,24 +75,24 @@ class UncommittedRound:
 
     @property
     def told(self) -> str:
-        """Its state, and what is wrong with that."""
+        """The round's status, followed by any findings, as one line of text."""
         wrong = "; ".join(map(str, self.findings))
         return f"{self.status}: {wrong}" if wrong else str(self.status)
 
     @property
     def beside(self) -> tuple[Finding, ...]:
-        """What organisations attested in it."""
+        """The findings that do not affect the outcome: dissents and undecided questions."""
         return (*self.dissents, *self.undecided)
 
 
 @dataclass(frozen=True)
 class TaskReplay:
-    """A whole task.
+    """The result of replaying a whole task.
 
     Attributes:
-        rounds: The committed ones.
-        uncommitted: All others.
-        findings: What is wrong with the task's account, where no committed round says it.
+        rounds: Results of the committed rounds.
+        uncommitted: Results of all other rounds.
+        findings: Errors in escrow, contributions or privacy budgets that no committed round reports.
     """
 
     task: str
@@ -102,7 +102,7 @@ class TaskReplay:
 
     @property
     def outcome(self) -> str:
-        """Return whether all that is recorded follows; where nothing was committed, nothing was recomputed."""
+        """Return `IDENTICAL`, `DIFFERS` or `NOT_RECOMPUTED`. A task without a committed round is never identical."""
         outcomes = [round_.outcome for round_ in self.rounds]
         if self.findings or DIFFERS in outcomes or any(round_.findings for round_ in self.uncommitted):
             return DIFFERS
@@ -110,7 +110,7 @@ class TaskReplay:
 
     @property
     def identical(self) -> bool | None:
-        """Whether every committed round is; None where nothing was committed and nothing is wrong."""
+        """Whether every committed round is identical; None if nothing was committed and nothing is wrong."""
         if not self.rounds and self.outcome != DIFFERS:
             return None
         return self.outcome == IDENTICAL

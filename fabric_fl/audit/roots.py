@@ -1,4 +1,4 @@
-"""Root certificates: those that a channel has had, and those that a reader has from elsewhere."""
+"""Read trusted root certificates, and compare them with those of a channel."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ def read_roots(path: Path) -> list[x509.Certificate]:
     """Read the certificates of a PEM file, or of all files ``*.pem`` of a folder.
 
     Raises:
-        FabricFLError: There is none, or something else (FL-AUDIT-ROOTS). To go on without them would be to trust
-            whoever made the export.
+        FabricFLError: There is no certificate, or a file is not PEM (FL-AUDIT-ROOTS). Continuing would mean trusting
+            the exporter.
     """
     try:
         files = sorted(path.glob("*.pem")) if path.is_dir() else [path]
@@ -32,7 +32,7 @@ def read_roots(path: Path) -> list[x509.Certificate]:
 def root_certificates(roots: Mapping[str, Collection[x509.Certificate]]) -> dict[str, bytes]:
     """Each organisation's root certificates, PEM, as the archive's members that hold them.
 
-    They are those of every configuration that the channel has had, for blocks are judged by the one of their time.
+    They come from all configurations of the channel, because each block is checked against the one then in force.
     """
     return {
         f"certificates/{msp_id}.pem": b"".join(sorted(each.public_bytes(Encoding.PEM) for each in roots[msp_id]))
@@ -53,8 +53,8 @@ def compared(
     If one of the reader's is missing, the channel lacks an organisation that the reader believes to be in it.
 
     Args:
-        roots: Of each MSP id, with the block since which each counts.
-        trusted: The reader's.
+        roots: The channel's root certificates by MSP ID, each with the block that introduced it.
+        trusted: Root certificates that the auditor trusts.
     """
     for msp_id in sorted(roots):
         for root, block in roots[msp_id].items():

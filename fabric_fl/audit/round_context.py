@@ -1,8 +1,8 @@
-"""What else a ledger holds about a round: asked only where its own records do not explain what came of it.
+"""Look up a round's context on the ledger: trainers' eligibility, votes and corrected attestations.
 
-A trainer's status and its declarations stand in records of their own, of which a peer's history has every version, but
-not whether one was written before or after a round was opened. So there are three answers, and one is that the records
-do not tell.
+It is needed only if the round's own records do not explain its outcome. A trainer's status and declarations are
+separate records. A peer's history has all their versions, but does not show whether one was written before or after a
+round was opened. So an answer is True, False or None (unknown).
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ from hlf.gateway.errors import EvaluateError
 
 
 class Circumstances:
-    """The records around one task.
+    """Answers questions about a task's rounds from the ledger's other records.
 
     Args:
-        ledger: Read, never written.
+        ledger: The ledger, which is only read.
         task: The task.
         is_executed: Whether every transaction was executed again, which settles what the records leave open.
     """
@@ -46,14 +46,14 @@ class Circumstances:
         self._present: frozenset[str] | None = None
 
     def eligible(self, trainer: str, number: int) -> bool | None:
-        """Return whether a trainer could be selected for the round of this number; None: the records do not tell."""
+        """Return whether a trainer was eligible for a round, or None if the records do not show it."""
         joined, declared = self._joined(trainer), self.declared(trainer, number)
         if False in (joined, declared):
             return False
         return _both(_both(joined, declared), self._always_active(trainer))
 
     def _joined(self, trainer: str) -> bool | None:
-        """Return whether it could train in this task at all; when it joined, the records do not tell."""
+        """Return False if the trainer never joined, None if it joined at an unknown time, True if it need not join."""
         if not self._task.joined:
             return True
         if self._present is None:
@@ -64,7 +64,7 @@ class Circumstances:
         return None if trainer in self._present else False
 
     def declared(self, trainer: str, number: int) -> bool | None:
-        """Return whether its newest declaration for the task's purpose covered a round, whichever that was then."""
+        """Return whether a trainer's data declaration for the task's purpose covered a round, or None if unknown."""
         if self._task.purpose is None:
             return True
         if trainer not in self._declared:
@@ -81,7 +81,7 @@ class Circumstances:
         return True if all(reaching) and not revoked else None
 
     def settled_as_it_stood(self, round_: Round) -> bool:
-        """Return whether a round could be settled without scores that were committed to and not open."""
+        """Return whether q votes or a cancellation allowed a round to be settled with unrevealed scores."""
         voters = {vote.organisation for vote in self._votes(round_, SETTLE)}
         if len(voters & {*round_.validators}) >= round_.q:
             return True
@@ -112,7 +112,7 @@ class Circumstances:
         return self._ledger.records(Vote, of)
 
     def _always_active(self, trainer: str) -> bool | None:
-        """Return True where every version of its record says so: it was registered before the task was created."""
+        """Return True if every version of the trainer's record is active, else None."""
         if trainer not in self._active:
             states = self._history(Participant.key_of(trainer))
             always = bool(states) and all(state.get("status") == ACTIVE for state in states or ())

@@ -1,4 +1,4 @@
-"""Checking an export with nothing but itself, and the root certificates that its reader trusts."""
+"""Verify an export offline, using only the file and the root certificates that the auditor trusts."""
 
 from __future__ import annotations
 
@@ -29,18 +29,19 @@ _ABOUT = {1: {name: kind for name, kind in ABOUT.items() if name != "withheld"},
 
 @dataclass(frozen=True)
 class Verification:
-    """What checking an export gave.
+    """The result of verifying an export.
 
     Attributes:
         about: The export's manifest.
-        blocks: How many hold.
-        transactions: How many were judged.
-        rounds: Replayed.
+        blocks: Number of blocks that were checked.
+        transactions: Number of transactions that were validated.
+        rounds: Results of the replayed rounds.
         unchecked: The other committed rounds; all of them for an export without blobs.
         uncommitted: Aborted and unfinished rounds; none for an export without blobs.
-        tip: The last block's hash, base64 as `peer channel getinfo` prints it: what no peer has is made up.
-        roots: SHA-256 of the root certificates that everything hangs on, by MSP id.
-        findings: What does not hold, in the order of the file.
+        tip: Hash of the last block, in base64 as `peer channel getinfo` prints it. Compare it with a peer's to rule out
+            a fabricated chain.
+        roots: SHA-256 fingerprints of the root certificates on which the verification relies, by MSP ID.
+        findings: Failed checks, in the order of the file.
         unjudged: How many transactions of other applications were accepted without being checked, by chaincode and
             reason.
     """
@@ -58,7 +59,7 @@ class Verification:
 
     @property
     def holds(self) -> bool:
-        """Tell whether everything holds that was checked; `unchecked` is what was not."""
+        """Whether all checks passed. The rounds in `unchecked` are not covered."""
         wrong = self.findings or any(round_.findings for round_ in self.uncommitted)
         return not wrong and all(round_.identical for round_ in self.rounds)
 
@@ -68,7 +69,7 @@ def verify(path: Path, roots: Sequence[x509.Certificate] | None = None) -> Verif
 
     Args:
         path: The file.
-        roots: The root certificates that its reader has from elsewhere, and no others; an empty list trusts nobody.
+        roots: The root certificates that the auditor trusts, obtained independently. An empty list trusts none.
             With None, those of the channel's configurations are used, and the caller must compare their fingerprints.
 
     Raises:
@@ -82,7 +83,7 @@ def verify(path: Path, roots: Sequence[x509.Certificate] | None = None) -> Verif
     if expected is None:
         finding = Finding("file", None, f"its schema is {about.get('schema')!r}; known are 1 to {SCHEMA}", MANIFEST)
         return Verification(about, findings=(finding,))
-    if {name: type(value) for name, value in about.items()} != expected or not _listed(about):
+    if {name: type(value) for name, value in about.items()} != expected or not _has_valid_lists(about):
         return Verification(about, findings=(Finding("file", None, "it is not a manifest of an export", MANIFEST),))
     chain = Chain(about["channel"], about["chaincode"])
     try:
@@ -91,15 +92,15 @@ def verify(path: Path, roots: Sequence[x509.Certificate] | None = None) -> Verif
         chain.close()
 
 
-def _listed(about: Mapping[str, Any]) -> bool:
-    """Tell whether what a manifest lists is of the right kind: numbers of rounds, and digests."""
+def _has_valid_lists(about: Mapping[str, Any]) -> bool:
+    """Return whether the manifest's `withheld` holds only integers, and its `missing` only strings."""
     numbers, digests = about.get("withheld", ()), about["missing"]
     return all(type(number) is int for number in numbers) and all(isinstance(digest, str) for digest in digests)
 
 
 def _verify(archive: Archive, chain: Chain, roots: Sequence[x509.Certificate] | None) -> Verification:
     about, blocks = archive.about, 0
-    findings, names = _contents(archive), archive.names("blocks")
+    findings, names = _check_contents(archive), archive.names("blocks")
     try:
         for number, name in enumerate(names):
             findings += chain.add(number, archive.content(name))
@@ -108,8 +109,8 @@ def _verify(archive: Archive, chain: Chain, roots: Sequence[x509.Certificate] | 
         return Verification(about, blocks, chain.transactions, findings=(*findings, broken.finding))
     if not blocks:
         return Verification(about, findings=tuple(findings))
-    findings += _roots(archive, chain, roots)
-    done = _recomputed(archive, derived_ledger(chain.ledger, about["chaincode"]))
+    findings += _check_roots(archive, chain, roots)
+    done = _recompute_rounds(archive, derived_ledger(chain.ledger, about["chaincode"]))
     return Verification(
         about=about,
         blocks=blocks,
@@ -124,8 +125,8 @@ def _verify(archive: Archive, chain: Chain, roots: Sequence[x509.Certificate] | 
     )
 
 
-def _contents(archive: Archive) -> list[Finding]:
-    """Return what belongs to no export, or is missing in this one."""
+def _check_contents(archive: Archive) -> list[Finding]:
+    """Return findings for unexpected and missing members of the archive."""
     findings, height = [], archive.about["height"]
     names = archive.names("blocks")
     if len(names) != height or names != [f"blocks/{number:08d}.block" for number in range(height)]:
@@ -140,7 +141,7 @@ def _contents(archive: Archive) -> list[Finding]:
     return findings
 
 
-def _roots(archive: Archive, chain: Chain, trusted: Sequence[x509.Certificate] | None) -> list[Finding]:
+def _check_roots(archive: Archive, chain: Chain, trusted: Sequence[x509.Certificate] | None) -> list[Finding]:
     own, listed = root_certificates(chain.roots), archive.names("certificates")
     findings = [
         Finding("certificate", Path(name).stem, "these are not the channel's root certificates", name)
@@ -150,7 +151,7 @@ def _roots(archive: Archive, chain: Chain, trusted: Sequence[x509.Certificate] |
     return findings if trusted is None else [*findings, *compared(chain.roots, trusted)]
 
 
-def _recomputed(archive: Archive, ledger: FLLedger) -> Recomputed:
+def _recompute_rounds(archive: Archive, ledger: FLLedger) -> Recomputed:
     with tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
         store, findings = BlobStore(Path(folder) / "blobs"), []
         for name in filter(_BLOB.fullmatch, archive.members):

@@ -1,4 +1,4 @@
-"""Networks to run on: started, watched and ended the same way whatever ledger stands below."""
+"""Start, monitor and stop a network, on Hyperledger Fabric or on the embedded ledger (devnet)."""
 
 from typing import TYPE_CHECKING
 

@@ -1,4 +1,4 @@
-"""One process of the chaincode `fl` for each organisation: every endorser executes its own."""
+"""Define the chaincode processes: each organisation runs its own, to endorse transactions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fabric_fl.network.program import Program
 def chaincode_programs(
     plan: Plan, registered_as: str, tls: Callable[[str], Mapping[str, str]] = lambda _: {}
 ) -> list[Program]:
-    """Return the chaincode process of every organisation here, but for those that somebody else runs.
+    """Return the chaincode process of each local organisation, unless it is run externally.
 
     Args:
         plan: The network.

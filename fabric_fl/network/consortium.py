@@ -1,4 +1,4 @@
-"""Who takes part: the contents of consortium.yaml, from which every engine makes its configuration."""
+"""Data classes for consortium.yaml: organisations, addresses and channel settings, which configure every engine."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ HOST_AND_PORT = rf"(?=[^:]{{1,253}}:){_LABEL}(\.{_LABEL})*:(0|[1-9][0-9]{{0,4}})
 
 
 def address_rule(text: str) -> str:
-    """Return which rule an address breaks, of those that people often break; "" if it is another one."""
+    """Return an explanation if an address has an underscore or is IPv6, two common mistakes; otherwise ""."""
     host = text.rpartition(":")[0]
     if "_" in host:
         return (
@@ -44,8 +44,8 @@ class Organisation:
     """A member: its peers (the first is its gateway), its CA and its chaincode process.
 
     Attributes:
-        orderers: Those that it runs itself; none where the orderers are an organisation of their own.
-        blobs: URL under which the others read its blobs, where that is not a directory beside theirs.
+        orderers: Orderers that it runs; empty if a separate organisation runs all orderers.
+        blobs: URL from which other members read its blobs; None if they share a file system.
     """
 
     name: str
@@ -83,7 +83,7 @@ class Versions:
 
 @dataclass(frozen=True)
 class Consortium:
-    """Who takes part. `orderers` is empty where organisations run orderers of their own."""
+    """A channel's organisations and settings. `orderers` is empty if the members run the orderers themselves."""
 
     organisations: tuple[Organisation, ...]
     orderers: tuple[Address, ...]
@@ -91,7 +91,7 @@ class Consortium:
     chaincode: str = "fl"
     endorsement: str = "majority"
     batch: Batch = field(default_factory=Batch)
-    fabric: Versions | None = None  # that of the programs found
+    fabric: Versions | None = None  # None: the version of the installed programs
 
     @classmethod
     def default(cls, organisations: int = 3) -> Self:
@@ -116,7 +116,7 @@ class Consortium:
 
     @property
     def ordering(self) -> tuple[Address, ...]:
-        """Every orderer, whoever runs it."""
+        """The addresses of all orderers, including those that members run."""
         return self.orderers + tuple(
             address for organisation in self.organisations for address in organisation.orderers
         )
@@ -139,7 +139,7 @@ class Consortium:
 
     @property
     def has_customary_ports(self) -> bool:
-        """Whether every address is one of `default`, on this machine, so that nobody has decided for a port."""
+        """Whether all addresses are the defaults on localhost, which means that the operator chose no ports."""
         return set(self.addresses().values()) <= set(self.default(len(self.organisations)).addresses().values())
 
     def on_free_ports(self) -> Self:
@@ -151,7 +151,7 @@ class Consortium:
         return self._with_free_ports(lambda address: address.port == 0)
 
     def where_free(self, is_free: Callable[[str, int], bool]) -> Self:
-        """Return the same consortium with a free port wherever another process listens."""
+        """Return the same consortium with a free port in place of each port that is in use."""
         return self._with_free_ports(lambda address: not is_free(address.host, address.port))
 
     def _with_free_ports(self, wanted: Callable[[Address], bool]) -> Self:

@@ -31,7 +31,7 @@ _OLDEST = (2, 5)
 _VERSION = r"(0|[1-9][0-9]{0,3})(\.(0|[1-9][0-9]{0,3})){2}"
 _MAX_BYTES = 99 * 1024 * 1024  # Fabric's own ceiling: what fits into one gRPC message
 _NAME = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"  # also a host name
-_URL = r"[a-z][a-z0-9+.-]*://[^\s@]+"  # no password: everybody has this file
+_URL = r"[a-z][a-z0-9+.-]*://[^\s@]+"  # no password: all members have this file
 _RESERVED_NAMES = {"devnet", "fabric", "logs", "orderer"}  # directories of .network, and the orderers' own
 
 
@@ -39,16 +39,16 @@ def load_consortium(path: Path) -> Consortium:
     """Read and check the file at `path`.
 
     Raises:
-        ConsortiumError: It names file, line and field.
+        ConsortiumError: The file is invalid. The message names file, line and field.
     """
     return _consortium(load(path, ConsortiumError))
 
 
 def read_consortium(text: str) -> Consortium:
-    """Read and check the text of such a file.
+    """Parse and check the text of a consortium.yaml.
 
     Raises:
-        ConsortiumError: It names line and field.
+        ConsortiumError: The text is invalid. The message names line and field.
     """
     return _consortium(loads(text, "consortium.yaml", ConsortiumError))
 
@@ -87,7 +87,7 @@ def _consortium(document: Field) -> Consortium:
 
 
 class _Addresses:
-    """Read addresses and refuse one that another field has."""
+    """Parses addresses, and rejects one that another field already uses."""
 
     def __init__(self) -> None:
         self._seen: dict[Address, str] = {}
@@ -102,10 +102,10 @@ class _Addresses:
         address = Address(host, int(port))
         if address.port > 65535:
             raise entry.error(f"expected {meaning}, found {text!r}")
-        there = Address("localhost" if host == "127.0.0.1" else host.lower(), address.port)
-        if address.port and there in self._seen:
-            raise entry.error(f"{address} is also that of {self._seen[there]}")
-        self._seen[there] = entry.path
+        normalised = Address("localhost" if host == "127.0.0.1" else host.lower(), address.port)
+        if address.port and normalised in self._seen:
+            raise entry.error(f"{address} is also that of {self._seen[normalised]}")
+        self._seen[normalised] = entry.path
         return address
 
 
@@ -169,7 +169,7 @@ def _versions(entry: Field) -> Versions:
 
 
 def _check_endorsement(consortium: Consortium, fields: Mapping[str, Field]) -> None:
-    """Refuse a signature policy that is not valid, names a stranger, or cannot be met by all together."""
+    """Reject a signature policy that is invalid, names a non-member, or cannot be satisfied."""
     if consortium.endorsement in _IMPLICIT:
         return
     try:

@@ -1,4 +1,4 @@
-"""The engine for one machine: devnet, one process that executes the contract, too."""
+"""The devnet engine: an embedded ledger for one machine, in a single process that also executes the contract."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ DEVNET = "devnet"
 _CONFIG = "devnet.json"
 _STATE = "devnet"
 _INSIDE = "inside:fl_chaincode.server:FLChaincode"  # in place of an address: devnet executes the contract itself
-_NAMING_ALL = ("all", "any")  # of these devnet makes a policy that names every member
+_POLICIES_NAMING_MEMBERS = ("all", "any")  # devnet expands these to a policy that lists every member
 _NONE: Mapping[str, Definition] = MappingProxyType({})
 _ROLES = "trainer,validator,coordinator,auditor,admin"
 
@@ -47,20 +47,20 @@ class DevnetEngine:
                 )
 
     def programs(self, plan: Plan, home: Home) -> list[Program]:
-        """Write devnet.json and return devnet."""
-        config, defined = home.root / _CONFIG, _defined(plan, home)
+        """Write devnet.json and return the devnet process."""
+        config, defined = home.root / _CONFIG, _previous_definitions(plan, home)
         text = json.dumps(render(plan, home, _chaincode(plan, defined), defined), indent=2, sort_keys=True) + "\n"
         write_whole(config, text, mode=PRIVATE)
         # devnet executes the contract itself, so nobody listens where Fabric's peers would reach it
         listens = {k: v for k, v in plan.consortium.addresses().items() if not k.endswith(".chaincode")}
-        # An earlier version wrote "inside" alone, which says the same: a devnet that runs is not started anew for
-        # it, and keeps the ledger that it has in memory.
+        # Earlier versions wrote plain "inside", which means the same. Hash that form, so that an upgrade does not
+        # restart a running devnet and lose its in-memory ledger.
         known = text.replace(_INSIDE, "inside")
         program = Program(
             name=DEVNET,
-            # the name that it was started by in earlier versions: for another one it would be started anew
+            # keep the module name of earlier versions: a changed command would cause a restart
             command=(sys.executable, "-m", "fabric_fl.devnet", config.name),
-            # with another configuration it is another program, which supervisord starts in the old one's place
+            # a changed configuration changes this digest, which makes supervisord restart the program
             environment={"DEVNET_CONFIG": hashlib.sha256(known.encode()).hexdigest()},
             listens=listens,
         )
@@ -78,9 +78,9 @@ class Definition:
     """A chaincode as devnet defines it.
 
     Attributes:
-        id: Identifies the version of our contract's rules; "" where nobody knows it.
-        sequence: How often it has been defined.
-        policy_changed: Whether its endorsement policy names other members now, which takes the next sequence.
+        id: Package ID, which identifies the version of the contract's rules; "" if unknown.
+        sequence: Sequence number of the definition.
+        policy_changed: Whether the members in its endorsement policy have changed, which needs a new sequence.
     """
 
     id: str
@@ -89,18 +89,18 @@ class Definition:
 
 
 def _chaincode(plan: Plan, known: Mapping[str, Definition]) -> Definition:
-    """Return our contract's definition for the rules that are installed: other rules are the next sequence."""
+    """Return the contract's definition, with the next sequence number if its rules or policy have changed."""
     wanted, defined = package(plan.consortium.chaincode, rules_digest()).id, known.get(plan.consortium.chaincode)
     if defined is None:
         return Definition(wanted, 1)
-    if plan.memory:  # an upgrade would start devnet anew, and with it the ledger
+    if plan.memory:  # an upgrade would restart devnet and lose the ledger
         return defined
-    # where others run processes of it, nobody knows of which rules they are
+    # the ID is empty if some processes are external, because their rules are unknown
     return Definition(wanted, defined.sequence + (defined.policy_changed or defined.id not in ("", wanted)))
 
 
-def _defined(plan: Plan, home: Home) -> dict[str, Definition]:
-    """Return what the last start has defined, by the chaincode's name."""
+def _previous_definitions(plan: Plan, home: Home) -> dict[str, Definition]:
+    """Return the chaincode definitions of the previous start, by name."""
     if not (plan.memory or (home.root / _STATE).exists()):
         return {}
     try:
@@ -108,7 +108,7 @@ def _defined(plan: Plan, home: Home) -> dict[str, Definition]:
     except FileNotFoundError:
         return {}
     members = tuple(organisation["msp_id"] for organisation in config["organisations"])
-    changed = plan.consortium.endorsement in _NAMING_ALL and members != plan.consortium.msp_ids
+    changed = plan.consortium.endorsement in _POLICIES_NAMING_MEMBERS and members != plan.consortium.msp_ids
     return {
         chaincode["name"]: Definition(chaincode.get("id", ""), chaincode["sequence"], changed)
         for chaincode in config["chaincodes"]
@@ -120,9 +120,9 @@ def render(plan: Plan, home: Home, chaincode: Definition, known: Mapping[str, De
 
     Args:
         plan: The network.
-        home: Its directory.
-        chaincode: Our contract's definition.
-        known: What the last start has defined.
+        home: The network's directory.
+        chaincode: Definition of the contract.
+        known: Chaincode definitions of the previous start, by name.
     """
     consortium = plan.consortium
     (orderer,) = consortium.ordering
@@ -156,7 +156,7 @@ def _chaincodes(plan: Plan, own: Definition, known: Mapping[str, Definition]) ->
     msp_ids = {organisation.name: organisation.msp_id for organisation in consortium.organisations}
     for external in plan.chaincodes:
         addresses.setdefault(external.name, {})[msp_ids[external.organisation]] = external.address
-    # only where all its processes are ours is it known what they register as
+    # the package ID is known only if none of the chaincode's processes is external
     foreign = {external.name for external in plan.chaincodes}
     others = {name: each.sequence + each.policy_changed for name, each in known.items()}
     return [

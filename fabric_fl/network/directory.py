@@ -1,4 +1,4 @@
-"""The directory of a network, .network by default, and what lies where in it."""
+"""Paths in a network's directory, which is .network by default."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ class Home:
 
     @property
     def record(self) -> Path:
-        """What was asked for and what was chosen, written by the first `up`."""
+        """Path of network.json, in which the first `up` records the requested and the chosen settings."""
         return self.root / "network.json"
 
     @property
     def programs(self) -> Path:
-        """Where Fabric's programs lay at the last `up`, written as in FABRIC_BIN, for shells that do not have it."""
+        """Path of the file that lists the folders of Fabric's programs at the last `up`, in FABRIC_BIN's format."""
         return self.root / "programs.txt"
 
     def program_folders(self) -> list[str]:
@@ -66,7 +66,7 @@ class Home:
         return self.root / name
 
     def command(self, *words: str) -> str:
-        """Return a `fabric-fl` command about this network, which runs as it stands from the present folder."""
+        """Return a `fabric-fl` command in backticks, with `--home` added unless this network is the default."""
         elsewhere = () if self.root == Path(".network").resolve() else ("--home", shown(self.root))
         return f"`{shlex.join(('fabric-fl', *words, *elsewhere))}`"
 
@@ -80,6 +80,6 @@ class Home:
 
 
 def shown(path: Path) -> str:
-    """Return a path as people write it: from the present folder, where it lies in it."""
+    """Return a path for display: relative to the working directory if it is inside it."""
     here = Path.cwd()
     return str(path.relative_to(here)) if path.is_relative_to(here) else str(path)

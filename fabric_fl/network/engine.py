@@ -1,4 +1,4 @@
-"""The ledgers that can stand below a network, and which one is taken."""
+"""Choose a network's engine, Hyperledger Fabric or devnet, and locate Fabric's programs."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from hlf.osutil import portability
 from hlf.osutil.atomic_write import write_whole
 
 FABRIC_PROGRAMS = ("peer", "orderer", "configtxgen", "osnadmin", "fabric-ca-server", "fabric-ca-client")
-# What is run once, and not by an image of Fabric's: its images hold the servers alone.
+# The command-line tools, which must be installed even with Docker: Fabric's images hold only the servers.
 CLIENT_PROGRAMS = ("peer", "configtxgen", "osnadmin")
 GET_FABRIC = "`fabric-fl network install` downloads Hyperledger Fabric"
 
 
 class Engine(Protocol):
-    """A ledger: it renders its configuration and says which programs make it up.
+    """A ledger implementation, which writes its configuration and lists the programs that must run.
 
     Attributes:
         name: fabric or devnet.
@@ -44,18 +44,18 @@ class Engine(Protocol):
     def bring_up(
         self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, tell: Callable[[str], None]
     ) -> None:
-        """Make `wanted`, what `programs` returned, run in the engine's order; `tell` is given lines for people."""
+        """Start the programs that `programs` returned, in the engine's order, and report progress through `tell`."""
 
 
 def choose_engine(
     asked: str | None, environ: Mapping[str, str] = os.environ, home: Home | None = None
 ) -> tuple[Engine, str]:
-    """Return the engine, and one line about what that means.
+    """Return the engine to use, and a sentence that explains the choice to the user.
 
     Args:
         asked: fabric or devnet; None leaves it to the variable ENGINE and then to what is installed.
         environ: Where ENGINE, FABRIC_RUNTIME, PATH and FABRIC_BIN are read.
-        home: The network that is to run, which may know from before where Fabric's programs lie.
+        home: The network's directory, which may record where Fabric's programs are.
 
     Raises:
         EngineError: The engine or the runtime that was asked for is not there. Setting FABRIC_BIN asks for Fabric.
@@ -130,7 +130,7 @@ def _folders(listed: str) -> list[Path]:
 
 
 def remember_programs(home: Home, environ: Mapping[str, str] = os.environ) -> None:
-    """Keep in which directories Fabric's programs lie, for commands on this network in a shell without FABRIC_BIN."""
+    """Record the folders of Fabric's programs in `home`, for later commands in a shell without FABRIC_BIN."""
     paths = (find_program(name, environ, home) for name in FABRIC_PROGRAMS)
     directories = dict.fromkeys(str(path.parent) for path in paths if path is not None)
     write_whole(home.programs, os.pathsep.join(directories))

@@ -1,4 +1,4 @@
-"""What starting, watching and ending a network can fail with.
+"""Errors of starting, monitoring and stopping a network.
 
 FabricFLError
 └── NetworkError

@@ -1,1 +1,1 @@
-"""The same programs in containers: Docker Compose in supervisord's place."""
+"""Run a network's programs in containers, with Docker Compose instead of supervisord."""

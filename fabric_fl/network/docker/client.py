@@ -16,13 +16,13 @@ _ANSWER_SECONDS = 20.0
 
 @dataclass(frozen=True)
 class Docker:
-    """Where the program lies."""
+    """Runs the `docker` executable at the path `program`."""
 
     program: Path
 
     @classmethod
     def find(cls, environ: Mapping[str, str] = os.environ) -> Docker:
-        """Return the program after it has answered.
+        """Find `docker` on PATH, and check that its daemon and Compose respond.
 
         Raises:
             DockerError: It is not there, its engine does not answer, or it has no Compose.
@@ -39,7 +39,7 @@ class Docker:
         return docker
 
     def run(self, *arguments: str, seconds: float = _ANSWER_SECONDS) -> str:
-        """Run a command of Docker's to its end and return what it printed to stdout.
+        """Run a Docker command and return its standard output.
 
         Raises:
             DockerError: It failed, or did not end in time.
@@ -62,8 +62,8 @@ class Docker:
         except OSError as error:
             raise DockerError(f"{shown} cannot be started: {error.strerror}") from error
         if done.returncode:
-            said = [line for line in f"{done.stdout}\n{done.stderr}".splitlines() if line.strip()]
-            raise DockerError(f"{shown}: {said[-1].strip() if said else f'exit code {done.returncode}'}")
+            lines = [line for line in f"{done.stdout}\n{done.stderr}".splitlines() if line.strip()]
+            raise DockerError(f"{shown}: {lines[-1].strip() if lines else f'exit code {done.returncode}'}")
         return done.stdout
 
     def has_image(self, image: str) -> bool:

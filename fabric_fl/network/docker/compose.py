@@ -27,11 +27,11 @@ _STATES = {"running": "RUNNING", "restarting": "BACKOFF", "created": "STARTING",
 
 
 class Compose:
-    """Talk to Docker about one network.
+    """Starts, inspects and stops one network's containers.
 
     Args:
         home: The network's directory.
-        docker: The program; None finds it at the first call.
+        docker: The Docker client; by default it is looked up on first use.
     """
 
     def __init__(self, home: Home, docker: Docker | None = None) -> None:
@@ -40,7 +40,7 @@ class Compose:
 
     @staticmethod
     def file(home: Home) -> Path:
-        """Where compose.yaml lies: there is one exactly where a network runs in Docker."""
+        """Return the path of compose.yaml, which exists only if the network runs in Docker."""
         return home.root / "compose.yaml"
 
     def is_running(self) -> bool:
@@ -64,7 +64,7 @@ class Compose:
         return ""
 
     def prepare(self, programs: Sequence[Program], tell: Callable[[str], None]) -> None:
-        """Have every image here before anything is started; `tell` is given a line for each that takes time.
+        """Build or pull all missing images, and report each through `tell`.
 
         Raises:
             DockerError: An image can be neither built nor pulled.
@@ -96,7 +96,7 @@ class Compose:
         """
         for program in programs:
             for path in program.container.writes if program.container is not None else ():
-                # made by Docker it would be root's
+                # if Docker created it, root would own it
                 make_private(self._home.root / path)
         write_whole(self.file(self._home), render(self._home, list(programs)), mode=PRIVATE)
         self._compose("up", "--detach", "--no-build", "--remove-orphans", seconds=_UP_SECONDS)
@@ -114,11 +114,11 @@ class Compose:
         self._compose("restart", "--timeout", str(STOP_SECONDS), name, seconds=_UP_SECONDS)
 
     def shutdown(self) -> None:
-        """End every container and remove it; what they wrote lies in the network's directory and stays."""
+        """Stop and remove all containers. Their data stays in the network's directory."""
         self._compose("down", "--timeout", str(STOP_SECONDS), "--remove-orphans", seconds=_UP_SECONDS)
 
     def log_command(self, name: str | None, lines: int, *, follow: bool) -> list[str]:
-        """Return the command that prints what the programs said.
+        """Return the command that prints the programs' logs.
 
         Raises:
             NoNetworkError: There is no such program.
@@ -146,8 +146,8 @@ class Compose:
         ).split()
 
     def _last_line(self, name: str) -> str:
-        said = self._compose("logs", "--no-color", "--no-log-prefix", "--tail", "1", name, seconds=20).strip()
-        return said.splitlines()[-1] if said else "it printed nothing"
+        output = self._compose("logs", "--no-color", "--no-log-prefix", "--tail", "1", name, seconds=20).strip()
+        return output.splitlines()[-1] if output else "it printed nothing"
 
 
 def _status(container: dict[str, Any]) -> ProcessStatus:

@@ -1,8 +1,8 @@
 """compose.yaml, rendered from the programs of a network.
 
-The containers share the host's network and find the network's directory where it lies outside: an address of
-consortium.yaml means the same to a peer in a container, to the channel's configuration and to a client, and Fabric's
-programs read the very files that they would read natively.
+The containers use the host's network, and mount the network's directory at the same path as on the host. So an address
+in consortium.yaml means the same to containers, clients and the channel's configuration, and Fabric's programs read the
+same files as they would natively.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _UNUSED = ("/etc/hyperledger/fabric", "/var/hyperledger")
 
 
 def project(home: Home) -> str:
-    """Return the name by which Docker tells this network's containers from all others."""
+    """Return the Compose project name of this network, derived from its directory."""
     return f"fabric-fl-{hashlib.sha256(os.fsencode(home.root)).hexdigest()[:12]}"
 
 
@@ -34,11 +34,11 @@ def render(home: Home, programs: list[Program]) -> str:
         for program in programs
         if program.container is not None
     }
-    return yaml.safe_dump(_literal({"name": project(home), "services": services}), sort_keys=False)
+    return yaml.safe_dump(_escape_dollars({"name": project(home), "services": services}), sort_keys=False)
 
 
 def build(dockerfile: Path) -> dict[str, str]:
-    """Return what an image is built from, in Compose's words."""
+    """Return the `build` section of a Compose service for a Dockerfile."""
     return {"context": str(dockerfile.parents[1]), "dockerfile": str(dockerfile)}
 
 
@@ -85,15 +85,15 @@ def _bind(home: Home, path: str, *, read_only: bool) -> dict[str, Any]:
         "source": there,
         "target": there,
         **({"read_only": True} if read_only else {}),
-        # what is missing is an error, not an empty directory of root's
+        # fail on a missing path, instead of creating an empty directory owned by root
         "bind": {"create_host_path": False},
     }
 
 
-def _literal(value: Any) -> Any:
+def _escape_dollars(value: Any) -> Any:
     """Double every dollar sign: a single one is a variable to Compose."""
     if isinstance(value, str):
         return value.replace("$", "$$")
     if isinstance(value, dict):
-        return {name: _literal(item) for name, item in value.items()}
-    return [_literal(item) for item in value] if isinstance(value, list) else value
+        return {name: _escape_dollars(item) for name, item in value.items()}
+    return [_escape_dollars(item) for item in value] if isinstance(value, list) else value

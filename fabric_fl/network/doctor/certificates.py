@@ -1,4 +1,4 @@
-"""Certificates that have ended or soon will."""
+"""Find certificates that have expired or will expire soon."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ _SOON = datetime.timedelta(days=30)
 
 
 def ending(root: Path, now: datetime.datetime, renew: str = "`fabric-fl network renew`") -> list[Finding]:
-    """Find certificates below `root` that have ended or end within 30 days.
+    """Find certificates below `root` that have expired or expire within 30 days.
 
     Args:
         root: The network's directory, or one organisation's folder.
-        now: With a time zone.
+        now: The current time, with a time zone.
         renew: The command that renews them.
     """
     findings = []
@@ -43,4 +43,4 @@ def _read(path: Path) -> list[x509.Certificate]:
         content = path.read_bytes()
         return x509.load_pem_x509_certificates(content) if b"BEGIN CERTIFICATE" in content else []
     except (OSError, ValueError):
-        return []  # gone meanwhile, or somebody's file that only looks like one
+        return []  # deleted meanwhile, or not a certificate

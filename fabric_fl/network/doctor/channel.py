@@ -38,13 +38,13 @@ def examine_channel(folder: str | Path) -> Iterator[Check]:
     config = ChannelConfig.from_config(channel, protoutil.unmarshal(configtx_pb2.Config, answer))
     anchors = Check("anchor peers", without_anchor_peers(config))
     yield anchors
-    for name, find in (("contract's definition", _undeployed), ("contract's process", _silent)):
+    for name, find in (("contract's definition", _check_definition), ("contract's process", _silent)):
         check = Check(name, find(profile))
         yield check
         if check.findings:
             return
     if not anchors.findings:
-        yield Check("endorsement", _unendorsed(profile))
+        yield Check("endorsement", _check_endorsement(profile))
 
 
 def without_anchor_peers(config: ChannelConfig) -> tuple[Finding, ...]:
@@ -60,7 +60,7 @@ def without_anchor_peers(config: ChannelConfig) -> tuple[Finding, ...]:
     )
 
 
-def _undeployed(profile: ConnectionProfile) -> tuple[Finding, ...]:
+def _check_definition(profile: ConnectionProfile) -> tuple[Finding, ...]:
     name, channel = profile.participant.chaincode, profile.participant.channel
     remedy = f"Install, approve and commit it, as step 4 of {_STEPS} shows."
     arguments = lifecycle_pb2.QueryChaincodeDefinitionArgs(name=name).SerializeToString()
@@ -91,7 +91,7 @@ def _silent(profile: ConnectionProfile) -> tuple[Finding, ...]:
     return ()
 
 
-def _unendorsed(profile: ConnectionProfile) -> tuple[Finding, ...]:
+def _check_endorsement(profile: ConnectionProfile) -> tuple[Finding, ...]:
     with connect(profile) as gateway:
         contract = gateway.network(profile.participant.channel).contract(profile.participant.chaincode)
         try:

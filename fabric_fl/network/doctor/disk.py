@@ -1,4 +1,4 @@
-"""Whether the disks that a network writes to have room."""
+"""Check the free space on the disks that a network writes to."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from fabric_fl.network.directory import shown
 from fabric_fl.network.doctor.finding import Finding
 
 _FULL = 90
-"""Per cent from which on a disk is worth a warning."""
-_FILLING = 80
-"""Per cent from which on it is worth one where old blobs are never deleted."""
+"""Disk usage from which a warning is given."""
+_FILLING_PERCENT = 80
+"""Disk usage from which a warning is given if old blobs are never deleted."""
 
 
 def never_cleared(
@@ -21,8 +21,8 @@ def never_cleared(
     """Find blob stores that keep everything although their disk is filling.
 
     Args:
-        stores: Directories of blobs that nobody deletes, by the participant.json that could say otherwise.
-        usage: Returns the bytes of a folder's disk: all, taken, free.
+        stores: Directories of blobs that are never deleted, by the participant.json that configures them.
+        usage: Returns the total, used and free bytes of a folder's disk.
     """
     findings = []
     for file, store in stores.items():
@@ -30,7 +30,7 @@ def never_cleared(
             continue
         total, _, free = usage(store)
         percent = 100 * (total - free) // total if total else 0
-        if percent >= _FILLING:
+        if percent >= _FILLING_PERCENT:
             findings.append(
                 Finding(
                     f"the disk of {shown(store)} is {percent}% full, and its blobs are never deleted",
@@ -41,11 +41,11 @@ def never_cleared(
 
 
 def filling(places: Iterable[Path], usage: Callable[[Path], tuple[int, int, int]] = shutil.disk_usage) -> list[Finding]:
-    """Find disks of which nine tenths or more are taken.
+    """Find disks that are at least 90% full.
 
     Args:
-        places: Folders that are written to; those on one disk are one finding.
-        usage: Returns the bytes of a folder's disk: all, taken, free.
+        places: Folders that are written to. Those on the same disk give one finding.
+        usage: Returns the total, used and free bytes of a folder's disk.
     """
     findings: dict[int, Finding] = {}
     for place in places:

@@ -1,4 +1,4 @@
-"""One thing that is wrong."""
+"""`Finding`: a problem that `fabric-fl doctor` reports, with its remedy."""
 
 from __future__ import annotations
 

@@ -40,8 +40,8 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
     Args:
         ledger: The contract.
         msp_id: The organisation.
-        folder: Its folder, for `--profile`.
-        private: Its private folder. A job that has never run from this folder is not reported.
+        folder: The organisation's folder, for `--profile`.
+        private: The organisation's private folder. A job that has never run from this folder is not reported.
     """
     from fabric_fl._command_text import command_line
     from fabric_fl.jobs.exit_status import read_exit_status

@@ -1,4 +1,4 @@
-"""What the network itself says: heights, orderers, approvals, clocks, endorsement."""
+"""Health checks of a running network: block heights, Raft quorum, chaincode approvals, clocks and endorsement."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ from hlf.osutil import http_client
 from hlf.profile import ConnectionProfile
 
 _SKEW_SECONDS = 60.0  # Fabric itself refuses proposals from 15 minutes on
-_BLOCKS = 10
+_MAX_LAG_BLOCKS = 10
 
 
 def behind(heights: Mapping[str, int]) -> list[Finding]:
-    """Find peers whose chain is more than some blocks shorter than the longest.
+    """Find peers that lag more than 10 blocks behind the longest chain.
 
     Args:
-        heights: By peer.
+        heights: Block height by peer name.
     """
     top = max(heights.values(), default=0)
     return [
@@ -46,7 +46,7 @@ def behind(heights: Mapping[str, int]) -> list[Finding]:
             "Wait a little; if it stays behind, its log says why it does not get blocks from the orderers.",
         )
         for name, height in heights.items()
-        if top - height > _BLOCKS
+        if top - height > _MAX_LAG_BLOCKS
     ]
 
 
@@ -72,7 +72,7 @@ def silent(
     """Find gateways through which not every organisation endorses.
 
     Args:
-        problems: "" or what went wrong, by organisation.
+        problems: Error message by organisation; "" if its gateway works.
         home: The network's directory; .network by default.
         others: The organisations on other machines that have approved the contract.
         answering: The names of the peers that answer when they are asked directly.
@@ -110,7 +110,7 @@ def without_quorum(metrics: Mapping[str, Mapping[str, float]], home: Home) -> li
     """Find orderers that have no leader, or know that other orderers are missing.
 
     Args:
-        metrics: By orderer, as `orderers` returns them.
+        metrics: Metrics by orderer name, as `orderers` returns them.
         home: The network's directory.
     """
     findings = []
@@ -129,7 +129,7 @@ def without_quorum(metrics: Mapping[str, Mapping[str, float]], home: Home) -> li
 
 
 def skewed(clocks: Mapping[str, datetime.datetime], now: datetime.datetime) -> list[Finding]:
-    """Find servers whose clock is apart from this machine's by more than a minute."""
+    """Find servers whose clock differs from this machine's by more than a minute."""
     return [
         Finding(
             f"the clock of {name} is {abs((clock - now).total_seconds()):.0f} s apart from this machine's",
@@ -142,7 +142,7 @@ def skewed(clocks: Mapping[str, datetime.datetime], now: datetime.datetime) -> l
 
 
 def heights(home: Home, plan: Plan) -> dict[str, int]:
-    """Return the height of each peer's chain, whosever it is; those that do not answer are left out."""
+    """Return the block height of every peer of the channel that responds, by name."""
     channel = plan.consortium.channel
     known: dict[str, int] = {}
     for organisation in plan.organisations:
@@ -160,7 +160,7 @@ def heights(home: Home, plan: Plan) -> dict[str, int]:
 
 
 def approvals(home: Home, plan: Plan) -> dict[str, bool]:
-    """Return who has approved the committed definition, as the first gateway that answers says."""
+    """Return, by MSP ID, whether each organisation has approved the committed chaincode definition."""
     return committed_definition(home, plan)[1]
 
 
@@ -186,12 +186,12 @@ def clocks(home: Home, plan: Plan) -> dict[str, datetime.datetime]:
         elif organisation.blobs and organisation.blobs.startswith(("http://", "https://")):
             servers[f"{organisation.name}'s blob server"] = f"{organisation.blobs.rstrip('/')}/{NO_BLOB}", None
     with ThreadPoolExecutor(max(1, len(servers))) as pool:
-        leads = dict(zip(servers, pool.map(lambda server: _lead(*server), servers.values()), strict=True))
+        leads = dict(zip(servers, pool.map(lambda server: _clock_offset(*server), servers.values()), strict=True))
     now = datetime.datetime.now(datetime.UTC)
     return {name: now + lead for name, lead in leads.items() if lead is not None}
 
 
-def _lead(url: str, context: ssl.SSLContext | None) -> datetime.timedelta | None:
+def _clock_offset(url: str, context: ssl.SSLContext | None) -> datetime.timedelta | None:
     """Return how far a web server's clock is ahead of this machine's; None if the server does not report its time."""
     try:
         try:

@@ -1,4 +1,4 @@
-"""Endorsement policies that nobody can meet."""
+"""Check that the endorsement policy can be satisfied."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _REMEDY = "Correct endorsement in network/consortium.yaml; only peers of its org
 
 
 def unmeetable(consortium: Consortium) -> list[Finding]:
-    """Find out whether all peers of all organisations together could satisfy the policy.
+    """Return a finding unless all peers of all organisations together satisfy the endorsement policy.
 
     An identity counts once, as in Fabric: a policy that names one organisation twice needs two of its peers.
     """

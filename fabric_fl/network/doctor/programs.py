@@ -1,4 +1,4 @@
-"""Fabric's programs: there, and of one version."""
+"""Check that Fabric's programs are installed and belong to one release."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def missing(
 
 
 def silent_docker(environ: Mapping[str, str]) -> list[Finding]:
-    """Find out whether Docker does not answer, or has no Compose."""
+    """Return a finding if Docker does not respond or lacks Compose."""
     try:
         Docker.find(environ)
     except DockerError as error:
@@ -39,27 +39,31 @@ def silent_docker(environ: Mapping[str, str]) -> list[Finding]:
 
 
 def versions_apart(environ: Mapping[str, str], home: Home | None = None) -> list[Finding]:
-    """Find programs of Fabric's that are of another version than the peer, or too old."""
+    """Find Fabric programs that are too old, or whose minor version differs from the peer's."""
     versions = {
         name: version(path) for name in FABRIC_PROGRAMS if (path := find_program(name, environ, home)) is not None
     }
-    own = {name: said for name, said in versions.items() if said and not name.startswith("fabric-ca-")}
+    fabric_versions = {
+        name: release for name, release in versions.items() if release and not name.startswith("fabric-ca-")
+    }
     findings = [
-        Finding(f"{name} is from Fabric {_text(said)}, which is too old", "Fabric 2.5 or newer is required.")
-        for name, said in own.items()
-        if said[:2] < (2, 5)
+        Finding(f"{name} is from Fabric {_text(release)}, which is too old", "Fabric 2.5 or newer is required.")
+        for name, release in fabric_versions.items()
+        if release[:2] < (2, 5)
     ]
-    peer = own.get("peer")
+    peer = fabric_versions.get("peer")
     findings += [
-        Finding(f"{name} is from Fabric {_text(said)}, but peer is from {_text(peer)}", "Use programs of one release.")
-        for name, said in own.items()
-        if peer and said[:2] != peer[:2]
+        Finding(
+            f"{name} is from Fabric {_text(release)}, but peer is from {_text(peer)}", "Use programs of one release."
+        )
+        for name, release in fabric_versions.items()
+        if peer and release[:2] != peer[:2]
     ]
     return findings
 
 
 def version(path: Path) -> tuple[int, ...]:
-    """Return the version that a program says; empty where it says none."""
+    """Return the version that a program prints, or an empty tuple if it prints none."""
     argument = _VERSION_ARGUMENT.get(path.name, "version")
     if argument is None:
         return ()
@@ -67,8 +71,8 @@ def version(path: Path) -> tuple[int, ...]:
         done = subprocess.run([path, argument], capture_output=True, text=True, timeout=_SECONDS, check=False)
     except (OSError, subprocess.TimeoutExpired):
         return ()
-    said = re.search(r"Version: v?(\d+)\.(\d+)\.(\d+)", done.stdout + done.stderr)
-    return tuple(map(int, said.groups())) if said else ()
+    match = re.search(r"Version: v?(\d+)\.(\d+)\.(\d+)", done.stdout + done.stderr)
+    return tuple(map(int, match.groups())) if match else ()
 
 
 def _text(version_: tuple[int, ...]) -> str:

@@ -1,4 +1,4 @@
-"""All checks in an order in which the first problem explains the later ones."""
+"""Run all checks of `fabric-fl doctor`, ordered so that causes come before their consequences."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ from hlf.profile import ConnectionProfile, ParticipantFile
 
 @dataclass(frozen=True)
 class Check:
-    """What was looked at, and what is wrong with it."""
+    """The name of a check, and the problems that it found."""
 
     name: str
     findings: tuple[Finding, ...]
 
 
 def examine(home: str | Path = ".network") -> Iterator[Check]:
-    """Yield check after check.
+    """Run the checks on a local network, and yield the result of each.
 
     Raises:
         NoNetworkError: There is no network in `home`.
@@ -92,7 +92,7 @@ def _stores(place: Home, plan: Plan) -> list[Finding]:
 
 
 def _participants(place: Home, plan: Plan) -> dict[Path, ParticipantFile]:
-    """Return what the participants of this machine's organisations are told, by file."""
+    """Return the settings of each local organisation, by the path of its participant.json."""
     participants = {}
     for organisation in plan.organisations:
         folder = place.organisation(organisation.name)

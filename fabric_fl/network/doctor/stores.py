@@ -1,4 +1,4 @@
-"""Whether the participants of this machine can read everybody's blobs."""
+"""Check that the organisations on this machine can read all members' blob stores."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from fabric_fl.network.doctor.finding import Finding
 from hlf.profile import ParticipantFile
 
 NO_BLOB = "0" * 64
-"""No blob has this digest; a store that answers says so."""
-_AT_ONCE = 16
+"""A digest that no blob has, used to probe whether a store responds."""
+_MAX_THREADS = 16
 
 
 def unnamed(participants: Mapping[Path, ParticipantFile], members: Sequence[str], home: Home) -> list[Finding]:
-    """Find members of whom a participant does not know where their blobs are read.
+    """Find members whose blob store is missing from a local organisation's participant.json.
 
     Args:
-        participants: What this machine's organisations are told, by file.
+        participants: Settings of each local organisation, by the path of its participant.json.
         members: The consortium's MSP ids.
         home: The network's directory.
     """
@@ -38,11 +38,11 @@ def unnamed(participants: Mapping[Path, ParticipantFile], members: Sequence[str]
 
 
 def silent(participants: Mapping[Path, ParticipantFile], members: Sequence[str], home: Home) -> list[Finding]:
-    """Ask each store of a member for a blob that does not exist; find those that cannot tell.
+    """Find blob stores that fail when asked for a blob that does not exist.
 
     Args:
-        participants: As `unnamed`.
-        members: As `unnamed`; who has left is not asked.
+        participants: Settings of each local organisation, by the path of its participant.json.
+        members: MSP IDs of the current members.
         home: The network's directory, in which a store is made when something is first published.
     """
 
@@ -62,7 +62,7 @@ def silent(participants: Mapping[Path, ParticipantFile], members: Sequence[str],
         for member in members
         if member in {settings.msp_id, *settings.stores}
     ]
-    with ThreadPoolExecutor(_AT_ONCE) as pool:
+    with ThreadPoolExecutor(_MAX_THREADS) as pool:
         return [finding for finding in pool.map(lambda question: ask(*question), questions) if finding is not None]
 
 

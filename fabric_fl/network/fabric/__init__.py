@@ -1,1 +1,1 @@
-"""Hyperledger Fabric's own programs, run natively: everything that they read is rendered from consortium.yaml."""
+"""Run a network on Hyperledger Fabric's programs, with all configuration generated from consortium.yaml."""

@@ -1,9 +1,9 @@
-"""What organisations on different machines give each other before their channel is there; nothing in it is secret.
+"""The public certificates and genesis block that organisations exchange to set up a channel across machines.
 
-An organisation's part says who it is: the root of its certificates, and the TLS certificates of its orderers, which
-stand in the channel's configuration. The founder's also holds the channel's first block, which nobody has to believe:
-every other founder renders the configuration from consortium.yaml and the parts, and accepts the block only if both are
-equal. A newcomer cannot do that, because the channel may have changed since, and checks the founders' certificates.
+An organisation's *part* holds its root certificate and its orderers' TLS certificates, which go into the channel's
+configuration. The first organisation's bundle also holds the genesis block. It is not taken on trust: every other
+founder renders the configuration from consortium.yaml and the parts, and accepts the block only if both are equal. A
+newcomer cannot do that, because the channel may have changed since, and checks the founders' certificates.
 """
 
 from __future__ import annotations
@@ -36,20 +36,20 @@ SCHEMA = 1
 
 
 def lacking(topology: Topology, layout: Layout) -> list[str]:
-    """Return the organisations whose part is not here, neither made nor received."""
+    """Return the organisations whose certificates have been neither created nor imported on this machine."""
     return [authority.organisation for authority in topology.authorities if not _is_known(authority, topology, layout)]
 
 
 def founds(plan: Plan) -> bool:
-    """Tell whether the channel's first block is made here: by the first organisation of consortium.yaml."""
+    """Return whether this machine creates the genesis block, as that of the first organisation in consortium.yaml."""
     return not plan.here or plan.consortium.organisations[0].name in plan.here
 
 
 def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
-    """Return what the others need of the organisations here, as a JSON document.
+    """Return the bundle of the local organisations, as a JSON document.
 
     Raises:
-        ExchangeError: This machine's part is not made yet, or there is nobody to give it to.
+        ExchangeError: The certificates do not exist yet, or all organisations run on this machine.
     """
     if not plan.here:
         raise ExchangeError(
@@ -74,10 +74,10 @@ def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
 
 
 def unpack(content: bytes, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> list[str]:
-    """Take what another machine packed; return the organisations that it holds.
+    """Import another machine's bundle, and return the names of the organisations in it.
 
     Raises:
-        ExchangeError: It does not fit this network, or something else is here under that name.
+        ExchangeError: The bundle does not fit this network, or conflicts with files that were imported before.
     """
     document = _read(content)
     if document["consortium"] != _digest(plan):
@@ -97,7 +97,7 @@ def unpack(content: bytes, plan: Plan, topology: Topology, layout: Layout, tools
 
 
 def fingerprint(content: bytes) -> str:
-    """Return what two people compare who have the same file."""
+    """Return a file's SHA-256 digest in groups of four digits, for two people to compare."""
     digest = hashlib.sha256(content).hexdigest()
     return " ".join(digest[index : index + 4] for index in range(0, 64, 4))
 
@@ -124,7 +124,7 @@ def part_of(authority: Authority, topology: Topology, layout: Layout) -> dict[st
 
 
 def _digest(plan: Plan) -> str:
-    """Return the digest of what all must agree on before there is a channel."""
+    """Return the digest of the consortium's settings, which must be equal on all machines."""
     agreed = plan.consortium.to_json()
     agreed.pop("fabric", None)  # machines may be upgraded one after the other
     return hashlib.sha256(json.dumps(agreed, sort_keys=True).encode()).hexdigest()
@@ -151,12 +151,12 @@ def _read(content: bytes) -> dict[str, Any]:
 
 
 def keep(part: Mapping[str, Any], topology: Topology, layout: Layout, *, is_current: bool = True) -> None:
-    """Write down what another organisation shares.
+    """Validate and store another organisation's certificates.
 
     Args:
-        part: As `part_of` returns it.
+        part: The certificates, as `part_of` returns them.
         topology: The network's nodes.
-        layout: Where their files are.
+        layout: Paths of the nodes' files.
         is_current: Whether the part comes from its owner. Another member passes on the copy that it once received, in
             which the orderers' certificates may have expired: their owner renews them with the same key.
 

@@ -1,4 +1,4 @@
-"""fabric-ca-server-config.yaml."""
+"""Generate the configuration file of a Fabric CA, fabric-ca-server-config.yaml."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def render(authority: Authority, secret: str) -> str:
 
     Args:
         authority: The CA.
-        secret: What its registrar, the only identity that it knows at first, enrols with.
+        secret: Enrolment secret of its registrar, the bootstrap identity.
     """
     return yaml.safe_dump(
         {

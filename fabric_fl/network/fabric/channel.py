@@ -32,8 +32,8 @@ class Admission:
         tools: Fabric's programs.
         channel: The channel's name.
         home: The network's directory.
-        deadline: By `time.monotonic`.
-        died: Says which program cannot start, "" while all can.
+        deadline: Time by `time.monotonic` at which to give up.
+        died: Returns a message about a program that cannot start, or "" if there is none.
     """
 
     def __init__(self, tools: Tools, channel: str, home: Home, deadline: float, died: Callable[[], str]) -> None:
@@ -45,10 +45,10 @@ class Admission:
         self._died = died
 
     def orderer(self, orderer: Orderer) -> None:
-        """Have an orderer serve the channel, unless it does.
+        """Join an orderer to the channel, unless it has joined already.
 
         Raises:
-            NotReadyError: It did not in time.
+            NotReadyError: It did not join before the deadline.
         """
 
         def join() -> str:
@@ -64,10 +64,10 @@ class Admission:
         until_it_works(join, self._deadline, self._died)
 
     def peer(self, peer: Peer) -> None:
-        """Have a peer join the channel, unless it is there.
+        """Join a peer to the channel, unless it has joined already.
 
         Raises:
-            NotReadyError: It did not in time.
+            NotReadyError: It did not join before the deadline.
         """
         environment = admin_environment(self._home, peer)
 
@@ -83,11 +83,11 @@ class Admission:
         """Return how many blocks the channel has, as the first orderer that answers says.
 
         Args:
-            peer: As whose administrator to ask.
-            topology: Whose orderers.
+            peer: The peer whose administrator makes the request.
+            topology: The network's nodes, whose orderers are asked in turn.
 
         Raises:
-            NotReadyError: None did in time.
+            NotReadyError: No orderer answered before the deadline.
         """
         orderers = itertools.cycle(topology.orderers)
         environment = admin_environment(self._home, peer)
@@ -122,7 +122,7 @@ class Admission:
         """
         environment = admin_environment(self._home, peer)
         fetched = 0
-        progress = told = time.monotonic()
+        last_progress = last_report = time.monotonic()
         while True:
             patience = _STALLED_SECONDS
             try:
@@ -130,23 +130,23 @@ class Admission:
             except ToolError as error:
                 if dead := self._died():
                     raise NotReadyError(dead) from error
-                now, why = int(reported() or 0), f": {error.message}"
-                if not now and _NOT_A_MEMBER_YET in error.output:  # its progress cannot be seen
+                current_height, why = int(reported() or 0), f": {error.message}"
+                if not current_height and _NOT_A_MEMBER_YET in error.output:  # its progress cannot be seen
                     patience += height * _SECONDS_PER_BLOCK
             else:
-                now, why = json.loads(answer.partition("Blockchain info:")[2])["height"], ""
-                if now >= height:
+                current_height, why = json.loads(answer.partition("Blockchain info:")[2])["height"], ""
+                if current_height >= height:
                     return
             moment = time.monotonic()
-            if now > fetched:
-                fetched, progress = now, moment
-            if moment > progress + patience:
+            if current_height > fetched:
+                fetched, last_progress = current_height, moment
+            if moment > last_progress + patience:
                 raise NotReadyError(
                     f"{peer.name} has {fetched} of the channel's {height} blocks and gets no more{why}",
                     remedy=f"{self._home.command('network', 'logs', peer.name)} shows why. Then repeat this command.",
                 )
-            if moment > told + _TELL_SECONDS:
-                told = moment
+            if moment > last_report + _TELL_SECONDS:
+                last_report = moment
                 count = f"it has {fetched} of {height}" if fetched else f"there are {height}"
                 tell(f"{peer.name} fetches the channel's blocks: {count}.")
             time.sleep(_PAUSE_SECONDS)

@@ -1,4 +1,4 @@
-"""Proposals to change a channel, which its members' administrators sign with Fabric's own `peer` program."""
+"""Create unsigned channel configuration updates, which administrators sign with Fabric's `peer` program."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from hlf.ca import CAClient
 
 
 class ChannelChange:
-    """What can be proposed on the machine of a member.
+    """Creates configuration updates on a member's machine.
 
     Args:
-        home: Its network's directory.
+        home: The network's directory.
 
     Raises:
         NoNetworkError: There is no network in `home`.
-        EngineError: It is not one of Fabric's, or Fabric's programs are not found.
+        EngineError: The network does not run on Fabric, or Fabric's programs are not found.
     """
 
     def __init__(self, home: str | Path = ".network") -> None:
@@ -35,7 +35,7 @@ class ChannelChange:
         self._layout, self._topology = network.layout, network.topology
 
     def revoke(self, organisation: str, enrollment_id: str) -> bytes:
-        """Revoke an identity at its organisation's CA, and propose the CA's list of all that it revoked.
+        """Revoke an identity at its organisation's CA, and propose the CA's new certificate revocation list (CRL).
 
         A revocation that was interrupted is completed when it is repeated.
 
@@ -53,7 +53,7 @@ class ChannelChange:
         client = CAClient(described, authority.msp_id, timeout=30)
         registrar = client.enroll(*described.registrar)
         revoked = client.revoke(registrar, enrollment_id, crl=True)
-        # a CA gives no list where it had nothing left to revoke: an earlier call got that far
+        # after an interrupted call there is nothing left to revoke, and the CA returns no CRL
         crl = revoked.crl or client.generate_crl(registrar)
         return self._propose(configupdate.revoke(authority.msp_id, crl))
 
@@ -61,7 +61,7 @@ class ChannelChange:
         """Propose a new member, which consortium.yaml names and whose part was imported.
 
         Raises:
-            NetworkError: It is not known here yet.
+            NetworkError: Its certificates have not been imported yet.
         """
         if organisation in bootstrap_bundle.lacking(self._topology, self._layout):
             raise NetworkError(

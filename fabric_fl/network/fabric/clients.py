@@ -1,4 +1,4 @@
-"""Each organisation's folder for its clients, as on every other engine."""
+"""Write the folder with each organisation's connection profile, in the same form as on devnet."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from hlf.clientfiles import Authority, Member, Server, extend_path, write_client
 
 
 def write_folders(consortium: Consortium, topology: Topology, home: Home, own: Sequence[str]) -> None:
-    """Write `.network/<organisation>` for each of `own`; only there is that organisation's registrar's secret told."""
+    """Write `.network/<organisation>` for each of `own`. Each folder holds only its own CA registrar's secret."""
     layout = Layout.of(home)
     names = [organisation.name for organisation in consortium.organisations]
     for name in own:

@@ -1,7 +1,7 @@
-"""Changing who belongs to a channel of Fabric: each member computes the change itself, and signs what it computed.
+"""Add and remove members of a Fabric channel: each member computes the configuration update itself, and signs it.
 
-The signatures are those that `peer channel signconfigtx` makes. They lie on the ledger until the channel's policy is
-satisfied; then any member's administrator sends them to an orderer.
+The signatures are those that `peer channel signconfigtx` makes. They are collected on the ledger until the channel's
+policy is satisfied; then any member's administrator sends them to an orderer.
 """
 
 from __future__ import annotations
@@ -38,14 +38,14 @@ _SECONDS = 60.0
 
 
 class ChannelMembers:
-    """Who belongs to the channel, for the administrator of a member.
+    """Reads and changes the channel's membership as the administrator of one member.
 
     Args:
         home: The directory of the member's network.
 
     Raises:
         NoNetworkError: There is no network in `home`.
-        EngineError: It is not one of Fabric's, or Fabric's programs are not found.
+        EngineError: The network does not run on Fabric, or Fabric's programs are not found.
     """
 
     def __init__(self, home: Path) -> None:
@@ -65,8 +65,8 @@ class ChannelMembers:
 
         Args:
             now: The channel's present configuration.
-            newcomer: As it is to stand in consortium.yaml.
-            root: The root of its certificates, in PEM.
+            newcomer: The organisation's future entry in consortium.yaml.
+            root: Its root certificate, in PEM.
 
         Raises:
             ExchangeError: That is not the certificate of an authority.
@@ -74,7 +74,7 @@ class ChannelMembers:
         network = self._network
         consortium = network.plan.consortium
         grown = dataclasses.replace(consortium, organisations=(*consortium.organisations, newcomer))
-        # in a copy: what is asked for and refused must leave nothing behind
+        # work in a copy, so that a declined request leaves no files behind
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             layout = Layout(Path(folder))
             _copy_public(network.layout, layout, network.topology)
@@ -129,12 +129,12 @@ def completed(
 
     Args:
         now: The channel's present configuration.
-        change: What was signed.
-        signatures: As `sign` gives them. Those of another change are left out.
+        change: The serialised configuration update.
+        signatures: Signatures as `sign` returns them. Those of another update are ignored.
     """
     signed = configtx_pb2.ConfigUpdateEnvelope(config_update=change)
     signed.signatures.extend(
-        signature for text in signatures.values() if (signature := _valid(text, change)) is not None
+        signature for text in signatures.values() if (signature := _verified_signature(text, change)) is not None
     )
     try:
         apply_update(now, signed, SignatureCache(now.msps))
@@ -153,11 +153,11 @@ def sign(change: bytes, administrator: SigningIdentity) -> str:
 
 
 def is_signed(text: str, change: bytes) -> bool:
-    """Tell whether a signature belongs to a change: the channel may have changed since it was made."""
-    return _valid(text, change) is not None
+    """Return whether a signature is valid for an update. It is not if the channel has changed since it was made."""
+    return _verified_signature(text, change) is not None
 
 
-def _valid(text: str, change: bytes) -> configtx_pb2.ConfigSignature | None:
+def _verified_signature(text: str, change: bytes) -> configtx_pb2.ConfigSignature | None:
     try:
         signature = configtx_pb2.ConfigSignature.FromString(base64.b64decode(text, validate=True))
         creator = common_pb2.SignatureHeader.FromString(signature.signature_header).creator
@@ -168,12 +168,12 @@ def _valid(text: str, change: bytes) -> configtx_pb2.ConfigSignature | None:
 
 
 def part_of_newcomer(newcomer: Organisation, root: str) -> dict[str, Any]:
-    """Return what `bootstrap_bundle.keep` takes of an organisation without orderers."""
+    """Return the argument `part` of `bootstrap_bundle.keep` for an organisation without orderers."""
     return {"organisation": newcomer.name, "msp_id": newcomer.msp_id, "root": root, "orderers": {}}
 
 
 def _copy_public(layout: Layout, to: Layout, topology: Topology) -> None:
-    """Copy what configtxgen reads of a network: certificates alone."""
+    """Copy the certificates that configtxgen reads, without any keys."""
     for authority in topology.authorities:
         shutil.copytree(layout.msp(authority.organisation), to.msp(authority.organisation))
     for orderer in topology.orderers:

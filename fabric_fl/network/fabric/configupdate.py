@@ -1,10 +1,10 @@
-"""A change of a channel's configuration: who belongs to it, which certificates count.
+"""Compute channel configuration updates: admit or remove a member, revoke or renew certificates.
 
 `changed` makes a change in the configuration itself. `update` writes the difference in the form that
 `peer channel signconfigtx` and `update` take.
 
 References:
-    Fabric's documentation, *Updating a channel configuration*; what is made here its `common/configtx` checks.
+    Fabric's documentation, *Updating a channel configuration*. Fabric checks these updates in `common/configtx`.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def config_of(block: bytes) -> configtx_pb2.Config:
 
 
 def changed(config: configtx_pb2.Config, change: Change) -> configtx_pb2.Config:
-    """Return a configuration after a change; the one that was given stays as it is."""
+    """Return a copy of a configuration with a change applied."""
     copy = configtx_pb2.Config()
     copy.CopyFrom(config)
     change(copy)
@@ -71,11 +71,11 @@ def revoke(msp_id: str, crl: bytes) -> Change:
 
 
 def admit(msp_id: str, described: configtx_pb2.Config) -> Change:
-    """Take an organisation in as a member, as another configuration describes it.
+    """Return a change that adds an organisation, copying its definition from another configuration.
 
     Args:
         msp_id: The organisation.
-        described: What configtxgen makes of the consortium that it belongs to.
+        described: Configuration that configtxgen generated for a consortium that includes the organisation.
     """
 
     def change(config: configtx_pb2.Config) -> None:
@@ -118,7 +118,7 @@ def dismiss(msp_id: str) -> Change:
 
 
 def renew_orderer(host: str, port: int, certificate: bytes) -> Change:
-    """Have the others know an orderer by a new TLS certificate (PEM)."""
+    """Return a change that replaces an orderer's TLS certificate (PEM) in the list of Raft consenters."""
 
     def change(config: configtx_pb2.Config) -> None:
         with _consenters(config) as consenters:
@@ -133,7 +133,7 @@ def renew_orderer(host: str, port: int, certificate: bytes) -> Change:
 
 @contextmanager
 def _consenters(config: configtx_pb2.Config) -> Iterator[Sequence[configuration_pb2.Consenter]]:
-    """Yield the orderers as the configuration lists them, and write back what is made of them."""
+    """Yield the Raft consenters for editing, and write them back into the configuration afterwards."""
     value = config.channel_group.groups[_ORDERING].values["ConsensusType"]
     consensus = orderer_pb2.ConsensusType.FromString(value.value)
     metadata = configuration_pb2.ConfigMetadata.FromString(consensus.metadata)
@@ -155,7 +155,7 @@ def _groups_of(config: configtx_pb2.Config, msp_id: str) -> Iterator[configtx_pb
 
 
 def difference(channel: str, before: configtx_pb2.Config, after: configtx_pb2.Config) -> bytes:
-    """Return what administrators sign: the same bytes on every machine for the same change.
+    """Return the serialised `ConfigUpdate` that administrators sign. It is the same on every machine.
 
     Raises:
         NetworkError: There is nothing to change.
@@ -176,7 +176,7 @@ def update(channel: str, before: configtx_pb2.Config, after: configtx_pb2.Config
 
 
 def transaction(channel: str, signed: configtx_pb2.ConfigUpdateEnvelope) -> bytes:
-    """Return what `peer channel signconfigtx` and `update` take."""
+    """Wrap a configuration update in the envelope that `peer channel signconfigtx` and `update` read."""
     header = common_pb2.ChannelHeader(type=common_pb2.CONFIG_UPDATE, channel_id=channel)
     payload = common_pb2.Payload(
         header=common_pb2.Header(channel_header=header.SerializeToString()),

@@ -1,4 +1,4 @@
-"""What each organisation's peers are told of its chaincode processes: address, roots, and the key that they show."""
+"""Write the connection files with which peers reach their chaincode processes: address and TLS credentials."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _DIAL_TIMEOUT = "5s"
 
 
 def write_trusted(name: str, organisation: Organisation, layout: Layout) -> None:
-    """Write how its peers reach an organisation's own process of ours: each side shows its certificate."""
+    """Write the connection file for an organisation's own contract process, with mutual TLS."""
     client = layout.chaincode(organisation.name) / "client"
     _write(
         _file(name, organisation.name, layout),

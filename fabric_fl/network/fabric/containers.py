@@ -1,4 +1,4 @@
-"""The programs of a network in the official images: each sees its own directory and nothing of the others'."""
+"""Define a Docker container for each program of a network. Each mounts only the directories that it needs."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ def contained(programs: Sequence[Program], topology: Topology, consortium: Conso
 
 
 def chaincode_image() -> str:
-    """Return the image of the contract that is installed here: other rules, another tag."""
+    """Return the name of the contract's image, tagged with the digest of the installed rules."""
     return f"{CHAINCODE_IMAGE}:{rules_digest()[:_DIGITS]}"
 
 
 def _authority(program: Program, versions: Versions) -> Container:
     return Container(
         image=f"hyperledger/fabric-ca:{versions.ca}",
-        command=_inside(program),
+        command=_container_command(program),
         reads=(),
         writes=(str(Layout.inside().node(program.name)),),
         alive=_healthz(program),
@@ -62,7 +62,7 @@ def _node(program: Program, node: Peer | Orderer, versions: Versions) -> Contain
     kind = "peer" if isinstance(node, Peer) else "orderer"
     return Container(
         image=f"hyperledger/fabric-{kind}:{versions.version}",
-        command=_inside(program),
+        command=_container_command(program),
         reads=tuple(map(str, reads)),
         writes=tuple(map(str, writes)),
         alive=_healthz(program),
@@ -83,7 +83,7 @@ def _chaincode(program: Program, organisation: str) -> Container:
 
 
 def _dockerfile() -> Path | None:
-    """Return the Dockerfile of the very rules that are installed, where it is beside them."""
+    """Return the Dockerfile next to the installed contract package, or None if there is none."""
     spec = importlib.util.find_spec("fl_chaincode")
     assert spec is not None
     assert spec.origin is not None
@@ -91,7 +91,7 @@ def _dockerfile() -> Path | None:
     return dockerfile if dockerfile.exists() else None
 
 
-def _inside(program: Program) -> tuple[str, ...]:
+def _container_command(program: Program) -> tuple[str, ...]:
     return (Path(program.command[0]).name, *program.command[1:])
 
 

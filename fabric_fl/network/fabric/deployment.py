@@ -1,8 +1,8 @@
-"""The chaincode's lifecycle on a channel: installed, approved and committed by the stock `peer` program.
+"""Fabric's chaincode lifecycle: install, approve and commit a chaincode with the `peer` program.
 
-What is there already is asked first, so that a second deployment changes nothing and an interrupted one goes on. Two
-things take the next sequence: another package than an organisation has approved, and an organisation whose peers have
-lost what they approved. It can approve the same sequence never again, because Fabric compares with the lost record.
+Each step first queries the current state, so deployment is idempotent and can be resumed. The sequence number is raised
+if an organisation has approved a different package, or if its peers have lost their approval. It cannot approve the
+same sequence again, because Fabric compares with the lost record.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from fabric_fl.network.fabric.package import VERSION, Package
 from fabric_fl.network.fabric.tools import ToolError, Tools, until_it_works
 from fabric_fl.network.fabric.topology import Peer, Topology
 
-# Whatever the lifecycle itself refuses, for whichever reason, begins so; who cannot reach a peer reads other things.
+# Prefix of every error from the lifecycle chaincode itself, as opposed to errors of the connection.
 _REFUSED = "failed to invoke backing implementation"
 
 
@@ -33,11 +33,11 @@ class Deployment:
     Attributes:
         tools: Fabric's programs.
         channel: The channel's name.
-        topology: Whose first peers and first orderer take the calls.
+        topology: The network's nodes.
         home: The network's directory.
-        deadline: By `time.monotonic`.
-        died: Says which program cannot start, "" while all can.
-        own: The part on whose behalf it acts, where others act for themselves; None for all.
+        deadline: Time by `time.monotonic` at which to give up.
+        died: Returns a message about a program that cannot start, or "" if there is none.
+        own: Nodes of the organisations to act for; None for all organisations.
     """
 
     tools: Tools
@@ -49,36 +49,36 @@ class Deployment:
     own: Topology | None = None
 
     def deploy(self, package: Package, policy: str | None = None) -> int:
-        """Have every peer know the package and every organisation agree to it; return the definition's sequence.
+        """Install, approve and commit a package, and return the sequence number of its definition.
 
         Args:
             package: What to deploy.
-            policy: Its endorsement policy in Fabric's words; None for the channel's default.
+            policy: Endorsement policy in Fabric's syntax; None for the channel's default.
 
         Raises:
             NotReadyError: Some step did not succeed in time.
         """
         own = self.own or self.topology
-        firsts = _firsts(own)
+        first_peers = _first_peers(own)
         path = Layout.of(self.home).package(package.name)
         path.write_bytes(package.content)
-        with ThreadPoolExecutor(len(firsts)) as pool:
+        with ThreadPoolExecutor(len(first_peers)) as pool:
             list(pool.map(lambda peer: self._install(peer, package, path), own.peers))
-            committed = self._committed(firsts[0], package.name)
-            approved = list(pool.map(lambda peer: self._approved(peer, package.name, committed), firsts))
+            committed = self._committed(first_peers[0], package.name)
+            approved = list(pool.map(lambda peer: self._approved(peer, package.name, committed), first_peers))
             upgrade = (
                 committed == 0
                 or any(approval not in (None, package.id) for approval in approved)
-                or self._is_lost(firsts, approved, package.name, committed)
-                or self._is_under_way(firsts[0], self._definition(package.name, committed + 1, policy))
+                or self._is_lost(first_peers, approved, package.name, committed)
+                or self._is_under_way(first_peers[0], self._definition(package.name, committed + 1, policy))
             )
             sequence = committed + 1 if upgrade else committed
             lacking = [
-                peer for peer, approval in zip(firsts, approved, strict=True) if upgrade or approval != package.id
+                peer for peer, approval in zip(first_peers, approved, strict=True) if upgrade or approval != package.id
             ]
             list(pool.map(lambda peer: self._approve(peer, package, sequence, policy), lacking))
         if upgrade:
-            self._commit(firsts[0], package.name, sequence, policy)
+            self._commit(first_peers[0], package.name, sequence, policy)
         return sequence
 
     def _install(self, peer: Peer, package: Package, path: Path) -> None:
@@ -120,7 +120,7 @@ class Deployment:
         return None
 
     def _is_lost(self, firsts: Sequence[Peer], approved: Sequence[str | None], name: str, sequence: int) -> bool:
-        """Tell whether the channel knows of an approval that none of its organisation's peers has any more."""
+        """Return whether the channel records an approval that none of its organisation's peers has any more."""
         unknown = {peer.msp_id for peer, approval in zip(firsts, approved, strict=True) if approval is None}
         if not unknown or not sequence:
             return False
@@ -129,7 +129,7 @@ class Deployment:
         return any(answer["approvals"].get(msp_id) for msp_id in unknown)
 
     def _is_under_way(self, peer: Peer, definition: Sequence[str | Path]) -> bool:
-        """Tell whether an organisation on another machine has approved the next definition, and needs the others."""
+        """Return whether an organisation on another machine has already approved the next definition."""
 
         def ask() -> str:
             try:
@@ -185,9 +185,9 @@ class Deployment:
         """Return a peer of each organisation that has approved a definition; no other endorses its commit.
 
         Raises:
-            ToolError: They are not a majority, by which the channel's policy decides.
+            ToolError: Fewer than the majority that the channel's policy requires have approved.
         """
-        firsts = _firsts(self.topology)
+        firsts = _first_peers(self.topology)
         if self.own is None:  # all have approved just now
             return firsts
         approvals = self._approvals(peer, definition)
@@ -206,7 +206,7 @@ class Deployment:
         return arguments + (["--signature-policy", policy] if policy else [])
 
     def _through(self, peer: Peer) -> list[str | Path]:
-        """Return which orderer takes a transaction: one of the organisation's own where it has any."""
+        """Return the `peer` arguments that select an orderer, preferring one of the peer's own organisation."""
         orderer = next(iter(self.topology.orderers_of(peer.organisation)), self.topology.orderers[0])
         return through(orderer, self.topology, Layout.of(self.home))
 
@@ -217,7 +217,7 @@ class Deployment:
         return self.tools.run("peer", *arguments, environment=admin_environment(self.home, peer))
 
 
-def _firsts(part: Topology) -> list[Peer]:
+def _first_peers(part: Topology) -> list[Peer]:
     """Return the first peer of each organisation that has any."""
     return [
         part.peers_of(authority.organisation)[0]

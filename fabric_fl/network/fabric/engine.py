@@ -1,4 +1,4 @@
-"""Hyperledger Fabric natively: from nothing to a channel on which every organisation runs the contract."""
+"""The Fabric engine: enrol identities, start the nodes, create the channel and deploy the contract."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ class FabricEngine:
     """Run Fabric's programs.
 
     Args:
-        binaries: Where each of them lies, by its name.
-        runtime: docker has CAs, orderers, peers and the contract run in containers; what is run once is run here.
+        binaries: Path of each program, by name.
+        runtime: native, or docker to run CAs, orderers, peers and the contract in containers. Tools run natively.
     """
 
     name = "fabric"
@@ -75,7 +75,7 @@ class FabricEngine:
             EngineError: The channel needs a newer Fabric.
         """
         layout, topology = Layout.of(home), settled(plan.consortium, Layout.of(home))
-        own = _own(plan, topology)
+        own = _local_topology(plan, topology)
         version = nodes_version(self._tools, plan.consortium, self.runtime)
         # The capability's name is plain text in the block. Without this check, the nodes would panic.
         if version < (3, 0) and layout.genesis.exists() and b"\n\x04V3_0" in layout.genesis.read_bytes():
@@ -100,17 +100,17 @@ class FabricEngine:
     def bring_up(
         self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, tell: Callable[[str], None]
     ) -> None:
-        """Make `wanted` run: the CAs first, where anybody lacks a certificate; then channel and chaincode.
+        """Start `wanted`: first the CAs if certificates are missing, then the nodes, channel and chaincode.
 
         Raises:
-            OthersAwaitedError: What other organisations' machines send is not here yet.
+            OthersAwaitedError: Other organisations' bundles have not been imported yet.
             NotReadyError: A step did not succeed in time.
         """
         layout, topology = Layout.of(home), settled(plan.consortium, Layout.of(home))
-        own = _own(plan, topology)
+        own = _local_topology(plan, topology)
         deadline = time.monotonic() + _SECONDS
         self._enrol(plan, home, wanted, supervisor, deadline)
-        _refuse_gaps(plan, topology, layout)
+        _require_bundles(plan, topology, layout)
         clients.write_folders(
             plan.consortium, topology, home, [organisation.name for organisation in plan.organisations]
         )
@@ -136,11 +136,11 @@ class FabricEngine:
         )
         for each in packages.values() if own.peers else ():
             deployment.deploy(each)
-        if everything_runs:  # under the id of an upgrade a process is of no use before the definition names it
+        if everything_runs:  # on an upgrade, restart the contract only once the definition names its new ID
             supervisor.run(wanted)
 
     def _enrol(self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, deadline: float) -> None:
-        layout, topology = Layout.of(home), _own(plan, settled(plan.consortium, Layout.of(home)))
+        layout, topology = Layout.of(home), _local_topology(plan, settled(plan.consortium, Layout.of(home)))
         needed = {authority: _enrolments(authority, plan, topology, home) for authority in topology.authorities}
         if all(enrolment.is_done() for each in needed.values() for enrolment in each):
             return
@@ -158,7 +158,7 @@ class FabricEngine:
     def _admit(
         self, plan: Plan, home: Home, own: Topology, topology: Topology, supervisor: Runner, tell: Callable[[str], None]
     ) -> None:
-        """Have the nodes here serve the channel, and its peers know all of it."""
+        """Join the local orderers and peers to the channel, and wait until the peers have caught up."""
         deadline = time.monotonic() + _SECONDS
         admission = Admission(self._tools, plan.consortium.channel, home, deadline, supervisor.what_cannot_start)
         with ThreadPoolExecutor(len(own.orderers) + len(own.peers)) as pool:
@@ -175,11 +175,11 @@ class FabricEngine:
                 list(pool.map(lambda peer: admission.catch_up(peer, height, tell, partial(reported, peer)), own.peers))
 
 
-def _own(plan: Plan, topology: Topology) -> Topology:
+def _local_topology(plan: Plan, topology: Topology) -> Topology:
     return topology.part(plan.here) if plan.here else topology
 
 
-def _refuse_gaps(plan: Plan, topology: Topology, layout: Layout) -> None:
+def _require_bundles(plan: Plan, topology: Topology, layout: Layout) -> None:
     here = ", ".join(plan.here)
     if missing := bootstrap_bundle.lacking(topology, layout):
         raise OthersAwaitedError(

@@ -1,7 +1,7 @@
-"""Every identity of an organisation, enrolled with its CA by the SDK's own client.
+"""Register and enrol an organisation's identities with its Fabric CA.
 
-What an identity enrols with is written down before the CA hears of it, so that an enrolment that was interrupted goes
-on where it stopped; a directory appears whole or not at all.
+Each enrolment secret is stored before it is sent to the CA, so an interrupted enrolment can be resumed. Directories are
+written atomically.
 """
 
 from __future__ import annotations
@@ -35,10 +35,10 @@ class Enrolment:
     Attributes:
         enrollment_id: Its name at the CA, and the common name of its certificates.
         role: client, peer, admin or orderer.
-        msp: Where its MSP directory goes; None where it needs but a TLS certificate.
+        msp: Path of its MSP directory; None if it needs only a TLS certificate.
         tls: Where its TLS certificate and key go; None where it needs none.
         hosts: The names that the TLS certificate carries.
-        attributes: Carried by its certificates.
+        attributes: Attributes to embed in its certificates.
     """
 
     enrollment_id: str
@@ -68,7 +68,7 @@ def enrolments(authority: Authority, topology: Topology, home: Home) -> list[Enr
         for role, group in (("orderer", orderers), ("peer", topology.peers_of(name)))
         for enrolment in group
     ]
-    # as whom osnadmin speaks to the orderers
+    # the TLS identity with which osnadmin connects to the orderers
     tls = layout.orderer_admin(name) if orderers else None
     if name == ORDERER_ORGANISATION:
         return [*nodes, Enrolment("admin", "admin", tls=tls)]
@@ -81,7 +81,7 @@ def enrolments(authority: Authority, topology: Topology, home: Home) -> list[Enr
 
 
 def chaincode_enrolments(organisation: str, hosts: tuple[str, ...], layout: Layout) -> list[Enrolment]:
-    """Return the two ends between which an organisation's peers and its chaincode process trust each other."""
+    """Return the server and client identities for mutual TLS between peers and their chaincode process."""
     directory = layout.chaincode(organisation)
     return [
         Enrolment("chaincode", "client", tls=directory / "server", hosts=hosts),
@@ -101,7 +101,7 @@ def authority_of(authority: Authority, layout: Layout) -> profile.Authority:
 
 
 def secret_of(path: Path) -> str:
-    """Return the secret in a file, which it makes the first time; its owner alone can read it."""
+    """Return the secret stored in a file. On first use, create it, readable only by its owner."""
     if not path.exists():
         make_private(path.parent)
         write_whole(path, secrets.token_urlsafe(24), mode=PRIVATE)
@@ -109,7 +109,7 @@ def secret_of(path: Path) -> str:
 
 
 def enrol_all(authority: Authority, wanted: list[Enrolment], layout: Layout) -> None:
-    """Register and enrol whoever is not enrolled yet, and write what the channel knows the organisation by.
+    """Register and enrol the identities that are missing, and write the organisation's public MSP directory.
 
     Raises:
         CAError: The CA refused.
@@ -165,7 +165,7 @@ def _write_tls(path: Path, root: bytes, signer: SigningIdentity) -> None:
 
 
 def write_dir_atomically(path: Path, write: Callable[[Path], object]) -> None:
-    """Write a directory whole: beside its place first, then moved there. Does nothing if it exists."""
+    """Fill a temporary directory with `write`, then rename it to `path`. Does nothing if `path` exists."""
     if path.exists():
         return
     temporary = path.with_name(f"{path.name}.tmp")

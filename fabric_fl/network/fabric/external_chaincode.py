@@ -1,4 +1,4 @@
-"""Deploying a chaincode of somebody else's on a network that runs."""
+"""Deploy a third-party chaincode on a running network."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ def deploy(
         addresses: ``host:port`` of its process by organisation; it may start later. Organisations that are not named
             neither install nor approve it: their gateways ask the others' peers.
         home: The network's directory.
-        policy: Its endorsement policy in Fabric's words; None for the channel's default.
-        timeout_s: How long everything together may take.
+        policy: Endorsement policy in Fabric's syntax; None for the channel's default.
+        timeout_s: Time limit for the whole deployment, in seconds.
 
     Raises:
         NoNetworkError: There is no network in `home`.
-        EngineError: It is not one of Fabric's, or Fabric's programs are not found.
+        EngineError: The network does not run on Fabric, or Fabric's programs are not found.
         NotReadyError: A step did not succeed in time.
     """
     network = open_network(home, "peer")

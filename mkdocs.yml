@@ -23,6 +23,7 @@ extra_css: [site.css]
 extra: {generator: false}
 
 markdown_extensions:
+  - sane_lists  # A numbered list continues after a block of code.
   - tables
   - pymdownx.highlight
   - pymdownx.superfences

@@ -118,7 +118,12 @@ def _task_fields() -> Pages:
 
 
 def _contract() -> Pages:
-    text = render().partition("\n## Codes\n")[0] + "\n## Codes\n\nSee [all error codes](errors/index.md).\n"
+    # This long page would otherwise come first in many searches, before the guides.
+    text = (
+        "---\nsearch: {boost: 0.3}\n---\n"
+        + render().partition("\n## Codes\n")[0]
+        + "\n## Codes\n\nSee [all error codes](errors/index.md).\n"
+    )
     yield "contract.md", re.sub(r"(`[^`\n]+`)|<", lambda match: match[1] or "&lt;", text)
 
 
@@ -145,7 +150,7 @@ def _error(error: Explanation) -> Iterator[str]:
     yield f"## {error.code}"
     yield from map(escaped, error.meanings)
     yield "\n".join(
-        f"- {escaped(case.message)}" + (f"<br>*{escaped(case.remedy)}*" if case.remedy else "") for case in error.cases
+        f"- {escaped(case.message)}" + (f" <br>*{escaped(case.remedy)}*" if case.remedy else "") for case in error.cases
     )
     if error.remedies:
         yield "**What to do:** " + " ".join(map(escaped, error.remedies))

@@ -46,7 +46,7 @@ def stated_defaults():
         ("tasks", f"norm is at most {rule['norm']} by default"),
         ("tasks", f"`heaviest: {rule['heaviest']}` limits"),
         ("tasks", f"withstands, by default {task_of(3, aggregation={'rule': 'krum'})['aggregation']['byzantine']};"),
-        ("tasks", f"learning rate of {task_of(3, training={'optimizer': 'adam'})['training']['learning_rate']},"),
+        ("tasks", f"learning rate of {task_of(3, training={'optimizer': 'adam'})['training']['learning_rate']} "),
         ("tasks", f"`momentum` is {task_of(3, server={'step': 'fedavgm'})['server']['momentum']},"),
         ("tasks", "server: " + json.dumps(server).replace('"', "")),
         ("tasks", f"`momentum` ({OPTIMIZERS['sgdm']['momentum']})"),

@@ -1,6 +1,6 @@
-"""What an organisation's clients need beside their keys: connection profile, TLS roots, shell variables.
+"""Write an organisation's client configuration: connection profile, TLS roots, shell variables and participant.json.
 
-Fabric's own programs and any SDK read these; their shapes are Fabric's.
+Except for participant.json, the files use Fabric's own formats, so Fabric's tools and SDKs can read them.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from hlf.mspdir import make_private
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 LEAST = 10
-"""Patients of whom sums may tell at least; a new organisation joins no study that says fewer."""
+"""The initial `least` in participant.json: a new organisation joins no analysis with a smaller minimum count."""
 _CORE_YAML = """# What the peer command reads before it looks at CORE_PEER_* and its flags.
 peer:
   BCCSP:
@@ -34,10 +34,10 @@ class Server:
     """A peer or an orderer, as its clients reach it.
 
     Attributes:
-        name: Its name in the profile.
+        name: The server's name in the connection profile.
         address: ``host:port``.
-        tls_ca: PEM of the root of its TLS certificate.
-        server_name: The name that its certificate carries, where that is not the address's host.
+        tls_ca: The root certificate of the server's TLS certificate, in PEM.
+        server_name: The host name in the server's certificate, if it differs from the host in `address`.
     """
 
     name: str
@@ -56,7 +56,7 @@ class Server:
 
 @dataclass(frozen=True)
 class Authority:
-    """A Fabric CA; `registrar`, told only to those who may know it, is the enrolment id and secret of the registrar."""
+    """A Fabric CA. `registrar` is the registrar's enrolment id and secret; set it only for clients that may know it."""
 
     name: str
     address: str
@@ -94,16 +94,16 @@ def write_participant_file(
     store: str = "blobs",
     spent: str = "",
 ) -> None:
-    """Write participant.json, what our SDK needs beside the connection profile; paths are relative to the file.
+    """Write participant.json, the SDK's settings beside the connection profile. Paths are relative to the file.
 
     Args:
-        folder: The organisation's.
-        msp_id: The organisation.
+        folder: The organisation's folder.
+        msp_id: The organisation's MSP id.
         channel: The channel to take part on.
-        chaincode: The contract's name there.
-        stores: Where the other organisations' blobs are read, by MSP id.
-        store: Where the organisation publishes its own.
-        spent: The file in which it keeps what it has spent of privacy budgets; "" for the user's state folder.
+        chaincode: The chaincode's name on that channel.
+        stores: Locations of the other organisations' blob stores, by MSP id.
+        store: Location of this organisation's blob store.
+        spent: The file that records the privacy budget spent; "" for the default in the user's state folder.
     """
     record = {
         "schema": 1,
@@ -117,18 +117,18 @@ def write_participant_file(
         "least": LEAST,
         **({"spent": spent} if spent else {}),
     }
-    # whoever adds a store's credentials finds it readable by the owner alone
+    # Only the owner may read the file, because store credentials may be added to it later.
     write_whole(folder / "participant.json", json.dumps(record, indent=2, sort_keys=True) + "\n", mode=PRIVATE)
 
 
 def write_client_files(
     folder: Path, own: Member, members: Sequence[Member], orderers: Sequence[Server], channel: str
 ) -> None:
-    """Write an organisation's folder, all but its identities."""
+    """Write an organisation's connection profile, TLS roots, core.yaml and environment files, but no identities."""
     make_private(folder / "tls")
     (folder / "tls" / "ca.pem").write_bytes(own.peers[0].tls_ca)
     (folder / "tls" / "orderer.pem").write_bytes(orderers[0].tls_ca)
-    # it may hold the registrar's secret; who reads it meanwhile finds the old one
+    # The profile may hold the registrar's secret, so it is private. It is replaced atomically for concurrent readers.
     profile = connection_profile(own, members, orderers, channel)
     write_whole(folder / "connection.json", json.dumps(profile, indent=2) + "\n", mode=PRIVATE)
     (folder / "core.yaml").write_text(_CORE_YAML)

@@ -1,14 +1,14 @@
-"""What every exception that is raised on purpose has: a stable code, and a remedy that says what to do about it."""
+"""`FabricError`, the base class of all expected errors, with a stable code and a remedy."""
 
 from __future__ import annotations
 
 
 class FabricError(Exception):
-    """Base of everything that is raised here on purpose.
+    """Base class of the errors that this project raises deliberately.
 
     Attributes:
-        code: Stable identifier. A subclass states its own; an instance may narrow it.
-        remedy: One sentence for the person who sees the error. It is the last line of a traceback, too.
+        code: Stable identifier of the error. Each subclass has its own, and an instance may set a more specific one.
+        remedy: Advice for the person who sees the error. It is also the last line of a traceback.
     """
 
     code: str = "FL-ERROR"

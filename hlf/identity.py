@@ -1,4 +1,4 @@
-"""Who somebody is on a channel: an MSP id and an X.509 certificate, with or without its private key."""
+"""Fabric identities: an MSP id and an X.509 certificate, with or without the private key."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ CERTIFICATE_ERRORS = (
     x509.DuplicateExtension,
     x509.InvalidVersion,
     x509.UnsupportedGeneralNameType,
-    CryptographyDeprecationWarning,  # where warnings are errors
+    CryptographyDeprecationWarning,  # raised if warnings are configured as errors
 )
-"""All that the parser raises on certificates that somebody made up; it has no common base for them."""
+"""Everything that `cryptography` raises for a malformed certificate. These exceptions have no common base class."""
 
 NODE_OUS = ("client", "peer", "admin", "orderer")
 
-_REMEMBERED, _REMEMBERED_BYTES = 1024, 8192
+_CACHE_SIZE, _MAX_CACHED_BYTES = 1024, 8192
 
 
 class InvalidIdentity(ValueError):  # noqa: N818 -- Fabric's own words for it
@@ -46,19 +46,19 @@ class InvalidIdentity(ValueError):  # noqa: N818 -- Fabric's own words for it
 
 @dataclass(frozen=True)
 class Identity:
-    """An MSP id and a certificate, in the exact bytes that travel as creator and endorser."""
+    """An MSP id and a certificate, in the exact bytes that identify a transaction's creator or endorser."""
 
     msp_id: str
     certificate_pem: bytes = field(repr=False)
 
     @classmethod
     def deserialize(cls, data: bytes) -> Identity:
-        """Read a ``SerializedIdentity``; the certificate is parsed, but not judged.
+        """Parse a ``SerializedIdentity``. The certificate is parsed, but not validated against an MSP.
 
         Raises:
             InvalidIdentity: The bytes are not an identity, or do not hold a certificate.
         """
-        return _remembered(data) if len(data) <= _REMEMBERED_BYTES else _deserialize(data)
+        return _deserialize_cached(data) if len(data) <= _MAX_CACHED_BYTES else _deserialize(data)
 
     def serialize(self) -> bytes:
         return self._serialized
@@ -78,7 +78,7 @@ class Identity:
         """
         try:
             certificate = x509.load_pem_x509_certificate(self.certificate_pem)
-            # Parsed lazily otherwise, and then anything might be raised at any later place.
+            # Force lazy parsing now, so that a malformed certificate cannot raise at some later use.
             _ = certificate.subject, certificate.issuer, certificate.extensions
             if certificate.serial_number < 0:
                 raise ValueError("negative serial number")  # as Go's parser does
@@ -91,7 +91,7 @@ class Identity:
         """The certificate's key.
 
         Raises:
-            InvalidIdentity: It is of a kind that no member of a channel has.
+            InvalidIdentity: The key is unreadable, or neither ECDSA nor Ed25519.
         """
         try:
             key = self.certificate.public_key()
@@ -103,7 +103,7 @@ class Identity:
 
     @property
     def ecdsa_key(self) -> ec.EllipticCurvePublicKey:
-        """The certificate's key, where this program is to sign with the private one.
+        """The certificate's public key, which must be ECDSA if this program is to sign with the identity.
 
         Raises:
             InvalidIdentity: It is not ECDSA.
@@ -113,7 +113,7 @@ class Identity:
         return self.public_key
 
     def verify(self, message: bytes, signature: bytes) -> bool:
-        """Tell whether this identity signed ``message`` (of ECDSA, high S counts as no)."""
+        """Return whether this identity signed ``message``. ECDSA signatures with a high S value are rejected."""
         return signing.verify(self.public_key, message, signature)
 
     @property
@@ -128,7 +128,7 @@ class Identity:
 
     @cached_property
     def role(self) -> str | None:
-        """The identity's one NodeOU (client, peer, admin or orderer); None with none or several."""
+        """The identity's NodeOU (client, peer, admin or orderer), or None if it has none or several."""
         roles = [unit for unit in self.organizational_units if unit in NODE_OUS]
         return roles[0] if len(roles) == 1 else None
 
@@ -164,7 +164,7 @@ def _deserialize(data: bytes) -> Identity:
 
 
 # A few identities sign nearly everything on a channel, each transaction several times over.
-_remembered = lru_cache(_REMEMBERED)(_deserialize)
+_deserialize_cached = lru_cache(_CACHE_SIZE)(_deserialize)
 
 
 @dataclass(frozen=True)
@@ -201,15 +201,15 @@ class SigningIdentity:
 
         Args:
             path: The wallet's folder, or the file of one identity, such as ``wallet/appUser.id``.
-            label: The identity's name in the wallet; not needed where there is only one.
+            label: The identity's name in the wallet. It may be omitted if the wallet has only one identity.
 
         Raises:
-            InvalidIdentity: There is no such identity, or its key is not here. No message quotes the key.
+            InvalidIdentity: The identity is missing or malformed, or its key is in an HSM. No message quotes the key.
         """
         file = _wallet_file(Path(path), label)
         try:
             entry = json.loads(read_text(file))
-            if "enrollment" in entry:  # SDK 1.x: the key lies beside it
+            if "enrollment" in entry:  # SDK 1.x stores the key in a separate file
                 enrollment = entry["enrollment"]
                 key = file.with_name(f"{enrollment['signingIdentity']}-priv")
                 return cls.from_pem(entry["mspid"], str(enrollment["identity"]["certificate"]).encode(), key)
@@ -222,7 +222,7 @@ class SigningIdentity:
         except OSError as error:
             raise InvalidIdentity(f"{file}: {error.strerror}") from error
         except (ValueError, KeyError, TypeError):
-            raise InvalidIdentity(f"{file} is not an identity of a wallet") from None  # what led to it quotes the file
+            raise InvalidIdentity(f"{file} is not an identity of a wallet") from None  # the cause could quote the key
         raise InvalidIdentity(f"{file}: its key is in a device: pass the Identity, and `sign` for the device")
 
     @classmethod
@@ -236,25 +236,27 @@ class SigningIdentity:
         """Read a certificate and its private key, each given as a file or as PEM itself.
 
         Args:
-            msp_id: The organisation's.
+            msp_id: The organisation's MSP id.
             certificate: The certificate: the path of its file, or its text or bytes.
             key: The key, PKCS#8 or SEC 1: the path of its file, or its text or bytes.
-            password: Of the key, where it is encrypted.
+            password: The key's password, if it is encrypted.
 
         Raises:
             InvalidIdentity: One of them cannot be read, or the key is not the certificate's. No message quotes them.
         """
-        identity = Identity(msp_id, _pem(certificate, "certificate"))
+        identity = Identity(msp_id, _load_pem(certificate, "certificate"))
         public_key = identity.ecdsa_key
-        content = _pem(key, "key")
+        content = _load_pem(key, "key")
         try:
             private = serialization.load_pem_private_key(content, password)
         except (ValueError, TypeError, UnsupportedAlgorithm) as error:
-            # what the library says of a key tells nothing of the key
-            raise InvalidIdentity(f"no identity: {_named(key, 'key')} is not a private key in PEM: {error}") from error
+            # The library's message does not include the key, so it is safe to quote.
+            raise InvalidIdentity(
+                f"no identity: {_describe_source(key, 'key')} is not a private key in PEM: {error}"
+            ) from error
         if not isinstance(private, ec.EllipticCurvePrivateKey) or private.public_key() != public_key:
-            owner = _named(certificate, "certificate")
-            raise InvalidIdentity(f"{_named(key, 'key')} does not belong to the certificate in {owner}")
+            owner = _describe_source(certificate, "certificate")
+            raise InvalidIdentity(f"{_describe_source(key, 'key')} does not belong to the certificate in {owner}")
         return cls(identity, private)
 
     @property
@@ -272,7 +274,7 @@ class SigningIdentity:
 
 
 def _certificates(directory: Path, msp_id: str) -> Iterator[Identity]:
-    """Yield the identities of a folder in the order of their names, those that have ended last."""
+    """Yield the identities in a folder in file name order, with expired certificates last."""
     certificates = []
     for file in _files(directory):
         identity = Identity(msp_id, read_pem(file))
@@ -309,14 +311,14 @@ def _wallet_file(path: Path, label: str) -> Path:
         return known[label]
     if len(known) == 1 and not label:
         return next(iter(known.values()))
-    asked = f"no identity {label!r}" if label else "no single identity"
-    raise InvalidIdentity(f"{path} holds {asked}; there are: {', '.join(sorted(known)) or 'none'}")
+    problem = f"no identity {label!r}" if label else "no single identity"
+    raise InvalidIdentity(f"{path} holds {problem}; there are: {', '.join(sorted(known)) or 'none'}")
 
 
-def _pem(source: str | bytes | Path, argument: str) -> bytes:
-    """Return PEM that was given itself or as the path of its file.
+def _load_pem(source: str | bytes | Path, argument: str) -> bytes:
+    """Return PEM bytes from PEM text, PEM bytes or a file path.
 
-    The error and those behind it say nothing of what was given: it may be a key that was taken for a path.
+    Neither the error nor its causes quote `source`, which may be a private key that was mistaken for a path.
     """
     if isinstance(source, bytes):
         return as_pem(source)
@@ -332,8 +334,8 @@ def _pem(source: str | bytes | Path, argument: str) -> bytes:
     raise InvalidIdentity(f"no identity: what was given as `{argument}` is neither PEM nor a readable file ({reason})")
 
 
-def _named(source: str | bytes | Path, argument: str) -> str:
-    """Name a file that exists; anything else may be the secret itself."""
+def _describe_source(source: str | bytes | Path, argument: str) -> str:
+    """Describe `source` for an error message: by its path if it is a file, and never by its content."""
     if not isinstance(source, bytes) and "-----BEGIN" not in str(source):
         return str(source)  # it was read, so it is a path
     return f"what was given as `{argument}`"

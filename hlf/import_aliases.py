@@ -1,6 +1,6 @@
-"""Python finds modules by the paths that they had: importing one gives the module that took its place, the same object.
+"""An import hook for moved modules: importing an old path returns the same module object as the new path.
 
-A line for a package holds for all that is in it, and a line for a single module wins over it.
+An entry for a package covers all its modules, and an entry for a single module takes precedence.
 """
 
 from __future__ import annotations
@@ -18,22 +18,22 @@ if TYPE_CHECKING:
 
 
 class MovedModules:
-    """Find modules by earlier paths.
+    """An import finder and loader that resolves old module paths to new ones.
 
-    Python asks it before everything else. A package that has moved knows the folder that it is in now, and Python would
-    load a module from there a second time, with classes of its own.
+    It must be first in `sys.meta_path`. Otherwise Python would find a moved package's submodules in the new folder and
+    load them a second time, with duplicate classes.
 
     It is a finder and a loader, but does not inherit from `importlib.abc`, whose import would delay every command.
 
     Args:
-        moved: Where each module or package is now, by the path that it had.
+        moved: The new path of each module or package, by its old path.
     """
 
     def __init__(self, moved: Mapping[str, str]) -> None:
         self.moved = dict(moved)
 
     def present(self, name: str) -> str | None:
-        """Return the present path of a module that is asked for by an earlier one, None for any other name."""
+        """Return the new path for an old module path, or None if the module has not moved."""
         head, rest = name, ""
         while head:
             if head in self.moved:
@@ -60,7 +60,7 @@ class MovedModules:
         return module
 
     def exec_module(self, module: ModuleType) -> None:
-        """Run nothing again; the module keeps the spec of its new place."""
+        """Restore the spec of the module's new path and alias its loaded submodules. No code is run again."""
         spec = module.__spec__
         assert spec is not None
         module.__spec__ = spec.loader_state
@@ -78,11 +78,11 @@ class MovedModules:
 
     def _present(self, name: str) -> str:
         present = self.present(name)
-        assert present is not None  # the import system asks about what was found here alone
+        assert present is not None  # only names that `find_spec` resolved reach this point
         return present
 
 
 def install(moved: Mapping[str, str]) -> None:
-    """Have Python find modules by their earlier paths, too."""
+    """Install the import hook for these moved modules, unless it is already installed."""
     if not any(isinstance(finder, MovedModules) and finder.moved == moved for finder in sys.meta_path):
         sys.meta_path.insert(0, MovedModules(moved))

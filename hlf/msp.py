@@ -1,8 +1,8 @@
-"""Membership service providers: which certificates an organisation vouches for, and in which role.
+"""Membership service providers (MSPs): validate that a certificate belongs to an organisation, and in which role.
 
-The rules are those of Fabric's X.509 MSP (``msp/mspimpl*.go``). Time plays no part: a certificate
-that expired stays a valid signer of what it signed, and only a peer's and an orderer's entrances refuse it.
-Otherwise a block's validity would depend on when somebody looks at it.
+The rules are those of Fabric's X.509 MSP (``msp/mspimpl*.go``). Expiry is ignored: signatures by an expired certificate
+stay valid, and only peers and orderers reject it, in new requests. Otherwise a block's validity would depend on when it
+is validated.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class MSP:
     Args:
         msp_id: Such as ``Org1MSP``.
         root_certs: The root CAs whose certificates are members.
-        tls_root_certs: The roots of its servers' TLS certificates; no part in membership.
+        tls_root_certs: The root CAs of the servers' TLS certificates. They do not affect membership.
         intermediate_certs: CAs between the roots and the members.
         crls: Revocation lists; one counts only for the CA that signed it.
         ed25519_keys: Whether members may have Ed25519 keys, as Fabric allows from the channel capability V3_0 on.
@@ -109,10 +109,10 @@ class MSP:
         self._revoked = frozenset(revoked)
 
     def validate(self, identity: Identity) -> None:
-        """Check chain, revocation and NodeOU, at whatever time.
+        """Check an identity's certificate chain, revocation status and NodeOU. Expiry is ignored.
 
         Raises:
-            InvalidIdentity: The organisation does not vouch for it.
+            InvalidIdentity: The identity is not a valid member of this MSP.
         """
         if identity.msp_id != self.msp_id:
             raise InvalidIdentity(f"expected MSP ID {self.msp_id}, received {identity.msp_id}")
@@ -143,15 +143,15 @@ class MSP:
             _check_leaf(certificate)
         except ValueError as error:
             raise InvalidIdentity(f"the supplied identity is not valid: {error}") from error
-        # One second after its start, so that expiry plays no part: Fabric's validator does the same.
+        # Validate as of one second after the certificate's start, so that expiry is ignored, as Fabric does.
         moment = certificate.not_valid_before_utc + datetime.timedelta(seconds=1)
         chain = [certificate]
         while len(chain) < _MAX_CHAIN:
             for root in self.root_certs:
-                if _issued(chain[-1], root, moment):
+                if _is_issued_by(chain[-1], root, moment):
                     return (*chain, root)
             for intermediate in self.intermediate_certs:
-                if intermediate not in chain and _issued(chain[-1], intermediate, moment):
+                if intermediate not in chain and _is_issued_by(chain[-1], intermediate, moment):
                     chain.append(intermediate)
                     break
             else:
@@ -164,7 +164,7 @@ class MSP:
         return hashlib.sha256(b"".join(each.public_bytes(Encoding.DER) for each in authorities)).digest()
 
     def satisfies(self, identity: Identity, role: str) -> bool:
-        """Tell whether a valid identity has the role: member, or one of the NodeOUs."""
+        """Return whether the identity is valid and has the role: member, or one of the NodeOUs."""
         try:
             self.validate(identity)
         except InvalidIdentity:
@@ -186,7 +186,7 @@ class MSPManager:
         """Return the organisation's MSP.
 
         Raises:
-            InvalidIdentity: The channel has none of that id.
+            InvalidIdentity: The channel has no MSP with that id.
         """
         try:
             return self.msps[msp_id]
@@ -212,7 +212,7 @@ class MSPManager:
         return identity
 
     def satisfies(self, identity: Identity, msp_id: str, role: str) -> bool:
-        """Tell whether the identity is the organisation's and has the role there."""
+        """Return whether the identity belongs to the MSP `msp_id` and has the role there."""
         return identity.msp_id == msp_id and msp_id in self.msps and self.msps[msp_id].satisfies(identity, role)
 
 
@@ -233,13 +233,13 @@ def _check_leaf(certificate: x509.Certificate) -> None:
         if extension.critical and extension.oid not in _UNDERSTOOD_CRITICAL:
             raise ValueError(f"unhandled critical extension {extension.oid.dotted_string}")
         if isinstance(extension.value, x509.ExtendedKeyUsage):
-            # Go's verifier, asked for nothing particular, wants serverAuth where usages are listed.
+            # By default, Go's verifier requires serverAuth if a certificate lists extended key usages.
             usages = set(extension.value)
             if not usages & {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}:
                 raise ValueError("certificate specifies an incompatible key usage")
 
 
-def _issued(certificate: x509.Certificate, authority: x509.Certificate, moment: datetime.datetime) -> bool:
+def _is_issued_by(certificate: x509.Certificate, authority: x509.Certificate, moment: datetime.datetime) -> bool:
     if not authority.not_valid_before_utc <= moment <= authority.not_valid_after_utc:
         return False
     try:

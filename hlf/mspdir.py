@@ -1,4 +1,4 @@
-"""The MSP directory that Fabric's programs read: certificates, a key, and which OU means which role."""
+"""Write MSP directories in Fabric's layout: certificates, a private key and the NodeOU configuration."""
 
 from __future__ import annotations
 
@@ -47,9 +47,9 @@ def write_msp_dir(
 
 
 def write_private(path: Path, content: bytes) -> None:
-    """Write a file that its owner alone can read, from the first byte on.
+    """Write a file that only its owner can read, from the moment it is created.
 
-    A directory that is there keeps its permissions: an operator may have opened it, for a web server that serves blobs.
+    An existing directory keeps its permissions: an operator may have opened it to a web server that serves blobs.
     """
     make_private(path.parent)
     path.unlink(missing_ok=True)
@@ -58,7 +58,7 @@ def write_private(path: Path, content: bytes) -> None:
 
 
 def make_private(directory: Path) -> None:
-    """Make a directory that its owner alone can enter; those above it that are missing, too."""
+    """Create a directory, and any missing parents, that only the owner can access."""
     if not directory.is_dir():
         make_private(directory.parent)
         directory.mkdir(exist_ok=True, mode=0o700)

@@ -1,6 +1,6 @@
 """Fabric's signature policy language: ``AND('Org1MSP.peer', OR('Org2MSP.peer', 'Org3MSP.admin'))``.
 
-A policy is a tree of gates over principals ``MSP.ROLE``; ``OutOf(2, …)`` is the gate that the others stand for.
+A policy is a tree of gates over principals ``MSP.ROLE``. AND and OR are shorthand for ``OutOf(n, …)``.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def to_string(envelope: policies_pb2.SignaturePolicyEnvelope) -> str:
     """Write a policy over roles as text that `parse` reads back to the same gates.
 
     Raises:
-        ValueError: It names principals that the language has no words for.
+        ValueError: The policy has an empty gate or a principal that is not a role, which the language cannot express.
     """
     return _write(envelope.rule, [_role_text(principal) for principal in envelope.identities])
 

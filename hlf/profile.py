@@ -1,8 +1,8 @@
-"""An organisation's folder: its connection profile, its identity and how it takes part.
+"""Load an organisation's client configuration: its connection profile, its identities and participant.json.
 
-`connection.json` is Fabric's common connection profile, which other SDKs read and write too, so fields that this
-one has no use for are passed over, and what cannot be read is an error only for whoever asks for it.
-`participant.json` is our own, and read strictly.
+`connection.json` is Fabric's common connection profile, which other SDKs also read and write. Unused fields are
+therefore ignored, and an unreadable entry is an error only when it is needed. `participant.json` is this project's own
+format, and is validated strictly.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ __all__ = ["Authority", "ConnectionProfile", "Endpoint", "ParticipantFile", "Pro
 _Named = TypeVar("_Named")
 _NO_IDENTITY = "FL-IDENTITY"
 """The certificate or the private key in the organisation's MSP folder is missing or cannot be used."""
-_NAMES = ("connection.json", "connection.yaml", "connection.yml")
-_OTHER_TOOLS = ("connection-*", "connection_*", "*connection-profile*", "*_connection_for_*", "ccp*")
+_PROFILE_NAMES = ("connection.json", "connection.yaml", "connection.yml")
+_OTHER_PROFILE_PATTERNS = ("connection-*", "connection_*", "*connection-profile*", "*_connection_for_*", "ccp*")
 _SUFFIXES = (".json", ".yaml", ".yml")
 _USERS = {"msp": "users/User*/msp", "admin/msp": "users/Admin*/msp"}  # as cryptogen lays out an organisation's folder
 
@@ -40,9 +40,9 @@ class Endpoint:
     Attributes:
         name: Its name in the profile.
         address: ``host:port``.
-        tls_ca_certs: PEM of the roots that vouch for its TLS certificate; None for a plain connection.
-        server_name: The name that its certificate must carry, where it is not the address's host.
-        client: PEM of the certificate and the key that the client shows, where the server asks for one.
+        tls_ca_certs: Root certificates of the server's TLS certificate, in PEM. None for a connection without TLS.
+        server_name: The host name that the server's certificate must have, if it differs from the host in `address`.
+        client: The client's certificate and key in PEM, if the server requires mutual TLS.
     """
 
     name: str
@@ -59,9 +59,9 @@ class Authority:
     Attributes:
         name: Its name in the profile.
         url: ``https://host:port``.
-        ca_name: The name by which requests address it; empty for the server's only one.
-        tls_ca_certs: PEM of the roots that vouch for its TLS certificate; None for ``http``.
-        registrar: Enrolment id and secret of who may register others, where the profile gives one.
+        ca_name: The CA's name in requests. Empty for the server's default CA.
+        tls_ca_certs: Root certificates of the CA's TLS certificate, in PEM. None for ``http``.
+        registrar: The registrar's enrolment id and secret, if the profile has them.
     """
 
     name: str
@@ -73,26 +73,26 @@ class Authority:
 
 @dataclass(frozen=True)
 class ParticipantFile:
-    """What ``participant.json`` says; paths are absolute, URLs as written.
+    """An organisation's settings from ``participant.json``. Paths are made absolute, and URLs are kept as written.
 
     Attributes:
-        msp_id: The organisation.
+        msp_id: The organisation's MSP id.
         channel: The channel to take part on.
-        chaincode: The name of the chaincode there.
-        private: The folder of its journals, which nobody else may read.
-        store: Where it publishes blobs.
-        stores: Where the other organisations' blobs are read, by MSP id.
-        masked_only: Whether it trains in masked tasks only; may be left out.
-        keep: How long it keeps blobs: "horizon", as long as each task says, or "all" where the file says nothing.
-        store_options: What the drivers of stores behind a URL need besides, such as credentials, by the MSP id whose
-            store it is; may be left out.
-        file: Where this was read.
-        least: It joins no study whose schema has a smaller `least`; None where that is only told.
-        alone: How many of its patients may be alone in their combination of a study's properties; None for any number.
-        copies: Whether its private folder keeps the tables of studies that run, and of the last one.
-        spent: The file in which it keeps what it has spent of its privacy budgets; None for the user's state folder.
-        approval: Whether it takes part only after somebody has approved what is sent; may be left out.
-        approval_for_programs: Whether that also holds for its own Python programs: `"approval": "always"`.
+        chaincode: The chaincode's name on that channel.
+        private: The organisation's private folder, which holds its journals and must not be readable by others.
+        store: Location of the blob store in which the organisation publishes.
+        stores: Locations of the other organisations' blob stores, by MSP id.
+        masked_only: Whether the organisation trains only in masked tasks (secure aggregation).
+        keep: Retention of blobs: "horizon" for as long as each task specifies, or "all" (the default) for ever.
+        store_options: Driver options for remote stores, such as credentials, by the MSP id of the store's owner.
+        file: Path of the file that was read.
+        least: The organisation joins no analysis whose schema has a smaller `least` (minimum count). None for no limit.
+        alone: Maximum number of the organisation's patients whose combination of an analysis's variables is unique.
+            None for no limit.
+        copies: Whether the private folder keeps copies of the tables of running analyses and of the last one.
+        spent: The file that records the privacy budget spent. None for the default in the user's state folder.
+        approval: Whether the organisation takes part in a task only after an approver has approved what is sent.
+        approval_for_programs: Whether the organisation's Python programs also need approval: `"approval": "always"`.
     """
 
     msp_id: str
@@ -118,7 +118,7 @@ class ParticipantFile:
         return {msp_id: url for msp_id, url in self.stores.items() if msp_id != self.msp_id}
 
     def place_of(self, msp_id: str) -> str:
-        """Return where an organisation's blobs are read, which is one of `stores` or the own."""
+        """Return the location of an organisation's blob store: `store` for this one, else its entry in `stores`."""
         return self.store if msp_id == self.msp_id else self.stores[msp_id]
 
     @property
@@ -173,14 +173,14 @@ class ConnectionProfile:
     """A connection profile, as seen by the organisation that it is for.
 
     Attributes:
-        file: Where it was read.
+        file: Path of the profile.
         msp_id: The organisation's MSP id.
         msp_ids: Every organisation's MSP id that the profile names, sorted.
         peers: The organisation's own peers, in the profile's order; gateways for its clients.
         orderers: All orderers of the profile.
-        channel_peers: All peers of the profile, whosever they are.
+        channel_peers: All peers in the profile, of every organisation.
         authorities: The organisation's own CAs.
-        unreadable: Why peers, orderers and authorities that the profile names are missing here, by name.
+        unreadable: The error for each peer, orderer or CA that the profile names but that could not be read.
         organisations: The peers of each organisation that the profile names, by MSP id.
     """
 
@@ -202,16 +202,16 @@ class ConnectionProfile:
             path: ``.network/org1``, or a JSON or YAML file.
 
         Raises:
-            ProfileError: There is none, it is malformed, or it does not tell which organisation it is for.
+            ProfileError: The profile is missing or malformed, or does not say which organisation it is for.
         """
-        root = Section.read(_find(Path(path)))
+        root = Section.read(_find_profile(Path(path)))
         organizations = root.sections("organizations")
-        own = _own(root, organizations)
+        own = _own_organisation(root, organizations)
         client = _client_certificate(root.optional_section("client"))
         unreadable: dict[str, ProfileError] = {}
-        peers = _read(root, "peers", lambda name, endpoint: _endpoint(name, endpoint, client), unreadable)
-        orderers = _read(root, "orderers", lambda name, endpoint: _endpoint(name, endpoint, client), unreadable)
-        authorities = _read(root, "certificateAuthorities", _authority, unreadable)
+        peers = _read_group(root, "peers", lambda name, endpoint: _endpoint(name, endpoint, client), unreadable)
+        orderers = _read_group(root, "orderers", lambda name, endpoint: _endpoint(name, endpoint, client), unreadable)
+        authorities = _read_group(root, "certificateAuthorities", _authority, unreadable)
         named = own.texts("peers") or (tuple(peers) if len(organizations) == 1 else ())
         return cls(
             file=root.file,
@@ -221,15 +221,17 @@ class ConnectionProfile:
                     organization.text("mspid") for organization in organizations.values() if organization.has("mspid")
                 )
             ),
-            peers=_named(own, "peers", named, peers, unreadable),
+            peers=_own_entries(own, "peers", named, peers, unreadable),
             orderers=tuple(orderers.values()),
-            authorities=_named(
+            authorities=_own_entries(
                 own, "certificateAuthorities", own.texts("certificateAuthorities"), authorities, unreadable
             ),
             channel_peers=tuple(peers.values()),
             organisations=MappingProxyType(
                 {
-                    organization.text("mspid"): _known(peers, named if organization is own else _peers(organization))
+                    organization.text("mspid"): _known_peers(
+                        peers, named if organization is own else _peer_names(organization)
+                    )
                     for organization in organizations.values()
                     if organization.has("mspid")
                 }
@@ -239,7 +241,7 @@ class ConnectionProfile:
 
     @property
     def folder(self) -> Path:
-        """Where the profile, and beside it the organisation's other files, lie."""
+        """The folder that holds the profile and the organisation's other files."""
         return self.file.parent
 
     @property
@@ -286,7 +288,7 @@ class ConnectionProfile:
 
     @cached_property
     def participant(self) -> ParticipantFile:
-        """What ``participant.json`` beside the profile says.
+        """The settings from ``participant.json`` beside the profile.
 
         Raises:
             ProfileError: It is missing or malformed, or is another organisation's.
@@ -319,23 +321,26 @@ class ConnectionProfile:
             raise ProfileError(str(error), code=_NO_IDENTITY, remedy=remedy) from error
 
 
-def _find(path: Path) -> Path:
+def _find_profile(path: Path) -> Path:
     if not path.suffix and not path.exists():
         raise ProfileError(
             f"there is no organisation folder {str(path)!r}", remedy="Pass an existing one, such as .network/org1."
         )
     if not path.is_dir():
         return path
-    for name in _NAMES:
+    for name in _PROFILE_NAMES:
         if (path / name).is_file():
             return path / name
     files = {
-        file for pattern in _OTHER_TOOLS for file in path.glob(pattern) if file.suffix in _SUFFIXES and file.is_file()
+        file
+        for pattern in _OTHER_PROFILE_PATTERNS
+        for file in path.glob(pattern)
+        if file.suffix in _SUFFIXES and file.is_file()
     }
     # the same profile is often there in both forms
     single = {file.stem: file for file in sorted(files, key=lambda file: (file.stem, file.suffix), reverse=True)}
     if not single:
-        raise ProfileError(f"{path} holds no {_NAMES[0]}")
+        raise ProfileError(f"{path} holds no {_PROFILE_NAMES[0]}")
     if len(single) > 1:
         listed = ", ".join(sorted(file.name for file in single.values()))
         raise ProfileError(
@@ -344,7 +349,7 @@ def _find(path: Path) -> Path:
     return next(iter(single.values()))
 
 
-def _own(root: Section, organizations: Mapping[str, Section]) -> Section:
+def _own_organisation(root: Section, organizations: Mapping[str, Section]) -> Section:
     """Return the organisation that the profile is for: the one it names, or the only one that can be meant."""
     name = root.optional_section("client").optional_text("organization")
     if name is not None and name in organizations:
@@ -364,10 +369,10 @@ def _own(root: Section, organizations: Mapping[str, Section]) -> Section:
     raise root.error(f"client.organization is {name!r}, which 'organizations' does not describe; it describes {listed}")
 
 
-def _read(
+def _read_group(
     root: Section, group: str, read: Callable[[str, Section], _Named], unreadable: dict[str, ProfileError]
 ) -> dict[str, _Named]:
-    """Read what can be read of a group, and note why the rest cannot."""
+    """Read the valid entries of a group such as `peers`, and record the errors of the others in `unreadable`."""
     entries = {}
     for name, section in root.sections(group).items():
         try:
@@ -377,10 +382,10 @@ def _read(
     return entries
 
 
-def _named(
+def _own_entries(
     own: Section, group: str, names: Sequence[str], known: Mapping[str, _Named], unreadable: dict[str, ProfileError]
 ) -> tuple[_Named, ...]:
-    """Return what an organisation names of a group, without what could not be read."""
+    """Return the entries of a group that the organisation lists. Missing ones are logged and added to `unreadable`."""
     for name in names:
         if name not in known:
             error = unreadable.get(f"{group}.{name}")
@@ -390,12 +395,12 @@ def _named(
     return tuple(known[name] for name in names if name in known)
 
 
-def _known(peers: Mapping[str, Endpoint], names: Sequence[str]) -> tuple[Endpoint, ...]:
+def _known_peers(peers: Mapping[str, Endpoint], names: Sequence[str]) -> tuple[Endpoint, ...]:
     return tuple(peers[name] for name in names if name in peers)
 
 
-def _peers(organisation: Section) -> tuple[str, ...]:
-    """Return the names of another organisation's peers; nothing where they cannot be read, as nothing needs them."""
+def _peer_names(organisation: Section) -> tuple[str, ...]:
+    """Return the names of another organisation's peers. They are optional, so a malformed list counts as empty."""
     try:
         return organisation.texts("peers")
     except ProfileError:
@@ -403,7 +408,7 @@ def _peers(organisation: Section) -> tuple[str, ...]:
 
 
 def _client_certificate(client: Section) -> tuple[bytes, bytes] | None:
-    """Return certificate and key that the profile gives for servers that ask their clients for one."""
+    """Return the profile's client certificate and key for mutual TLS, or None."""
     given = client.optional_section("tlsCerts").optional_section("client")
     certificate, key = (given.pem(name, kind) for name, kind in (("cert", "CERTIFICATE"), ("key", "PRIVATE KEY")))
     if (certificate is None) != (key is None):

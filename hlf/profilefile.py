@@ -1,4 +1,4 @@
-"""Reading a connection profile that any tool may have written: what is not asked for may be there, null is absent."""
+"""Lenient parsing of connection profiles from any tool: unknown fields are ignored, and null counts as absent."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _KINDS = {str: "a text", int: "a number", dict: "an object", list: "a list"}
 
 
 class ProfileError(FabricError):
-    """An organisation's folder lacks a file, or a file says something that cannot be used."""
+    """A file in an organisation's folder is missing or invalid."""
 
     code = "FL-PROFILE"
     remedy = "Correct the file that the message names."
@@ -28,7 +28,7 @@ class ProfileError(FabricError):
 
 @dataclass(frozen=True)
 class Section:
-    """An object of the file, and where it stands there."""
+    """A JSON or YAML object in the profile, with its dotted path (`place`) for error messages."""
 
     file: Path
     place: str
@@ -36,16 +36,16 @@ class Section:
 
     @classmethod
     def read(cls, file: Path) -> Section:
-        """Read a whole file; YAML where its name says so, else JSON.
+        """Read a file as YAML if its suffix is .yaml or .yml, and otherwise as JSON.
 
         Raises:
-            ProfileError: The file is missing, unreadable or no object.
+            ProfileError: The file is missing, unreadable or not an object.
         """
         try:
             text = read_text(file)
             values = yaml.safe_load(text) if file.suffix in (".yaml", ".yml") else json.loads(text)
         except yaml.MarkedYAMLError as error:
-            # its own text quotes the line, and that may hold a secret
+            # The YAML error's own text quotes the line, which may hold a secret.
             line = f", line {error.problem_mark.line + 1}" if error.problem_mark else ""
             raise ProfileError(f"{file}{line}: not valid YAML: {error.problem or error.context}") from None
         except (OSError, ValueError, RecursionError, yaml.YAMLError) as error:
@@ -67,11 +67,11 @@ class Section:
         return self.text(key) if self.has(key) else None
 
     def has(self, key: str) -> bool:
-        """Tell whether there is a value; other tools write null or something empty where they have none."""
+        """Return whether the key has a value. Null and empty values, which other tools write, count as absent."""
         return self.values.get(key) not in (None, "", [], {})
 
     def texts(self, key: str) -> tuple[str, ...]:
-        """Return a list of texts; nothing where the key is absent."""
+        """Return a list of strings as a tuple, which is empty if the key is absent."""
         values: list[Any] = self._get(key, list) if self.has(key) else []
         if not all(isinstance(value, str) and value for value in values):
             raise self.error(f"{key!r} is not a list of texts")
@@ -81,23 +81,23 @@ class Section:
         return Section(self.file, f"{self.place}.{key}".lstrip("."), self._get(key, dict))
 
     def optional_section(self, key: str) -> Section:
-        """Return an object, an empty one where the key is absent."""
+        """Return a nested object, which is empty if the key is absent."""
         return self.section(key) if self.has(key) else Section(self.file, f"{self.place}.{key}".lstrip("."), {})
 
     def sections(self, key: str) -> dict[str, Section]:
-        """Return an object of objects, such as ``peers``, without the empty ones; nothing where the key is absent."""
+        """Return the non-empty objects under a key such as ``peers``, by name. An absent key gives none."""
         group = self.optional_section(key)
         return {name: group.section(name) for name in group.values if group.has(name)}
 
     def certificates(self, key: str) -> bytes | None:
-        """Return the certificates of ``{"pem": …}`` or ``{"path": …}``; None where the key is absent."""
+        """Return the certificates from ``{"pem": …}`` or ``{"path": …}``, or None if the key is absent."""
         return self.pem(key, "CERTIFICATE")
 
     def pem(self, key: str, kind: str) -> bytes | None:
         """Return the PEM of ``{"pem": …}`` or ``{"path": …}``; paths are relative to the file.
 
         Args:
-            key: The field; None is returned where it is absent.
+            key: The field's name. If the field is absent, None is returned.
             kind: What the PEM must hold: CERTIFICATE, or PRIVATE KEY of any format. No message quotes it.
         """
         if not self.has(key):

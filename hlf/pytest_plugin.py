@@ -1,4 +1,4 @@
-"""A devnet for your tests: pytest finds this plugin automatically, and a test starts a network in one line.
+"""A pytest plugin with the `fabric_devnet` fixture, which starts a local Fabric-compatible network in one line.
 
 ::
 
@@ -25,14 +25,14 @@ if TYPE_CHECKING:
 
 N = TypeVar("N", bound="Network")
 
-_PAUSE = 0.1
-"""Seconds in which a main thread that hears for itself has reacted."""
+_SIGNAL_GRACE_S = 0.1
+"""Seconds that the main thread gets to handle SIGTERM before the signal is sent to it again."""
 
 
 @pytest.fixture(scope="session")
 def fabric_devnet() -> Iterator[Callable[..., Network]]:
-    """Return what starts a `hlf.testing.Network`, the same for equal arguments; all end with the session."""
-    # not before somebody wants one: every pytest run here loads this module
+    """Return a factory of `hlf.testing.Network`s. Equal arguments share a network, and all stop with the session."""
+    # Imported late, because every pytest run in this environment loads this module.
     from hlf.testing import Network
 
     with shared_networks(Network) as start:
@@ -41,7 +41,7 @@ def fabric_devnet() -> Iterator[Callable[..., Network]]:
 
 @contextmanager
 def shared_networks(kind: type[N]) -> Iterator[Callable[..., N]]:
-    """Lend what starts networks of this kind, the same one for equal arguments; all end with the context."""
+    """Yield a factory of networks of this class. Equal arguments share a network, and all stop with the context."""
     networks: dict[str, N] = {}
     with ExitStack() as stack:
         stack.enter_context(sigterm_interrupts())
@@ -59,34 +59,34 @@ def shared_networks(kind: type[N]) -> Iterator[Callable[..., N]]:
 
 @contextmanager
 def sigterm_interrupts() -> Iterator[None]:
-    """Let SIGTERM end a session as Ctrl-C does, meanwhile: what was started is ended, where pytest would just die."""
+    """Make SIGTERM raise KeyboardInterrupt within this context, so that pytest stops the processes it started."""
     main = threading.main_thread()
-    if threading.current_thread() is not main:  # some runners; only the main thread hears of signals
+    if threading.current_thread() is not main:  # only the main thread can handle signals
         yield
         return
 
     def interrupt(*_: object) -> NoReturn:
-        signal.signal(signal.SIGTERM, signal.SIG_IGN)  # whoever insists must not disturb the cleaning up
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)  # a second SIGTERM must not interrupt the clean-up
         raise KeyboardInterrupt
 
     def wake() -> None:
-        # The system may hand the signal to a thread of gRPC's, and then nothing wakes a main thread that waits.
-        while number := heard.recv(1):
+        # The signal may be delivered to a gRPC thread, which would not wake a blocked main thread.
+        while number := receiver.recv(1):
             if number[0] == signal.SIGTERM and main.ident is not None:
-                time.sleep(_PAUSE)
+                time.sleep(_SIGNAL_GRACE_S)
                 signal.pthread_kill(main.ident, signal.SIGTERM)
 
-    heard, said = socket.socketpair()
-    said.setblocking(False)
-    before = signal.signal(signal.SIGTERM, interrupt)
-    wakeup_before = signal.set_wakeup_fd(said.fileno(), warn_on_full_buffer=False)
+    receiver, sender = socket.socketpair()
+    sender.setblocking(False)
+    previous_handler = signal.signal(signal.SIGTERM, interrupt)
+    wakeup_before = signal.set_wakeup_fd(sender.fileno(), warn_on_full_buffer=False)
     waker = threading.Thread(target=wake, daemon=True)
     waker.start()
     try:
         yield
     finally:
         signal.set_wakeup_fd(wakeup_before)
-        said.close()
+        sender.close()
         waker.join()
-        heard.close()
-        signal.signal(signal.SIGTERM, before)
+        receiver.close()
+        signal.signal(signal.SIGTERM, previous_handler)

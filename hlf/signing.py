@@ -1,7 +1,7 @@
-"""Signatures as Fabric writes and accepts them: ECDSA over SHA-256 in DER with low S, and Ed25519 from others.
+"""Create and verify signatures in Fabric's format: DER-encoded low-S ECDSA over SHA-256; Ed25519 is only verified.
 
-Fabric refuses the larger of the two values of S that verify (``bccsp/sw``), because otherwise anybody could
-turn one valid signature into another one.
+Fabric rejects the larger of the two valid values of S (``bccsp/sw``) to prevent signature malleability: otherwise
+anyone could turn one valid signature into another.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ def sign(key: ec.EllipticCurvePrivateKey, message: bytes) -> bytes:
 
 
 def sign_digest(key: ec.EllipticCurvePrivateKey, digest: bytes) -> bytes:
-    """Sign a SHA-256 digest (32 bytes) that somebody else computed; return DER with low S."""
+    """Sign a precomputed SHA-256 digest (32 bytes); return DER with low S."""
     return to_low_s(key.sign(digest, _SHA256_PREHASHED), key.curve)
 
 
 def verify(public_key: PublicKey, message: bytes, signature: bytes) -> bool:
-    """Tell whether ``signature`` is one over ``message`` that Fabric accepts."""
+    """Return whether ``signature`` is a valid signature of ``message`` by Fabric's rules."""
     try:
         if isinstance(public_key, ed25519.Ed25519PublicKey):
             public_key.verify(signature, message)
@@ -48,7 +48,7 @@ def verify(public_key: PublicKey, message: bytes, signature: bytes) -> bool:
 
 
 def is_low_s(signature: bytes, curve: ec.EllipticCurve | None = None) -> bool:
-    """Tell whether S is at most half the group order (of P-256 unless ``curve`` says otherwise).
+    """Return whether S is at most half the group order of ``curve``, by default P-256.
 
     Raises:
         ValueError: The signature is not DER, or the curve is not one that Fabric's certificates use.
@@ -71,9 +71,9 @@ def to_low_s(signature: bytes, curve: ec.EllipticCurve | None = None) -> bytes:
 
 
 def to_fabric(signature: bytes, curve: ec.EllipticCurve) -> bytes:
-    """Return a signature that a device made as Fabric takes it.
+    """Convert a signature from an HSM or other external signer to Fabric's format, DER with low S.
 
-    Devices know nothing of low S, and many (PKCS#11, JOSE) give R and S one after the other instead of DER.
+    Such signers do not normalise S, and many (PKCS#11, JOSE) return R and S concatenated instead of DER.
 
     Raises:
         ValueError: It is not an ECDSA signature, or the curve is not one that Fabric's certificates use.

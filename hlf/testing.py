@@ -1,4 +1,4 @@
-"""A network for tests and benchmarks: devnet and chaincode processes, real ones all.
+"""Start a local network for tests and benchmarks, with devnet and the chaincodes as separate processes.
 
     with Network(chaincode="assets", command=["python", "assets.py"]) as network:
         with network.gateway("org1") as gateway:
@@ -6,8 +6,8 @@
         network.kill("devnet")
         network.start("devnet")
 
-Everything listens on free ports of loopback and lies in one directory; whatever was started is ended in the end,
-each process by its own id, also when the process that started it is killed.
+All servers listen on free loopback ports, and all files are in one directory. Every process is stopped on exit, by its
+process id, even if the parent process is killed.
 """
 
 from __future__ import annotations
@@ -36,29 +36,30 @@ from hlf.osutil.ports import free_ports
 
 DEVNET = "devnet"
 
-_PAUSE = 0.05
+_POLL_INTERVAL_S = 0.05
 _STOP_SECONDS = 10.0
 
 
 class NetworkError(RuntimeError):
-    """A process did not start, or ended by itself; the text holds the end of its log."""
+    """A process failed to start or exited unexpectedly. The message includes the end of its log."""
 
 
 class Network:
     """Devnet and its chaincodes, started on entry and ended on exit.
 
     Args:
-        organizations: How many: org1, org2, … with Org1MSP, Org2MSP, ….
-        endorsing: How many of them, from org1 on, run the chaincode; a majority of these endorses. The others' peers
-            run none, and their gateways ask those that do. None for all.
-        directory: Where everything lies; None for a temporary one that is removed in the end.
+        organizations: Number of organisations: org1, org2, … with Org1MSP, Org2MSP, ….
+        endorsing: Number of organisations, from org1 on, that run the chaincode; a majority of them must endorse. The
+            others' gateways forward proposals to them. None for all.
+        directory: Directory for the network's files. None for a temporary one that is removed on exit.
         chaincode: The chaincode's name.
-        command: Starts one organisation's chaincode process; files that it names are looked for in the present
-            directory, too. None: devnet executes the chaincode itself, which costs half as much.
-        inside: What makes that chaincode, given all MSP ids, as ``module:name`` of an installed package.
+        command: The command that starts one organisation's chaincode process. Files that it names are also looked for
+            in the current directory. With None, devnet runs the chaincode in-process, at half the cost.
+        inside: The factory of the in-process chaincode, as ``module:name`` in an installed package. It is called with
+            all MSP ids.
         environment: Added to each chaincode process's environment.
         settings: Changes to devnet's configuration, such as ``endorsement="any"`` or ``execution="once"``.
-        time_limit: Seconds until everything must be ready.
+        time_limit: Seconds to wait for the network to be ready.
     """
 
     def __init__(
@@ -101,7 +102,7 @@ class Network:
                 "output": self.directory,
                 "control_port": 0,
                 "state": self.directory / DEVNET,
-                "endorsement": "majority" if endorsing is None else _majority(servers),
+                "endorsement": "majority" if endorsing is None else _majority_policy(servers),
                 "chaincodes": (ChaincodeConfig(chaincode, servers),),
                 **(settings or {}),
             }
@@ -115,7 +116,8 @@ class Network:
                 f"{chaincode}-{name}": (
                     [_from_here(argument, self.directory) for argument in command],
                     {
-                        # `python` is the one that runs the tests, also where its environment is not activated
+                        # `python` must be the interpreter that runs the tests, even if its environment is not
+                        # activated.
                         "PATH": os.pathsep.join((str(Path(sys.executable).parent), os.environ.get("PATH", os.defpath))),
                         "CHAINCODE_ID": f"{chaincode}_1.0",
                         "CHAINCODE_SERVER_ADDRESS": servers[msp_id].address,
@@ -127,7 +129,7 @@ class Network:
 
     @property
     def processes(self) -> tuple[str, ...]:
-        """The names of all processes: ``devnet`` and, where there are any, ``<chaincode>-<organisation>``."""
+        """The names of all processes: ``devnet``, and ``<chaincode>-<organisation>`` for each chaincode process."""
         return tuple(self._commands)
 
     def organization(self, name: str) -> Path:
@@ -143,14 +145,14 @@ class Network:
         return self._processes[name].pid
 
     def log(self, name: str) -> Path:
-        """Return where a process writes what it has to say."""
+        """Return the path of a process's log file."""
         return self.directory / "logs" / f"{name}.log"
 
     def start(self, name: str) -> None:
-        """Start a process that does not run; devnet serves when this returns, a chaincode soon after.
+        """Start a stopped process. Devnet is serving when this returns, and a chaincode is soon after.
 
         Raises:
-            NetworkError: It ended again at once.
+            NetworkError: The process is already running, or devnet did not become ready.
         """
         if name in self._processes:
             raise NetworkError(f"{name} runs already")
@@ -167,16 +169,16 @@ class Network:
             self._wait(ready.is_file)
 
     def fault(self, name: str, **arguments: Any) -> Any:
-        """Ask devnet for a fault, such as ``fault("lag", msp_id="Org2MSP")``: see `hlf.devnet.faults`.
+        """Inject a fault into devnet, such as ``fault("lag", msp_id="Org2MSP")``; see `hlf.devnet.faults`.
 
         Raises:
-            ValueError: There is no such fault, or it has other arguments.
+            ValueError: The fault is unknown, or its arguments are wrong.
         """
         port = json.loads((self.directory / "ready.json").read_text())["control"]
         return request_fault(port, name, **arguments)
 
     def kill(self, name: str, number: int = signal.SIGKILL) -> None:
-        """End a process with a signal, by default the one that it cannot see, and wait for its end."""
+        """Send a process a signal, by default SIGKILL, and wait until it has exited."""
         process = self._processes.pop(name)
         process.send_signal(number)
         child_process.end(process, _STOP_SECONDS)
@@ -187,7 +189,7 @@ class Network:
         self.start(name)
 
     def wait_until_ready(self) -> None:
-        """Return when every endorsing organisation's gateway has its own peer execute the chaincode.
+        """Wait until every endorsing organisation's own peer can execute the chaincode.
 
         Raises:
             NetworkError: A process ended, or time is up.
@@ -195,16 +197,16 @@ class Network:
         for name, msp_id in self._endorsing.items():
             server = self.config.chaincodes[0].servers[msp_id]
             if server.inside is None:
-                self._wait(lambda: _listens(server.address))  # noqa: B023 -- called at once
+                self._wait(lambda: _is_listening(server.address))  # noqa: B023 -- called at once
             with self.gateway(name) as gateway:
                 contract = gateway.network(self.channel).contract(self.chaincode)
-                self._wait(lambda: _executes(contract, msp_id))  # noqa: B023 -- called at once
+                self._wait(lambda: _can_execute(contract, msp_id))  # noqa: B023 -- called at once
 
     def __enter__(self) -> Self:
         try:
             self.directory.mkdir(parents=True, exist_ok=True)
             (self.directory / "devnet.json").write_text(self.config.to_json())
-            for name in reversed(self._commands):  # devnet, for which one has to wait, last
+            for name in reversed(self._commands):  # devnet last, because starting it blocks
                 self.start(name)
             self.complete_folders()
             self.wait_until_ready()
@@ -219,7 +221,7 @@ class Network:
         self.close()
 
     def close(self) -> None:
-        """End every process that runs, gently at first, and remove a temporary directory."""
+        """Stop all processes, with SIGTERM and then SIGKILL, and remove the directory if it is temporary."""
         processes = dict(self._processes)
         self._processes.clear()
         for process in processes.values():
@@ -238,33 +240,33 @@ class Network:
             if time.monotonic() > deadline:
                 tails = "\n".join(f"{name}:\n{self._tail(name)}" for name in self._processes)
                 raise NetworkError(f"the network is not ready after {self._time_limit:.0f} s\n{tails}")
-            time.sleep(_PAUSE)
+            time.sleep(_POLL_INTERVAL_S)
 
     def _tail(self, name: str) -> str:
         return "\n".join(self.log(name).read_text(errors="replace").splitlines()[-20:])
 
     def complete_folders(self) -> None:
-        """Do nothing; a subclass adds here what its clients need in the folders beside devnet's files."""
+        """Do nothing. Subclasses override this hook to add their clients' files to the organisations' folders."""
 
 
 def msp_ids(organizations: int) -> tuple[str, ...]:
-    """Return the MSP ids of so many organisations."""
+    """Return the MSP ids Org1MSP, Org2MSP, … for this number of organisations."""
     return tuple(f"Org{number}MSP" for number in range(1, organizations + 1))
 
 
 def _from_here(argument: str, directory: Path) -> str:
-    """Return an argument that names a file of the present directory as a path that the process finds, too."""
+    """Make an argument absolute if it names a file in the current directory that is not in `directory`."""
     here = Path(argument)
     is_ours = not here.is_absolute() and here.is_file() and not (directory / argument).exists()
     return str(here.resolve()) if is_ours else argument
 
 
-def _majority(msp_ids: Collection[str]) -> str:
+def _majority_policy(msp_ids: Collection[str]) -> str:
     peers = ", ".join(f"'{msp_id}.peer'" for msp_id in msp_ids)
     return f"OutOf({len(msp_ids) // 2 + 1}, {peers})"
 
 
-def _listens(address: str) -> bool:
+def _is_listening(address: str) -> bool:
     host, _, port = address.rpartition(":")
     try:
         socket.create_connection((host, int(port)), 1).close()
@@ -273,11 +275,11 @@ def _listens(address: str) -> bool:
     return True
 
 
-def _executes(contract: Contract, msp_id: str) -> bool:
+def _can_execute(contract: Contract, msp_id: str) -> bool:
     try:
         contract.new_proposal("", endorsing_organizations=[msp_id]).evaluate()
     except EvaluateError as error:
-        # A chaincode that refuses has been executed: that is all we want to know.
+        # An error response still proves that the chaincode ran.
         return any(detail.message.startswith("chaincode response") for detail in error.details)
     except FabricError:
         return False

@@ -344,10 +344,10 @@ async def _check_redirect(_session: Any, _context: Any, redirect: Any) -> None:
 
     A redirect may stay on the same server, or go to a public address over TLS.
     """
-    asked, headers = redirect.url, redirect.response.headers
-    target = asked.join(type(asked)(headers.get("Location") or headers.get("URI") or ""))
+    source, headers = redirect.url, redirect.response.headers
+    target = source.join(type(source)(headers.get("Location") or headers.get("URI") or ""))
     is_upgrade = (target.scheme, target.port) == ("https", 443)
-    if target.host == asked.host and (target.port == asked.port or is_upgrade):
+    if target.host == source.host and (target.port == source.port or is_upgrade):
         return
     if target.scheme == "https":
         with suppress(OSError, UnicodeError):

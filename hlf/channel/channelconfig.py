@@ -1,6 +1,7 @@
-"""A channel's configuration: who its organisations are, which policies hold, how blocks are cut.
+"""Parse a channel's configuration: its organisations' MSPs, its policies and the orderer's batch settings.
 
-It lives in block 0, and in every block that changes it, as Fabric writes it; `ChannelConfig.from_block` reads any.
+The configuration is stored in the genesis block and in every later configuration block. `ChannelConfig.from_block`
+reads either kind.
 """
 
 from __future__ import annotations
@@ -37,9 +38,9 @@ class BatchSettings:
     """When the orderer cuts a block; the defaults are those of Fabric's sample configuration.
 
     Attributes:
-        max_message_count: Transactions a block at most.
-        absolute_max_bytes: No transaction may be larger.
-        preferred_max_bytes: A block grows beyond this only for a single larger transaction.
+        max_message_count: Maximum number of transactions in a block.
+        absolute_max_bytes: Maximum size of a transaction.
+        preferred_max_bytes: Maximum size of a block, unless it holds a single larger transaction.
         timeout: Seconds to wait for more transactions.
     """
 
@@ -51,19 +52,19 @@ class BatchSettings:
 
 @dataclass(frozen=True)
 class ChannelConfig:
-    """What a configuration block says.
+    """A channel's parsed configuration.
 
     Attributes:
         channel_id: The channel's name.
-        config: The message itself, as ``cscc`` hands it out.
+        config: The protobuf message, as ``cscc`` returns it.
         msps: Every organisation's MSP, the orderer's included.
-        policies: By path, such as ``/Channel/Application/Writers``.
+        policies: The policies by path, such as ``/Channel/Application/Writers``.
         organizations: MSP ids of the application's organisations, sorted.
         orderer_organizations: MSP ids of the ordering organisations, sorted.
         orderer_addresses: ``host:port`` of each orderer.
         consenters: The serialised identity of each orderer of a SmartBFT channel, by the number that it signs with.
         anchor_peers: ``(host, port)`` pairs by MSP id.
-        batch: How blocks are cut.
+        batch: The orderer's settings for cutting blocks.
     """
 
     channel_id: str
@@ -134,19 +135,19 @@ class ChannelConfig:
         )
 
     def policy(self, path: str) -> Policy:
-        """Return the policy at an absolute path, or relative to the application; one that rejects where none is."""
+        """Return the policy at a path, absolute or relative to the application. A missing policy rejects everyone."""
         absolute = path if path.startswith("/") else f"/Channel/Application/{path}"
         return self.policies.get(absolute, RejectPolicy())
 
     def organization_path(self, msp_id: str) -> str | None:
-        """Return the path of a member's policies, which has its name and not its MSP id; None for a non-member."""
+        """Return the path of a member's configuration group, which uses its name, not its MSP id; None if unknown."""
         for name, group in sorted(self.config.channel_group.groups["Application"].groups.items()):
             if _msp_config(group).name == msp_id:
                 return f"/Channel/Application/{name}"
         return None
 
     def evaluate(self, path: str, identities: Sequence[Identity]) -> bool:
-        """Tell whether identities whose signatures have been verified satisfy the policy at ``path``."""
+        """Return whether identities whose signatures have been verified satisfy the policy at ``path``."""
         return self.policy(path).evaluate(identities, self.msps)
 
     def endorsement_policy(self, application_policy: bytes) -> Policy:
@@ -198,7 +199,7 @@ def _read_msp(name: str, group: configtx_pb2.ConfigGroup, *, ed25519_keys: bool)
 
 
 def _read_policies(group: configtx_pb2.ConfigGroup, path: str, into: dict[str, Policy]) -> None:
-    """Read a group's policies after those of the groups below, which implicit meta policies count."""
+    """Read a group's policies into `into`, subgroups first, because implicit meta policies refer to those."""
     for name, child in group.groups.items():
         _read_policies(child, f"{path}/{name}", into)
     for name, entry in group.policies.items():
@@ -231,19 +232,19 @@ def _read_batch(orderer: configtx_pb2.ConfigGroup) -> BatchSettings:
         max_message_count=size.max_message_count,
         absolute_max_bytes=size.absolute_max_bytes,
         preferred_max_bytes=size.preferred_max_bytes,
-        timeout=_seconds(timeout),
+        timeout=_parse_duration(timeout),
     )
 
 
-def _seconds(duration: str) -> float:
+def _parse_duration(duration: str) -> float:
     """Read a duration as Go writes it: ``2s``, ``1m30s``, ``250ms``."""
-    parts = list(_durations(duration))
+    parts = list(_duration_parts(duration))
     if not parts:
         raise InvalidChannelConfig(f"{duration!r} is not a duration")
     return sum(parts)
 
 
-def _durations(duration: str) -> Iterator[float]:
+def _duration_parts(duration: str) -> Iterator[float]:
     position = 0
     while position < len(duration):
         match = _DURATION.match(duration, position)

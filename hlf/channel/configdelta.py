@@ -1,7 +1,7 @@
-"""The difference between two configurations of a channel, as an update that its members sign.
+"""Compute a channel configuration update: the difference between two configurations, which members then sign.
 
-An update says what it builds on (the read set) and what it writes, element by element with versions; an element that
-changes gets the next version. Fabric computes that in configtxlator, which is a program of its own: this needs none.
+An update has a read set and a write set of versioned elements, and each changed element gets the next version. This
+module does the work of Fabric's configtxlator, without needing that program.
 
 References:
     Fabric, ``internal/configtxlator/update``.
@@ -17,7 +17,7 @@ from fabric_protos.common import configtx_pb2
 def compute_update(
     channel: str, before: configtx_pb2.Config, after: configtx_pb2.Config
 ) -> configtx_pb2.ConfigUpdate | None:
-    """Return what turns a channel's configuration into another; None if there is nothing to change."""
+    """Return the update that turns `before` into `after`, or None if they are the same."""
     read, written, changed = _compare(before.channel_group, after.channel_group)
     return configtx_pb2.ConfigUpdate(channel_id=channel, read_set=read, write_set=written) if changed else None
 
@@ -27,8 +27,8 @@ def _compare(
 ) -> tuple[configtx_pb2.ConfigGroup, configtx_pb2.ConfigGroup, bool]:
     """Return a group's read set and write set, and whether anything in it changed.
 
-    A group's own version counts who belongs to it: a member that comes or goes changes it, and then all others are
-    listed with the versions that they keep.
+    A group's own version changes when an element is added or removed, or its mod_policy changes. All unchanged elements
+    are then listed with their current versions.
     """
     read = configtx_pb2.ConfigGroup(version=before.version)
     written = configtx_pb2.ConfigGroup(version=before.version)
@@ -37,7 +37,7 @@ def _compare(
     for kind in ("values", "policies"):
         old, new = getattr(before, kind), getattr(after, kind)
         for name in sorted(new):
-            if name in old and _content(old[name]) == _content(new[name]):
+            if name in old and _without_version(old[name]) == _without_version(new[name]):
                 getattr(unchanged, kind)[name].version = old[name].version
                 continue
             changed = True
@@ -57,7 +57,7 @@ def _compare(
             written.groups[name].CopyFrom(inner_written)
         else:
             unchanged.groups[name].version = before.groups[name].version
-    if _members(before) != _members(after) or before.mod_policy != after.mod_policy:
+    if _element_names(before) != _element_names(after) or before.mod_policy != after.mod_policy:
         changed = True
         read.MergeFrom(unchanged)
         written.MergeFrom(unchanged)
@@ -65,13 +65,12 @@ def _compare(
     return read, written, changed
 
 
-def _content(element: Any) -> Any:
-    """Return a value or a policy without its version."""
+def _without_version(element: Any) -> Any:
     copy = type(element)()
     copy.CopyFrom(element)
     copy.version = 0
     return copy
 
 
-def _members(group: configtx_pb2.ConfigGroup) -> tuple[frozenset[str], ...]:
+def _element_names(group: configtx_pb2.ConfigGroup) -> tuple[frozenset[str], ...]:
     return frozenset(group.values), frozenset(group.policies), frozenset(group.groups)

@@ -1,8 +1,8 @@
-"""Configuration blocks after the first: whether a channel's members wanted what the block makes of its configuration.
+"""Validate configuration blocks: check that the channel's members authorised the change of configuration.
 
-Such a block holds the new configuration and the signed update that it came from. A peer applies the update to the
-configuration that it has, element by element with versions, asks for each changed element's own modification policy,
-and compares; so does this.
+Such a block holds the new configuration and the signed update that produced it. As a peer does, this module applies the
+update to the current configuration, checks each element's version and modification policy, and compares the result with
+the block's configuration.
 
 References:
     Fabric, ``common/configtx/{update,configmap,validator}.go``.
@@ -49,7 +49,7 @@ class ConfigUpdateRefused(ValueError):  # noqa: N818 -- what it is
 
 
 def is_configuration(block: common_pb2.Block) -> bool:
-    """Tell whether a block brings a configuration: it then holds nothing else."""
+    """Return whether a block is a configuration block, whose only transaction is the configuration."""
     try:
         envelope = unpack_envelope(block.data.data[0])
     except (MalformedMessage, IndexError):
@@ -58,16 +58,16 @@ def is_configuration(block: common_pb2.Block) -> bool:
 
 
 def check_update(current: ChannelConfig, block: common_pb2.Block, signatures: SignatureCache) -> None:
-    """Check that a block's configuration is what its signed update makes of the current one.
+    """Check that applying a block's signed update to the current configuration gives the block's configuration.
 
     Args:
-        current: What is in force before the block.
+        current: The configuration in force before the block.
         block: A configuration block, not the first.
-        signatures: Of the members that the current configuration names.
+        signatures: The signature verifier for the current configuration's MSPs.
 
     Raises:
-        ConfigUpdateRefused: Somebody's signature is missing, or the update gives another configuration.
-        MalformedMessage: Something in it cannot be read.
+        ConfigUpdateRefused: A required signature is missing, or the update gives a different configuration.
+        MalformedMessage: Part of the block cannot be parsed.
     """
     envelope = unpack_envelope(block.data.data[0])
     outer = common_pb2.Envelope.FromString(block.data.data[0])
@@ -86,11 +86,11 @@ def check_update(current: ChannelConfig, block: common_pb2.Block, signatures: Si
 def apply_update(
     current: ChannelConfig, signed: configtx_pb2.ConfigUpdateEnvelope, signatures: SignatureCache
 ) -> configtx_pb2.Config:
-    """Return the configuration that follows the current one by a signed update.
+    """Apply a signed update to the current configuration, and return the new configuration.
 
     Raises:
-        ConfigUpdateRefused: Somebody's signature is missing, or it is an update of something else.
-        MalformedMessage: Something in it cannot be read.
+        ConfigUpdateRefused: A required signature is missing, or the update is for another channel or version.
+        MalformedMessage: Part of the update cannot be parsed.
     """
     update = unmarshal(configtx_pb2.ConfigUpdate, signed.config_update)
     if update.channel_id != current.channel_id:
@@ -112,9 +112,9 @@ def _updated(current: ChannelConfig, update: configtx_pb2.ConfigUpdate, signers:
     Raises:
         ConfigUpdateRefused: It builds on other versions, or a changed element's policy is not satisfied.
     """
-    present = dict(_elements(current.config.channel_group, _ROOT))
-    read = dict(_elements(update.read_set, _ROOT))
-    written = dict(_elements(update.write_set, _ROOT))
+    present = dict(_flatten(current.config.channel_group, _ROOT))
+    read = dict(_flatten(update.read_set, _ROOT))
+    written = dict(_flatten(update.write_set, _ROOT))
     for key, element in read.items():
         if key not in present or present[key].version != element.version:
             raise ConfigUpdateRefused(f"the update builds on another version of {key}")
@@ -126,22 +126,22 @@ def _updated(current: ChannelConfig, update: configtx_pb2.ConfigUpdate, signers:
     for key, element in changes.items():
         if not element.mod_policy:
             raise ConfigUpdateRefused(f"nobody may ever change {key}")
-        was = present.get(key)
-        if element.version != (0 if was is None else was.version + 1):
+        previous = present.get(key)
+        if element.version != (0 if previous is None else previous.version + 1):
             raise ConfigUpdateRefused(f"the update skips versions of {key}")
-        if was is None:
-            continue  # whoever may change the group decides who and what belongs to it
-        policy = was.mod_policy if was.mod_policy.startswith("/") else f"{key.group}/{was.mod_policy}"
+        if previous is None:
+            continue  # a new element is authorised by its parent group's modification policy
+        policy = previous.mod_policy if previous.mod_policy.startswith("/") else f"{key.group}/{previous.mod_policy}"
         if not current.evaluate(policy, signers):
             names = ", ".join(sorted(f"{signer.role} of {signer.msp_id}" for signer in signers)) or "nobody"
             raise ConfigUpdateRefused(f"{key} was changed and {policy} is not satisfied by {names}")
     return present | changes
 
 
-def _elements(group: configtx_pb2.ConfigGroup, path: tuple[str, ...]) -> Iterator[tuple[_Key, _Element]]:
+def _flatten(group: configtx_pb2.ConfigGroup, path: tuple[str, ...]) -> Iterator[tuple[_Key, _Element]]:
     yield _Key(_GROUP, path), group
     for name, child in group.groups.items():
-        yield from _elements(child, (*path, name))
+        yield from _flatten(child, (*path, name))
     for name, value in group.values.items():
         yield _Key(_VALUE, (*path, name)), value
     for name, policy in group.policies.items():
@@ -152,7 +152,7 @@ def _group(elements: _Elements, path: tuple[str, ...]) -> configtx_pb2.ConfigGro
     """Rebuild a group from the children that it lists."""
     try:
         own = elements[_Key(_GROUP, path)]
-        # Fabric once wrote elements without a policy of their own, and mends that in every update.
+        # Old Fabric versions wrote elements without a mod_policy, and Fabric fills it in with every update.
         group = configtx_pb2.ConfigGroup(version=own.version, mod_policy=own.mod_policy or _ADMINS)
         for name in own.groups:
             group.groups[name].CopyFrom(_group(elements, (*path, name)))

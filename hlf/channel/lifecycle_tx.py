@@ -1,7 +1,7 @@
-"""Chaincode definitions as the ``_lifecycle`` chaincode keeps them, and the transactions that commit them.
+"""Chaincode definitions as the ``_lifecycle`` chaincode stores them, and the transactions that commit them.
 
-A definition is ordinary state in the namespace ``_lifecycle``: one key of metadata, one key a field. So it is
-committed, endorsed and validated like anything else, and a Fabric peer that replays the chain knows the chaincodes.
+A definition is ordinary state in the namespace ``_lifecycle``, with one metadata key and one key per field. It is
+endorsed, validated and committed like any other state, so a Fabric peer that replays the chain knows the chaincodes.
 
 References:
     Fabric, ``core/chaincode/lifecycle/{lifecycle,serializer}.go``.
@@ -32,7 +32,7 @@ from hlf.protoutil import (
 NAMESPACE = "_lifecycle"
 VERSION = "syscc"
 NAMESPACES = "namespaces"
-"""Where definitions are; what an organisation approved lies under the same name in its own collection."""
+"""The key prefix of definitions. An organisation's approvals use the same prefix in its implicit collection."""
 CHAINCODE_SOURCES = "chaincode-sources"
 DEFINITION_TYPE = "ChaincodeDefinition"
 ENDORSEMENT_POLICY = "/Channel/Application/Endorsement"
@@ -76,14 +76,14 @@ def policy_reference(path: str) -> bytes:
 def state_entries(
     table: str, name: str, datatype: str, fields: Mapping[str, int | str | bytes], get_state: GetState | None = None
 ) -> list[tuple[str, bytes]]:
-    """Return the writes that put a structure into the state: only those that change something.
+    """Return the writes that store a structure in the state, omitting keys that already have the right value.
 
     Args:
         table: ``namespaces`` or ``chaincode-sources``.
         name: The structure's name, such as ``fl`` or ``fl#1``.
         datatype: The name of its type in Fabric's source, which is stored.
         fields: Its fields in the order of declaration; messages serialised.
-        get_state: What is there; None for nothing.
+        get_state: Function that reads the current state. None means that the state is empty.
     """
     current = get_state or (lambda _: None)
     metadata = db_pb2.StateMetadata(datatype=datatype, fields=list(fields)).SerializeToString()
@@ -102,7 +102,7 @@ def read_fields(get_state: GetState, table: str, name: str, datatype: str) -> di
     """Return a structure's fields by name; None if there is none of that type.
 
     Raises:
-        MalformedMessage: What is there cannot be read.
+        MalformedMessage: The stored values cannot be parsed.
     """
     stored = get_state(metadata_key(table, name))
     if stored is None:
@@ -120,14 +120,14 @@ def read_fields(get_state: GetState, table: str, name: str, datatype: str) -> di
 
 @dataclass(frozen=True)
 class ChaincodeDefinition:
-    """What the organisations of a channel agree on about a chaincode.
+    """A chaincode definition: the parameters that a channel's organisations approve and commit.
 
     Attributes:
-        name: As clients call it.
-        version: Free text, which every action of the chaincode carries.
-        sequence: How often it has been defined.
+        name: The name by which clients call the chaincode.
+        version: The version, as free text. Every action of the chaincode carries it.
+        sequence: The definition's sequence number, starting at 1.
         validation_parameter: The endorsement policy, an ``ApplicationPolicy``.
-        init_required: Whether it must be initialised first.
+        init_required: Whether the chaincode must be initialised before it is invoked.
         collections: A ``CollectionConfigPackage``.
     """
 
@@ -156,7 +156,7 @@ class ChaincodeDefinition:
 
     @classmethod
     def of_parameters(cls, name: str, sequence: int, fields: Mapping[str, Any]) -> ChaincodeDefinition:
-        """Return the definition whose `parameters` these are.
+        """Build a definition from fields as `parameters` returns them.
 
         Raises:
             MalformedMessage: They cannot be read.
@@ -175,7 +175,7 @@ class ChaincodeDefinition:
         )
 
     def public_writes(self, get_state: GetState | None = None) -> list[tuple[str, bytes]]:
-        """Return the keys and values that define it, those left out that the state already has."""
+        """Return the keys and values that store the definition, omitting those that the state already has."""
         fields = {"Sequence": self.sequence, **self.parameters()}
         return state_entries(NAMESPACES, self.name, DEFINITION_TYPE, fields, get_state)
 
@@ -188,7 +188,7 @@ def read_definition(get_state: GetState, name: str) -> ChaincodeDefinition | Non
     """Return a chaincode's committed definition; None if it has none.
 
     Raises:
-        MalformedMessage: What is there cannot be read.
+        MalformedMessage: The stored definition cannot be parsed.
     """
     fields = read_fields(get_state, NAMESPACES, name, DEFINITION_TYPE)
     if fields is None:
@@ -197,7 +197,7 @@ def read_definition(get_state: GetState, name: str) -> ChaincodeDefinition | Non
 
 
 def reader(snapshot: Snapshot) -> GetState:
-    """Return what reads the committed definitions of a snapshot."""
+    """Return a function that reads ``_lifecycle`` keys from a snapshot."""
 
     def get_state(key: str) -> bytes | None:
         entry = snapshot.get(NAMESPACE, key)
@@ -227,10 +227,10 @@ def definition_transaction(
 
     Args:
         channel_id: The channel.
-        definition: Its sequence is the next one.
+        definition: The definition to commit, with the next sequence number.
         creator: A client or administrator with the right to write.
         endorsers: Peers, enough for the channel's lifecycle endorsement policy.
-        snapshot: Where the definition that this one follows is read; None for a first one.
+        snapshot: The state that holds the previous definition. None for a first definition.
     """
     argument = lifecycle_pb2.CommitChaincodeDefinitionArgs(
         name=definition.name,

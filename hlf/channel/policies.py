@@ -1,4 +1,4 @@
-"""Policies: whose signatures are enough.
+"""Evaluate Fabric's signature policies and implicit meta policies against a set of signers.
 
 A signature policy counts identities, each at most once; an implicit meta policy counts the groups below it whose
 policy of a given name is satisfied. Evaluation follows Fabric's, greedy order included (``common/cauthdsl``): there
@@ -34,14 +34,14 @@ class InvalidPolicy(ValueError):  # noqa: N818 -- what it is
 
 
 class Policy(Protocol):
-    """Something that a set of identities satisfies or not."""
+    """The interface of a policy, which a set of identities may satisfy."""
 
     def evaluate(self, identities: Sequence[Identity], msps: MSPManager) -> bool: ...
 
 
 @dataclass(frozen=True)
 class SignedData:
-    """A signature, what it is over, and whose it claims to be (serialised)."""
+    """A signature with the signed data and the serialised identity of the claimed signer."""
 
     data: bytes
     identity: bytes
@@ -49,7 +49,7 @@ class SignedData:
 
 
 class SignaturePolicy:
-    """Gates over principals.
+    """A signature policy: a tree of n-out-of gates over principals such as ``Org1MSP.peer``.
 
     Raises:
         InvalidPolicy: The envelope holds a rule that cannot be evaluated.
@@ -60,7 +60,7 @@ class SignaturePolicy:
             raise InvalidPolicy(f"only version 0 of signature policies is understood, not {envelope.version}")
         _check_rule(envelope.rule, len(envelope.identities))
         self.envelope = envelope
-        self._gate = _read_rule(envelope.rule, [_read_principal(each) for each in envelope.identities])
+        self._gate = _compile_rule(envelope.rule, [_compile_principal(each) for each in envelope.identities])
 
     @classmethod
     def parse(cls, rule: str) -> SignaturePolicy:
@@ -82,13 +82,13 @@ class SignaturePolicy:
             return "SignaturePolicy(…)"
 
     def evaluate(self, identities: Sequence[Identity], msps: MSPManager) -> bool:
-        """Tell whether the identities, whose signatures somebody has verified, satisfy the policy."""
+        """Return whether the identities satisfy the policy. The caller must have verified their signatures."""
         return self._gate(identities, msps, frozenset()) is not None
 
 
 @dataclass(frozen=True)
 class ImplicitMetaPolicy:
-    """ANY, ALL or a MAJORITY of the groups below satisfy their policy of one name."""
+    """A policy that holds if ANY, ALL or a MAJORITY of the subgroups' policies named `sub_policy` hold."""
 
     rule: int
     sub_policy: str
@@ -101,12 +101,12 @@ class ImplicitMetaPolicy:
     def evaluate(self, identities: Sequence[Identity], msps: MSPManager) -> bool:
         needed = _THRESHOLDS[self.rule](len(self.sub_policies))
         satisfied = (policy for policy in self.sub_policies if policy.evaluate(identities, msps))
-        return len(list(islice(satisfied, needed))) == needed  # no more are asked than are needed
+        return len(list(islice(satisfied, needed))) == needed  # stops as soon as enough are satisfied
 
 
 @dataclass(frozen=True)
 class RejectPolicy:
-    """Stand where a group lacks the policy that an implicit meta policy asks for."""
+    """A policy that nothing satisfies, used in place of a missing one."""
 
     def evaluate(self, identities: Sequence[Identity], msps: MSPManager) -> bool:
         return False
@@ -126,11 +126,11 @@ def implicit_meta(rule: str) -> policies_pb2.ImplicitMetaPolicy:
 
 _Principal = Callable[[Identity, MSPManager], bool]
 _Gate = Callable[[Sequence[Identity], MSPManager, frozenset[int]], frozenset[int] | None]
-"""Return which identities are used up after a rule, or None where it does not hold."""
+"""A compiled rule. It returns the indices of the identities used so far, or None if the rule is not satisfied."""
 
 
-def _read_rule(rule: policies_pb2.SignaturePolicy, principals: Sequence[_Principal]) -> _Gate:
-    """Return a rule as functions: policies are read once and evaluated several times for each transaction."""
+def _compile_rule(rule: policies_pb2.SignaturePolicy, principals: Sequence[_Principal]) -> _Gate:
+    """Compile a rule to a function, because a policy is parsed once but evaluated several times per transaction."""
     if rule.WhichOneof("Type") == "signed_by":
         principal = principals[rule.signed_by]
 
@@ -141,7 +141,7 @@ def _read_rule(rule: policies_pb2.SignaturePolicy, principals: Sequence[_Princip
             return None
 
         return signed
-    needed, gates = rule.n_out_of.n, [_read_rule(inner, principals) for inner in rule.n_out_of.rules]
+    needed, gates = rule.n_out_of.n, [_compile_rule(inner, principals) for inner in rule.n_out_of.rules]
 
     def enough(identities: Sequence[Identity], msps: MSPManager, used: frozenset[int]) -> frozenset[int] | None:
         satisfied = 0
@@ -155,7 +155,7 @@ def _read_rule(rule: policies_pb2.SignaturePolicy, principals: Sequence[_Princip
     return enough
 
 
-def _read_principal(principal: msp_principal_pb2.MSPPrincipal) -> _Principal:
+def _compile_principal(principal: msp_principal_pb2.MSPPrincipal) -> _Principal:
     if principal.principal_classification == msp_principal_pb2.MSPPrincipal.ROLE:
         with suppress(MalformedMessage):
             role = unmarshal(msp_principal_pb2.MSPRole, principal.principal)
@@ -165,7 +165,7 @@ def _read_principal(principal: msp_principal_pb2.MSPPrincipal) -> _Principal:
 
 
 def satisfies_principal(identity: Identity, principal: msp_principal_pb2.MSPPrincipal, msps: MSPManager) -> bool:
-    """Tell whether a valid identity is the principal; a malformed principal is nobody."""
+    """Return whether a valid identity matches the principal. A malformed principal matches no identity."""
     kinds = msp_principal_pb2.MSPPrincipal
     kind, data = principal.principal_classification, principal.principal
     try:

@@ -1,7 +1,7 @@
-"""Signatures that have been verified once.
+"""An LRU cache of successful signature verifications.
 
-A transaction's signature is checked when it is broadcast and again when its block is validated, an endorsement for
-every namespace that it must satisfy: verification is the dearest step of both.
+A transaction's signature is checked when it is broadcast and again when its block is validated, and an endorsement is
+checked for every namespace. Verification is the most expensive step of both.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ _CAPACITY = 10_000
 
 
 class SignatureCache:
-    """Remember which (identity, message, signature) were good; a bad one is always verified anew.
+    """Verify signatures, caching the valid (identity, message, signature) triples. Failures are not cached.
 
     Args:
-        msps: Turns bytes into identities and vouches for them, every time: a revocation takes effect at once.
+        msps: The channel's MSPs. They validate an identity on every use, so a revocation takes effect at once.
     """
 
     def __init__(self, msps: MSPManager) -> None:
@@ -31,15 +31,15 @@ class SignatureCache:
         self._lock = threading.Lock()
 
     def deserialize(self, identity: bytes) -> Identity:
-        """Return the identity, vouched for by its MSP.
+        """Return the identity, validated by its MSP.
 
         Raises:
-            InvalidIdentity: It is malformed, or nobody vouches for it.
+            InvalidIdentity: The identity is malformed, or no MSP of the channel accepts it.
         """
         return self._msps.deserialize(identity)
 
     def verify(self, identity: Identity, message: bytes, signature: bytes) -> bool:
-        """Tell whether the identity signed the message."""
+        """Return whether the identity signed the message."""
         serialized = identity.serialize()
         key = hashlib.sha256(
             b"".join(len(each).to_bytes(8, "big") + each for each in (serialized, signature, message))
@@ -57,7 +57,7 @@ class SignatureCache:
         return True
 
     def valid_identities(self, signed: Iterable[SignedData]) -> list[Identity]:
-        """Return whose signatures hold, each identity once; invalid ones are left out."""
+        """Return the distinct identities with valid signatures, ignoring invalid identities and signatures."""
         identities: dict[tuple[str, bytes], Identity] = {}
         for each in signed:
             try:

@@ -1,7 +1,7 @@
-"""What a peer checks in a transaction before it looks at the state: form, signatures, endorsement policies.
+"""Transaction validation before the MVCC check: message format, signatures and endorsement policies.
 
-The order of the checks is Fabric's, because the first that fails gives the code. Time plays no part: whether a
-transaction is valid must not depend on when somebody replays the chain, so certificates never expire here.
+The checks run in Fabric's order, because the first failure determines the validation code. Certificate expiry is
+ignored, so that a transaction's validity does not depend on when the chain is replayed.
 
 References:
     Fabric, ``core/common/validation/msgvalidation.go``, ``core/committer/txvalidator/v20`` and
@@ -56,14 +56,13 @@ class TxValidator:
 
     Args:
         config: The channel's configuration.
-        ledger: Where definitions and earlier transactions are.
-        signatures: Shared with whoever else verifies what this one will see.
-        others: Whether peers with other rules than these have judged before: what only they can judge passes here, and
-            is in `unjudged`.
+        ledger: The ledger that holds the chaincode definitions and earlier transactions.
+        signatures: A signature cache shared with other components that verify the same transactions.
+        others: Whether the blocks were already validated by Fabric peers. Endorsements that only those can check
+            (legacy lifecycle, custom validation plugins) are then accepted and listed in `unjudged`.
 
     Attributes:
-        unjudged: Of the last block, by number of the transaction: the chaincode whose endorsement was not judged, and
-            why.
+        unjudged: The unchecked endorsements of the last block, as (chaincode, reason) by transaction index.
     """
 
     def __init__(
@@ -83,7 +82,7 @@ class TxValidator:
         self._policy = functools.lru_cache(_CACHED_POLICIES)(config.endorsement_policy)
 
     def validate(self, block: common_pb2.Block) -> list[int]:
-        """Return a validation code for every transaction; concurrency control comes after."""
+        """Return a validation code for every transaction. MVCC conflicts are checked later, at commit."""
         codes: list[int] = []
         seen = set()
         changed: set[_Key] = set()
@@ -107,7 +106,7 @@ class TxValidator:
         Args:
             envelope: The transaction.
             snapshot: The ledger before its block.
-            changed: Keys whose own policies earlier transactions of the block have set; this one's are added.
+            changed: Keys whose key-level endorsement policy was set earlier in the block. This transaction's are added.
         """
         try:
             return VALID, self._check(envelope, snapshot, set() if changed is None else changed)
@@ -120,7 +119,7 @@ class TxValidator:
         channel_header, signature_header = _headers(payload)
         self._check_creator(channel_header, signature_header, envelope)
         if channel_header.type == common_pb2.CONFIG:
-            # Devnet's channels are configured once, in block 0, which nobody validates.
+            # Configuration blocks do not pass through this validator; configvalidator.py checks them.
             raise _Invalid(transaction_pb2.INVALID_CONFIG_TRANSACTION)
         if channel_header.type != common_pb2.ENDORSER_TRANSACTION:
             raise _Invalid(transaction_pb2.UNSUPPORTED_TX_PAYLOAD)
@@ -141,7 +140,7 @@ class TxValidator:
         envelope: common_pb2.Envelope,
     ) -> None:
         try:
-            # Of a channel that a peer has not joined it knows no members: that is the code that Fabric gives.
+            # Fabric also reports an unknown channel as a bad creator signature, because it knows no members there.
             if channel_header.channel_id == self._config.channel_id:
                 creator = self._signatures.deserialize(signature_header.creator)
                 if self._signatures.verify(creator, envelope.payload, envelope.signature):
@@ -168,7 +167,7 @@ class TxValidator:
                 definition = self._definition(namespace, snapshot)
             except MalformedMessage:
                 definition = None
-            if self._others and (why := _beyond_us(namespace, definition, snapshot)):
+            if self._others and (why := _unsupported_reason(namespace, definition, snapshot)):
                 self.unjudged[self._index] = (namespace, why)
                 continue
             if definition is None or not definition.validation_plugin or not definition.validation_parameter:
@@ -193,7 +192,7 @@ class TxValidator:
     def _policies(
         self, definition: lifecycle_tx.ChaincodeDefinition, part: NsRWSet, snapshot: Snapshot, changed: set[_Key]
     ) -> Iterator[Policy]:
-        """Yield what must hold: the written keys' own policies, for the others their collection's or chaincode's."""
+        """Yield the policies to satisfy: each written key's own, or else its collection's or the chaincode's."""
         general = set()
         written = part.written_keys()
         for collection, keys in written.items():
@@ -214,7 +213,7 @@ class TxValidator:
             yield self._policy(self._general_policy(definition, collection))
 
     def _general_policy(self, definition: lifecycle_tx.ChaincodeDefinition, collection: str) -> bytes:
-        """Return a collection's endorsement policy; it is the chaincode's, where the collection has none."""
+        """Return a collection's endorsement policy, or the chaincode's if the collection has none."""
         if collection == PUBLIC:
             return definition.validation_parameter
         owner = lifecycle_tx.implicit_collection_owner(collection)
@@ -238,8 +237,10 @@ class TxValidator:
         return bytes(any_member.SerializeToString())
 
 
-def _beyond_us(namespace: str, definition: lifecycle_tx.ChaincodeDefinition | None, snapshot: Snapshot) -> str | None:
-    """Tell why only a peer of that channel can judge a chaincode's endorsements, if so."""
+def _unsupported_reason(
+    namespace: str, definition: lifecycle_tx.ChaincodeDefinition | None, snapshot: Snapshot
+) -> str | None:
+    """Return why this validator cannot check a chaincode's endorsements, or None if it can."""
     if definition is None:
         legacy = namespace == _LSCC or snapshot.get(_LSCC, namespace) is not None
         return "it was defined by the lifecycle of Fabric 1.4" if legacy else None

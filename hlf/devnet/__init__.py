@@ -1,1 +1,1 @@
-"""The embedded ledger: one process that speaks Hyperledger Fabric's protocols on loopback."""
+"""Devnet: a development network in one process that implements Hyperledger Fabric's protocols on loopback."""

@@ -25,7 +25,7 @@ def main(arguments: list[str] | None = None) -> int:
     logging.basicConfig(
         stream=sys.stderr, level=options.log_level, format="%(asctime)s %(levelname)s %(name)s: %(message)s"
     )
-    logging.getLogger("grpc._cython.cygrpc").addFilter(_is_news)
+    logging.getLogger("grpc._cython.cygrpc").addFilter(_is_relevant_record)
     try:
         config = _config(options)
         if options.rebuild_dbs:
@@ -37,8 +37,8 @@ def main(arguments: list[str] | None = None) -> int:
     return 0
 
 
-def _is_news(record: logging.LogRecord) -> bool:
-    """Drop what gRPC has to say, at length, about clients that left while they were answered or that sent nonsense."""
+def _is_relevant_record(record: logging.LogRecord) -> bool:
+    """Filter out gRPC's verbose messages about clients that disconnected during a call or sent invalid data."""
     return not record.getMessage().startswith(("ExecuteBatchError raised in core", "Invalid encoding on"))
 
 
@@ -53,7 +53,7 @@ async def _run(config: DevnetConfig, ready_file: Path | None) -> None:
 
 
 def _rebuild(config: DevnetConfig) -> int:
-    """Make state, history and index anew from the blocks, and say whether they were what they are now."""
+    """Rebuild state, history and index from the blocks, and print whether the state's hash is unchanged."""
     folder = Storage(config.state).ledger if config.state is not None and config.state.is_dir() else None
     if folder is None or not folder.is_dir():
         raise InvalidConfig(f"there is no ledger in {config.state or 'memory'} to be rebuilt")

@@ -1,4 +1,4 @@
-"""Who may ask for what: Fabric's default access control (``core/aclmgmt/defaultaclprovider.go``)."""
+"""Access control lists (ACLs): Fabric's default policy for each peer resource (``core/aclmgmt``)."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ _LOCAL_ROLES = {"Members": "member", "Admins": "admin"}
 
 
 class AccessDenied(Exception):  # noqa: N818 -- says what is the matter
-    """A signature that is not good enough for what it asks."""
+    """The request's signer may not use the resource, or the signature is invalid."""
 
 
 class ACL:
@@ -59,7 +59,7 @@ class ACL:
     Args:
         config: The channel's configuration.
         local_msp_id: The peer's organisation.
-        signatures: Verifies what clients signed.
+        signatures: The verifier of clients' signatures.
     """
 
     def __init__(self, config: ChannelConfig, local_msp_id: str, signatures: SignatureCache) -> None:
@@ -68,10 +68,10 @@ class ACL:
         self._signatures = signatures
 
     def check(self, resource: str, signed: SignedData) -> None:
-        """Check a request that somebody signed.
+        """Check that a request's signer may use a resource.
 
         Raises:
-            AccessDenied: Nobody may do this, or not the signer.
+            AccessDenied: The resource is unknown, or the signer may not use it.
         """
         if resource in LOCAL_RESOURCES:
             self._check_local(LOCAL_RESOURCES[resource], signed)

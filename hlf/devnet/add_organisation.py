@@ -1,7 +1,7 @@
-"""Taking organisations into a channel that exists: a configuration block, as Fabric's orderer writes one.
+"""Add organisations to an existing devnet channel with a configuration block, as Fabric's orderer writes it.
 
-The administrators of all members sign the update. They need not be asked: the process holds their keys, and its
-configuration lists the newcomers.
+The administrators of all members sign the update. No approval is needed, because devnet holds their keys and its
+configuration lists the new organisations.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ def admission_block(
 
     Args:
         config: The channel's present configuration.
-        ledger: What the block continues.
-        orderer: Signs it.
+        ledger: The ledger to which the block will be appended.
+        orderer: The orderer's identity, which signs the block.
         members: The organisations that belong to the channel.
-        newcomers: Those that are to belong to it.
+        newcomers: The organisations to add.
         anchor_peers: Host and port of each newcomer's peer, by MSP id.
     """
     after = configtx_pb2.Config()

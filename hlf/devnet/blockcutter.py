@@ -1,4 +1,4 @@
-"""Where one block ends and the next begins.
+"""The orderer's block cutter, which groups transactions into batches by count and size.
 
 References:
     Fabric, ``orderer/common/blockcutter/blockcutter.go``.
@@ -10,10 +10,10 @@ from hlf.channel.channelconfig import BatchSettings
 
 
 class BlockCutter:
-    """Collect transactions until they fill a block, by count or by size; time is the orderer's matter.
+    """Collect transactions until they fill a block, by count or by size. The orderer handles the batch timeout.
 
     Args:
-        settings: The limits; the timeout is not looked at.
+        settings: The limits on count and size. The timeout is ignored.
     """
 
     def __init__(self, settings: BatchSettings) -> None:
@@ -29,11 +29,11 @@ class BlockCutter:
 
         Args:
             envelope: The transaction.
-            size: Its payload and signature, in bytes.
+            size: The size of the transaction's payload and signature, in bytes.
         """
         batches = []
         if size > self._settings.preferred_max_bytes:
-            # Too large to share a block: alone, after what came before it.
+            # An oversized transaction gets its own block, after the pending ones.
             if self._batch:
                 batches.append(self.cut())
             batches.append([envelope])
@@ -47,6 +47,6 @@ class BlockCutter:
         return batches
 
     def cut(self) -> list[bytes]:
-        """Return the batch as it is and begins the next."""
+        """Return the current batch, and start a new one."""
         batch, self._batch, self._size = self._batch, [], 0
         return batch

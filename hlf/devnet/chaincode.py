@@ -1,4 +1,4 @@
-"""Chaincode as a service, seen from a peer: it dials out, and runs invocations on the stream.
+"""The peer's side of chaincode as a service (CCaaS): connect to a chaincode process and run invocations on it.
 
 Each organisation has its own stream to its own chaincode process, because a chaincode keys what it waits for by
 channel and transaction id: one transaction of two organisations on one stream would mix their answers up.
@@ -35,16 +35,16 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class ChaincodeServer:
-    """Where a chaincode process listens, in the words of a ccaas package's ``connection.json``.
+    """A chaincode process's address and TLS settings, as in a ccaas package's ``connection.json``.
 
     Attributes:
         address: ``host:port``, or ``inside:module:name`` for a chaincode that devnet executes itself.
-        package_id: The CHAINCODE_ID it must register with; None takes any.
-        root_cert: PEM that vouches for its TLS certificate; None means no TLS.
-        client_cert: PEM of the peer's own certificate, where the chaincode asks for one.
-        client_key: PEM of its key.
-        inside: What makes the chaincode that devnet executes itself; None for a process. Devnet's configuration alone
-            sets it, so whoever installs a package cannot choose what devnet imports.
+        package_id: The CHAINCODE_ID with which the process must register. None accepts any.
+        root_cert: Root certificate of the process's TLS certificate, in PEM. None means no TLS.
+        client_cert: The peer's client certificate in PEM, if the chaincode requires mutual TLS.
+        client_key: The key of `client_cert`, in PEM.
+        inside: The ``module:name`` of an in-process chaincode's factory; None for a separate process. Only devnet's
+            configuration sets it, so installing a package cannot make devnet import code.
     """
 
     address: str
@@ -56,7 +56,7 @@ class ChaincodeServer:
 
     @classmethod
     def inside_devnet(cls, maker: str, package_id: str | None = None) -> ChaincodeServer:
-        """Return a chaincode that devnet executes itself; `maker` (``module:name``) makes it, given all MSP ids."""
+        """Describe an in-process chaincode. `maker` (``module:name``) is its factory, called with all MSP ids."""
         return cls(f"inside:{maker}", package_id, inside=maker)
 
     def __repr__(self) -> str:
@@ -84,10 +84,10 @@ class EndorsementInfo:
 
 @dataclass(frozen=True)
 class TransactionParams:
-    """One invocation's surroundings; a called chaincode shares its caller's, but for `info`.
+    """The context of one invocation. A called chaincode shares its caller's context, except for `info`.
 
     Attributes:
-        info: What is known of the called chaincode's definition; None where it has to be looked up.
+        info: The called chaincode's definition, or None if it has to be looked up.
     """
 
     channel_id: str
@@ -123,7 +123,7 @@ class ChaincodeStream:
             time_limit: Seconds that a process which listens may take to register.
 
         Raises:
-            ChaincodeError: Nobody listens, or who does is not this chaincode.
+            ChaincodeError: The process is unreachable, times out, or registers as a different chaincode.
         """
         self._channel = self._server.channel()
         self._call = chaincode_shim_pb2_grpc.ChaincodeStub(self._channel).Connect()
@@ -202,9 +202,9 @@ class ChaincodeSupport:
     """Run chaincodes for one organisation's peer.
 
     Args:
-        endorsement_info: Looks a chaincode up by channel and name, in a simulator.
+        endorsement_info: Function that looks up a chaincode by channel and name, in a simulator.
         builtins: The system chaincodes by name.
-        inside: Returns a chaincode that devnet executes itself, by the name of what makes it.
+        inside: Function that returns an in-process chaincode, given the ``module:name`` of its factory.
         execute_timeout: Seconds that an invocation may take.
         startup_timeout: Seconds that a chaincode may take to register.
     """
@@ -232,10 +232,10 @@ class ChaincodeSupport:
     async def execute(
         self, params: TransactionParams, name: str, chaincode_input: chaincode_pb2.ChaincodeInput
     ) -> tuple[proposal_response_pb2.Response, chaincode_event_pb2.ChaincodeEvent | None]:
-        """Run a chaincode and return its response and event, however the response's status reads.
+        """Run a chaincode and return its response and event, whatever the response's status.
 
         Raises:
-            ChaincodeError: It did not run to its end.
+            ChaincodeError: The chaincode did not complete.
         """
         try:
             message = await self._invoke(params, name, chaincode_input)
@@ -292,7 +292,7 @@ class ChaincodeSupport:
                 f"invalid invocation: [channel {params.channel_id}] failed to get chaincode container info "
                 f"for {name}: {error}"
             ) from error
-        assert info.server is not None  # the system chaincodes, which have none, are taken before
+        assert info.server is not None  # system chaincodes have no server, but were handled earlier
         if not info.enforce_init:
             if chaincode_input.is_init:
                 raise ChaincodeError(

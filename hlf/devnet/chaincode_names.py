@@ -1,4 +1,4 @@
-"""What Fabric lets a chaincode be called."""
+"""Fabric's rules for valid chaincode names and versions."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _RESERVED = ("cscc", "escc", "lscc", "qscc", "vscc")
 
 
 def naming_problem(name: str, version: str) -> str | None:
-    """Return why Fabric refuses a chaincode's name or version, in its words; None where it does not."""
+    """Return Fabric's error message for an invalid chaincode name or version, or None if both are valid."""
     if _NAME.fullmatch(name) is None:
         return (
             f"invalid chaincode name '{name}'. Names can only consist of alphanumerics, '_', and '-' and can only "

@@ -1,4 +1,4 @@
-"""What all of devnet's services share of the one channel."""
+"""The state of devnet's single channel, which all its services share."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ class Channel:
     """A channel: its configuration, ledger, committer and orderer.
 
     Attributes:
-        config: What its newest configuration block says.
+        config: The configuration from the newest configuration block.
         ledger: The ledger that all the organisations of this process share.
         definitions: The chaincodes that are defined on it.
-        committer: Validates and writes blocks.
-        orderer: Cuts them.
-        orderer_address: ``host:port``, for error details.
-        orderer_msp_id: Its organisation.
-        faults: Faults on request.
+        committer: The committer, which validates and writes blocks.
+        orderer: The orderer, which cuts blocks.
+        orderer_address: The orderer's ``host:port``, for error details.
+        orderer_msp_id: The MSP id of the orderer's organisation.
+        faults: The injected faults.
     """
 
     config: ChannelConfig

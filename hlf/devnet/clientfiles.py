@@ -11,12 +11,12 @@ from hlf.clientfiles import Authority, Member, Server
 from hlf.devnet.identity import Organization
 
 REGISTRAR = ("admin", "adminpw")
-"""Enrolment id and secret of each CA's registrar: known to everybody, as everything on a devnet."""
+"""Enrolment id and secret of each CA's registrar. They are not secret, because devnet is only for development."""
 
 
 @dataclass(frozen=True)
 class Addresses:
-    """Where an organisation's servers listen, as ``host:port``."""
+    """The addresses of an organisation's peer and CA, as ``host:port``."""
 
     organization: Organization
     peer: str

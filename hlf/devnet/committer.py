@@ -1,4 +1,4 @@
-"""The one writer of a ledger, and those who wait for what it writes."""
+"""The committer: validates and writes blocks one at a time, and notifies callers that wait for a commit."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from hlf.ledger.kvledger import CommittedBlock, KVLedger, TxStatus
 
 
 class LedgerClosed(RuntimeError):  # noqa: N818 -- says what is the matter
-    """The ledger was closed while somebody waited for a block."""
+    """The ledger was closed while a caller waited for a block."""
 
 
 class Committer:
-    """Validate and commit blocks in a thread of its own; tell listeners in the event loop.
+    """Validate and commit blocks in a dedicated thread, and notify listeners in the event loop.
 
     Args:
-        ledger: Where blocks are committed.
-        validator: What judges their transactions first.
+        ledger: The ledger to which blocks are committed.
+        validator: The validator that checks each block's transactions first.
 
     Attributes:
-        before_commit: A fault on request: called in the writing thread before each block; what it raises counts as
-            the ledger's.
+        before_commit: A fault injection hook, called in the writing thread before each block. Its exceptions are
+            treated as the ledger's.
     """
 
     def __init__(self, ledger: KVLedger, validator: TxValidator) -> None:
@@ -59,24 +59,24 @@ class Committer:
             InvalidBlock: It does not continue the chain.
             sqlite3.Error: It could not be written; nothing has changed.
         """
-        # Shielded: a block that is being written is written, whoever no longer waits, and must be announced.
+        # Shielded: a block must be written and announced even if the caller is cancelled.
         self._current = asyncio.ensure_future(self._commit(block))
         return await asyncio.shield(self._current)
 
     async def wait_for_tx(self, tx_id: str) -> TxStatus:
-        """Return what became of a transaction, as soon as it is in a block, this time or long ago.
+        """Return a transaction's status, waiting until it is committed if it is not yet in a block.
 
         Raises:
-            LedgerClosed: Nobody will ever know.
+            LedgerClosed: The ledger was closed first.
         """
-        # Whoever looks up first and registers then misses the block that is committed in between.
+        # Register before looking up, or a block committed in between would be missed.
         waiter: asyncio.Future[TxStatus] = asyncio.get_running_loop().create_future()
         self._check_open()
         waiters = self._tx_waiters.setdefault(tx_id, set())
         waiters.add(waiter)
         try:
             status = self._ledger.tx_status(tx_id)
-            # A block that is written but not announced yet would be answered before its listeners are told.
+            # For a block that is written but not yet announced, wait, so that listeners are notified first.
             if status is not None and status.block < self._height:
                 return status
             return await waiter
@@ -89,7 +89,7 @@ class Committer:
         """Return once there are ``height`` blocks.
 
         Raises:
-            LedgerClosed: There will never be.
+            LedgerClosed: The ledger was closed first.
         """
         self._check_open()
         if self._height >= height:
@@ -102,7 +102,7 @@ class Committer:
             self._height_waiters.pop(waiter, None)
 
     async def close(self) -> None:
-        """End after the block that is being written; wake everybody who waits."""
+        """Stop after the block that is being written, and fail all waiting callers with `LedgerClosed`."""
         self._closed = True
         if self._current is not None:
             await asyncio.gather(self._current, return_exceptions=True)

@@ -1,6 +1,6 @@
-"""What a devnet is made of: organisations, addresses, chaincodes, how blocks are cut, where it is stored.
+"""Devnet's configuration and its JSON file: organisations, addresses, chaincodes, batch settings and storage.
 
-The file is strict JSON: an unknown field or version is refused, because a typing error would otherwise be a default.
+Parsing is strict: an unknown field or version is rejected, because a typing error would otherwise select a default.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ SCHEMA = 1
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?")
 _MSP_ID = re.compile(r"[A-Za-z0-9.-]+")
 _CHANNEL = re.compile(r"[a-z][a-z0-9.-]{0,248}")
-_MOST, _PORTS = 2**53, 2**16 - 1
+_MAX_INTEGER, _MAX_PORT = 2**53, 2**16 - 1
 _OPTIONAL = (
     *("chaincodes", "channel", "orderer", "state", "client_attributes", "endorsement", "batch", "execution"),
     *("execute_timeout", "control_port"),
 )
 _INSIDE = re.compile(r"inside(?::([A-Za-z_][\w.]*:[A-Za-z_]\w*))?")
-_INSIDE_ALONE = "fl_chaincode.server:FLChaincode"
-"""What the address ``inside`` means by itself: files of earlier versions say no more, and services start from them."""
+_DEFAULT_INSIDE_FACTORY = "fl_chaincode.server:FLChaincode"
+"""The factory for the bare address ``inside``. Earlier versions wrote that, and services still use their files."""
 _BATCH = {
     "max_messages": "max_message_count",
     "max_bytes": "absolute_max_bytes",
@@ -40,7 +40,7 @@ _BATCH = {
 
 
 class InvalidConfig(ValueError):  # noqa: N818 -- what it is
-    """A configuration that makes no devnet; the text says which field."""
+    """An invalid devnet configuration. The message names the field."""
 
 
 @dataclass(frozen=True)
@@ -68,12 +68,12 @@ class ChaincodeConfig:
     """A chaincode that is defined when the channel starts.
 
     Attributes:
-        name: As clients call it.
-        servers: Its process for each organisation that runs one, by MSP id; the address ``inside:module:name`` has
-            devnet make the chaincode with that name's object and execute it itself.
-        version: Carried by every transaction.
-        sequence: Raised by one with every change of version or policy.
-        endorsement: A policy instead of the configuration's own.
+        name: The name by which clients call the chaincode.
+        servers: The chaincode's process for each organisation that runs one, by MSP id. With the address
+            ``inside:module:name``, devnet creates the chaincode with that factory and runs it in-process.
+        version: The chaincode's version, which every transaction carries.
+        sequence: The definition's sequence number, raised by one with every change of version or policy.
+        endorsement: An endorsement policy that overrides `DevnetConfig.endorsement`.
         init_required: Whether it must be called as init first.
     """
 
@@ -87,11 +87,11 @@ class ChaincodeConfig:
 
 @dataclass(frozen=True)
 class DevnetConfig:
-    """A devnet.
+    """The complete configuration of a devnet.
 
     Attributes:
-        organizations: Those that run peers.
-        chaincodes: What is defined when the channel starts.
+        organizations: The organisations that run peers.
+        chaincodes: The chaincodes that are defined when the channel starts.
         channel: The one channel's name.
         orderer: The ordering organisation.
         output: Folder to which each organisation's client files are written, ``<output>/<name>/``.
@@ -158,7 +158,7 @@ class DevnetConfig:
             InvalidConfig: It is not valid.
         """
         fields = loads_json(text, "", InvalidConfig).mapping(("schema", "organisations", "output"), _OPTIONAL)
-        schema = fields["schema"].integer(0, _MOST)
+        schema = fields["schema"].integer(0, _MAX_INTEGER)
         _require(schema == SCHEMA, f"schema: this devnet reads version {SCHEMA}, not {schema}")
         batch = fields["batch"].mapping((), tuple(_BATCH)) if "batch" in fields else {}
         plain: dict[str, Any] = {
@@ -168,14 +168,14 @@ class DevnetConfig:
             plain["orderer"] = OrdererConfig(**_values(fields["orderer"].mapping((), ("msp_id", "host", "port"))))
         if "execute_timeout" in fields:
             plain["execute_timeout"] = float(fields["execute_timeout"].number())
-        if given := _given(fields, "control_port"):
-            plain["control_port"] = given.integer(0, _PORTS)
-        if given := _given(fields, "state"):
+        if given := _optional_field(fields, "control_port"):
+            plain["control_port"] = given.integer(0, _MAX_PORT)
+        if given := _optional_field(fields, "state"):
             plain["state"] = Path(_text(given))
         if "client_attributes" in fields:
             named = fields["client_attributes"].named(".*", "a name")
             plain["client_attributes"] = {name: _text(value) for name, value in named}
-        sizes = {_BATCH[name]: value.integer(0, _MOST) for name, value in batch.items()}
+        sizes = {_BATCH[name]: value.integer(0, _MAX_INTEGER) for name, value in batch.items()}
         return cls(
             organizations=tuple(
                 OrganizationConfig(**_values(each.mapping(("name", "msp_id"), ("host", "peer_port", "ca_port"))))
@@ -218,9 +218,9 @@ class DevnetConfig:
 
 
 def own_server(server: ChaincodeServer) -> ChaincodeServer:
-    """Return a server whose address devnet's own configuration has given: it may be a chaincode inside devnet."""
+    """Return `server`, or an in-process chaincode if its address is ``inside``. Only for devnet's configuration."""
     inside = _INSIDE.fullmatch(server.address)
-    return ChaincodeServer.inside_devnet(inside[1] or _INSIDE_ALONE, server.package_id) if inside else server
+    return ChaincodeServer.inside_devnet(inside[1] or _DEFAULT_INSIDE_FACTORY, server.package_id) if inside else server
 
 
 def _text(field: Field) -> str:
@@ -228,19 +228,21 @@ def _text(field: Field) -> str:
 
 
 def _values(fields: Mapping[str, Field]) -> dict[str, Any]:
-    """Return the values of a node: what is called a port is a number, the rest text."""
-    return {name: value.integer(0, _PORTS) if name.endswith("port") else _text(value) for name, value in fields.items()}
+    """Return the fields' values: integers for names that end in `port`, and otherwise strings."""
+    return {
+        name: value.integer(0, _MAX_PORT) if name.endswith("port") else _text(value) for name, value in fields.items()
+    }
 
 
-def _given(fields: Mapping[str, Field], name: str) -> Field | None:
+def _optional_field(fields: Mapping[str, Field], name: str) -> Field | None:
     """Return a field that may be absent or null."""
     return fields[name] if name in fields and not fields[name].is_null else None
 
 
 def _chaincode(field: Field) -> ChaincodeConfig:
     fields = field.mapping(("name",), ("addresses", "id", "version", "sequence", "endorsement", "init_required"))
-    package_id = _given(fields, "id")
-    endorsement = _given(fields, "endorsement")
+    package_id = _optional_field(fields, "id")
+    endorsement = _optional_field(fields, "endorsement")
     addresses = fields["addresses"].named(".*", "an organisation") if "addresses" in fields else ()
     return ChaincodeConfig(
         name=_text(fields["name"]),
@@ -248,7 +250,7 @@ def _chaincode(field: Field) -> ChaincodeConfig:
             msp_id: _server(msp_id, address, _text(package_id) if package_id else None) for msp_id, address in addresses
         },
         version=_text(fields["version"]) if "version" in fields else "1.0",
-        sequence=fields["sequence"].integer(1, _MOST) if "sequence" in fields else 1,
+        sequence=fields["sequence"].integer(1, _MAX_INTEGER) if "sequence" in fields else 1,
         endorsement=_text(endorsement) if endorsement else None,
         init_required="init_required" in fields and fields["init_required"].boolean(),
     )

@@ -1,8 +1,8 @@
-"""The control interface: faults on request from another process, over loopback, a JSON object a line.
+"""The control interface for injecting faults from another process: one JSON object per line, over loopback.
 
     {"fault": "lag", "arguments": {"msp_id": "Org1MSP"}}  →  {"result": null}  or  {"error": "…"}
 
-It is not HTTP, so that no web page in somebody's browser can reach it.
+It is not HTTP, so that no web page in a browser can reach it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ FAULTS = (
     "free_disk",
     "clear",
 )
-"""What may be asked for: methods of `Faults`."""
+"""The methods of `Faults` that a request may call."""
 
 _MAX_LINE = 64 * 1024
 _TIMEOUT = 10.0
@@ -40,7 +40,7 @@ class ControlServer:
     """Let local processes ask for faults.
 
     Args:
-        faults: Whose methods are called.
+        faults: The `Faults` object whose methods are called.
         msp_ids: The organisations that a request may name.
     """
 
@@ -69,7 +69,7 @@ class ControlServer:
             writer.write(json.dumps(self._answer(line)).encode() + b"\n")
             await writer.drain()
         except (TimeoutError, ValueError, ConnectionError):
-            pass  # nobody there, or a line without an end: nothing to answer
+            pass  # the client left, timed out or sent an overlong line
         finally:
             writer.close()
 
@@ -97,7 +97,7 @@ def request_fault(port: int, name: str, **arguments: Any) -> Any:
     """Ask the devnet whose control interface is at ``port`` for a fault.
 
     Raises:
-        ValueError: It cannot do that.
+        ValueError: The fault is unknown, or its arguments are wrong.
     """
     with socket.create_connection(("127.0.0.1", port), _TIMEOUT) as connection:
         connection.sendall(json.dumps({"fault": name, "arguments": arguments}).encode() + b"\n")

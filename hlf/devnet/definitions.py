@@ -41,7 +41,7 @@ class Definitions:
         """Return the definition that a simulation has found the sequence of.
 
         Raises:
-            ChaincodeError: There is another one by now.
+            ChaincodeError: The definition has changed since the simulation read its sequence number.
         """
         definition = self._known.get((name, sequence)) or self._newest(name)
         if definition is None or definition.sequence != sequence:

@@ -1,4 +1,4 @@
-"""Fabric's deliver protocol: a signed seek, then blocks, then a status, then perhaps another seek.
+"""Fabric's Deliver service, which streams blocks in response to signed seek requests, ending each with a status.
 
 Peers serve their own view of blocks, whole or filtered; the orderer serves it without validation flags.
 """
@@ -42,7 +42,7 @@ class _Refused(Exception):  # noqa: N818 -- control flow
 
 @dataclass(frozen=True)
 class Seek:
-    """An understood request: from which block to which, and what if one is not there yet."""
+    """A parsed seek request: the range of blocks, and whether to fail or wait if one does not exist yet."""
 
     start: int
     stop: int
@@ -52,14 +52,14 @@ class Seek:
 
 
 class DeliverHandler:
-    """Serve blocks to whoever may read them.
+    """Stream blocks to authorised clients.
 
     Args:
         channel: The channel.
-        msp_id: The organisation whose node this is: its peer may lag, its streams may be cut.
-        check: Raises `AccessDenied` for those who may not read.
-        block_response: Makes a response of a block.
-        status_response: Makes a response of a status.
+        msp_id: The MSP id of the node's organisation, by which injected faults apply.
+        check: Function that raises `AccessDenied` if the signer may not read blocks.
+        block_response: Function that wraps a block in a response message.
+        status_response: Function that wraps a status in a response message.
     """
 
     def __init__(
@@ -179,7 +179,7 @@ class DeliverService(events_pb2_grpc.DeliverServicer):  # type: ignore[misc]
     Args:
         channel: The channel.
         msp_id: The organisation.
-        check: Raises `AccessDenied` for those who may not use a resource.
+        check: Function that raises `AccessDenied` if the signer may not use a resource.
     """
 
     def __init__(self, channel: Channel, msp_id: str, check: Callable[[str, SignedData], None]) -> None:

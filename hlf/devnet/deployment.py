@@ -1,7 +1,7 @@
 """Which chaincodes an organisation's peer can run, and where: by configuration, or by package and approval.
 
-A definition is the channel's, in the state of ``_lifecycle``. Which process serves it is each organisation's own
-business: devnet's configuration names it, or the organisation installed a package and approved it, as on Fabric.
+A definition belongs to the channel, in the state of ``_lifecycle``. Each organisation chooses the process that serves
+it: devnet's configuration names one, or the organisation installs and approves a package, as on Fabric.
 """
 
 from __future__ import annotations
@@ -40,9 +40,9 @@ class Deployment:
     Args:
         msp_id: The organisation.
         ledger: The channel's ledger.
-        definitions: What the channel defines.
-        configured: What devnet's configuration defines, by name.
-        store: What the organisation installed.
+        definitions: The channel's chaincode definitions.
+        configured: The chaincodes in devnet's configuration, by name.
+        store: The packages that the organisation has installed.
     """
 
     def __init__(
@@ -66,7 +66,7 @@ class Deployment:
         after an upgrade.
 
         Raises:
-            ChaincodeError: It is not defined, or this peer has none of it.
+            ChaincodeError: The chaincode is not defined, or this peer has not approved and installed it.
         """
         if name in SYSTEM_CHAINCODES:
             return EndorsementInfo(VERSION)
@@ -86,7 +86,7 @@ class Deployment:
         )
 
     def runs(self, definition: ChaincodeDefinition) -> bool:
-        """Tell whether this peer can run a chaincode of the channel."""
+        """Return whether this peer can run a chaincode of the channel."""
         try:
             self._server(definition)
         except ChaincodeError:
@@ -94,12 +94,12 @@ class Deployment:
         return True
 
     def is_configured(self, definition: ChaincodeDefinition, msp_id: str) -> bool:
-        """Tell whether devnet's configuration lets an organisation run this very definition."""
+        """Return whether devnet's configuration lets an organisation run exactly this definition."""
         configured = self.configured.get(definition.name)
         return configured is not None and configured.definition == definition and msp_id in configured.servers
 
     def is_inside(self, definition: ChaincodeDefinition, msp_ids: Iterable[str]) -> bool:
-        """Tell whether devnet itself executes a chaincode for all these organisations."""
+        """Return whether devnet runs the chaincode in-process for all these organisations."""
         servers = self.configured[definition.name].servers if definition.name in self.configured else {}
         return all(self.is_configured(definition, each) and servers[each].inside is not None for each in msp_ids)
 

@@ -1,7 +1,7 @@
-"""One Endorse call: which organisations are asked, in which order, and when there are enough endorsements.
+"""The gateway's endorsement plan: choose endorsers for a proposal, and collect endorsements until policies are met.
 
-Fabric's gateway asks a peer of its own organisation first, because only its answer tells which chaincodes'
-policies the transaction must meet, and then as many others as those policies need, in parallel.
+Fabric's gateway first asks a peer of its own organisation, because only the response shows which chaincodes' policies
+the transaction must meet. It then asks, in parallel, as many other peers as those policies need.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class EndorserFailed(Exception):  # noqa: N818 -- says what is the matter
     """An endorser that did not endorse.
 
     Attributes:
-        code: What kind of failure, as Fabric's gateway classes it.
+        code: The gRPC status with which Fabric's gateway classifies the failure.
         retry: Whether another peer might do better (an evaluation then asks one).
     """
 
@@ -50,11 +50,12 @@ async def call_endorser(
     """Ask one endorser.
 
     Args:
-        endorser: Whom.
+        endorser: The endorser to ask.
         signed: The proposal.
-        local: The endorser is the gateway's own peer; Fabric reaches the others by gRPC, and it shows in the text.
-        simulation: See `Endorser.process_proposal`.
-        evaluate: See there, too.
+        local: Whether the endorser is the gateway's own peer. Fabric calls the others over gRPC, which changes its
+            error texts.
+        simulation: Another endorser's simulation to reuse; see `Endorser.process_proposal`.
+        evaluate: Whether only the chaincode's response is needed, without an endorsement.
 
     Raises:
         EndorserFailed: There is no endorsement.
@@ -78,11 +79,12 @@ class Endorsement:
     """Collect the endorsements of one proposal.
 
     Args:
-        endorsers: Those that have the chaincode, by MSP id.
+        endorsers: The endorsers that have the chaincode, by MSP id.
         signed: The proposal.
         local_msp_id: The gateway's organisation.
-        policy: Returns, for some chaincodes, what tells whether some organisations' peers satisfy their policies.
-        once: The first simulation is believed by the others.
+        policy: Function that takes chaincode names and returns a test of whether a tuple of MSP ids satisfies their
+            policies.
+        once: Whether the other endorsers reuse the first simulation.
     """
 
     def __init__(
@@ -132,8 +134,8 @@ class Endorsement:
 
         Args:
             chaincode: The chaincode that is called.
-            speculate: Ask those whom the called chaincode's policy needs together with the first one, in the hope
-                that its answer names no other chaincode.
+            speculate: Whether to ask the endorsers that the called chaincode's policy needs in parallel with the first
+                one, assuming that its response names no other chaincode.
 
         Raises:
             RpcError: There are not enough endorsers, or not enough equal endorsements.
@@ -141,7 +143,7 @@ class Endorsement:
         guess = self._layout((chaincode,))
         first = self._local if self._local in self._endorsers else guess[0] if guess else None
         if first is None:
-            raise _impossible()
+            raise _no_combination_error()
         try:
             for msp_id in (first, *guess) if speculate and not self._once else (first,):
                 self._call(msp_id)
@@ -163,7 +165,7 @@ class Endorsement:
     async def _complete(self, namespaces: tuple[str, ...]) -> None:
         layout = self._layout(namespaces)
         if not layout:
-            raise _impossible()
+            raise _no_combination_error()
         while layout:
             missing = [each for each in layout if each not in self.responses]
             if not missing:
@@ -195,10 +197,10 @@ class Endorsement:
             self.responses[msp_id] = response
 
     def _layout(self, namespaces: tuple[str, ...]) -> tuple[str, ...]:
-        """Return a smallest set of organisations that satisfies the policies; empty if none does.
+        """Return a minimal set of organisations that satisfies the policies, or an empty tuple if there is none.
 
-        Policies are monotone: whatever can be left out of everybody, one after the other, may be left out. Those
-        that were asked go last, then the gateway's own; the order of the rest is random, as Fabric's is.
+        Policies are monotone, so this starts with all organisations and drops each one that is not needed. It tries to
+        drop them in random order, as Fabric does, but the gateway's own later, and those already asked last.
         """
         satisfied = self._policy(namespaces)
         chosen = tuple(each for each in self._endorsers if each not in self._failed)
@@ -230,8 +232,8 @@ class Endorsement:
     def _cancel(self) -> None:
         for call in self._calls.values():
             if not call.cancel() and not call.cancelled():
-                call.exception()  # seen: nobody will ask for this one's answer
-        self._calls.clear()  # a call that failed holds on to us, and with us to the proposal
+                call.exception()  # retrieve the exception, so that asyncio does not log it
+        self._calls.clear()  # a failed call refers to this object, and so would keep the proposal alive
 
     def _insufficient(self) -> RpcError:
         return RpcError(
@@ -241,7 +243,7 @@ class Endorsement:
         )
 
 
-def _impossible() -> RpcError:
+def _no_combination_error() -> RpcError:
     return RpcError(
         grpc.StatusCode.FAILED_PRECONDITION,
         "no combination of peers can be derived which satisfy the endorsement policy: "

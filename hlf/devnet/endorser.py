@@ -45,7 +45,7 @@ class ProposalRefused(Exception):  # noqa: N818 -- says what is the matter
     """A proposal that is not even simulated.
 
     Attributes:
-        filtered: It did not get as far as the endorser: the entrance refused the client.
+        filtered: Whether the peer's authentication filter rejected the client before the endorser saw the proposal.
     """
 
     def __init__(self, message: str, *, filtered: bool = False) -> None:
@@ -55,7 +55,7 @@ class ProposalRefused(Exception):  # noqa: N818 -- says what is the matter
 
 @dataclass(frozen=True)
 class Simulation:
-    """What running a proposal gave."""
+    """The result of simulating a proposal."""
 
     response: proposal_response_pb2.Response
     payload: bytes
@@ -63,7 +63,7 @@ class Simulation:
 
 
 class Endorser:
-    """One organisation's peer, as it endorses.
+    """The endorsing component of one organisation's peer.
 
     Args:
         msp_id: The organisation.
@@ -71,11 +71,11 @@ class Endorser:
         signer: The peer's identity.
         ledger: The channel's ledger.
         config: The channel's configuration.
-        signatures: Verifies proposals; shared, because every organisation verifies the same ones.
+        signatures: The signature cache, shared because every organisation verifies the same proposals.
         acl: The peer's access control.
-        support: Runs chaincodes.
-        endorsement_info: Looks up a chaincode's definition.
-        faults: Faults on request.
+        support: The runtime that executes chaincodes.
+        endorsement_info: Function that looks up a chaincode's definition.
+        faults: The injected faults.
     """
 
     def __init__(
@@ -112,8 +112,9 @@ class Endorser:
 
         Args:
             signed: The proposal.
-            simulation: What another endorser's run gave, to be believed instead of running the chaincode.
-            evaluate: Only the chaincode's response is wanted: what it read is not put together, and nothing is signed.
+            simulation: Another endorser's simulation, to be reused instead of running the chaincode.
+            evaluate: Whether only the chaincode's response is needed. No read/write set is built, and nothing is
+                signed.
 
         Raises:
             ProposalRefused: The proposal or its sender is not acceptable.
@@ -155,7 +156,7 @@ class Endorser:
         )
 
     def _interest(self, namespaces: tuple[str, ...]) -> proposal_response_pb2.ChaincodeInterest:
-        # Names whose endorsement policies the transaction must meet; the system chaincodes are nobody's choice.
+        # The chaincodes whose endorsement policies the transaction must meet. System chaincodes do not count.
         calls = [proposal_response_pb2.ChaincodeCall(name=each) for each in namespaces if not self._is_system(each)]
         return proposal_response_pb2.ChaincodeInterest(chaincodes=calls)
 
@@ -294,7 +295,7 @@ def _has_expired(creator: bytes) -> bool:
     try:
         end = Identity.deserialize(creator).certificate.not_valid_after_utc
     except ValueError:
-        return False  # the validation says what it is
+        return False  # validation reports the malformed identity later
     return end < datetime.datetime.now(datetime.UTC)
 
 

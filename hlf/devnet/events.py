@@ -1,4 +1,4 @@
-"""Chaincode events in blocks, and blocks without their contents."""
+"""Extract chaincode events from blocks, and build filtered blocks."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def chaincode_events(block: common_pb2.Block) -> Iterator[chaincode_event_pb2.Ch
 
 
 def filtered_block(block: common_pb2.Block) -> events_pb2.FilteredBlock:
-    """Return the block with ids, codes and events' names alone."""
+    """Return the filtered block, which has only transaction ids, validation codes and event names."""
     filtered = events_pb2.FilteredBlock(number=block.header.number)
     for envelope, code in _transactions(block):
         header = envelope.channel_header

@@ -1,7 +1,7 @@
-"""Faults on request: what a network does on a bad day, at the moment that a test chooses.
+"""Fault injection for tests: failed endorsements, stalled ordering, lagging peers, broken streams and a full disk.
 
-Nothing here happens by itself. While nothing has been asked for, `Faults.active` is false and the services look no
-further; a stream costs the entry into one set.
+Faults occur only on request. Until then `Faults.active` is false and the services skip all fault checks; the only cost
+is that each open stream is added to a set.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ if TYPE_CHECKING:
 
 
 class Faults:
-    """What one devnet is asked to do wrong. Organisations are named by their MSP ids.
+    """The faults injected into one devnet. Organisations are identified by their MSP ids.
 
     Attributes:
-        active: Whether anything has been asked for and not been cleared.
+        active: Whether a fault has been injected since the last `clear`.
     """
 
     def __init__(self) -> None:
@@ -45,7 +45,7 @@ class Faults:
         self._streams: dict[str, set[OpenStream]] = defaultdict(set)
 
     def attach(self, ledger: KVLedger, committer: Committer, orderer: Orderer) -> None:
-        """Name the parts that faults are about."""
+        """Connect the ledger, committer and orderer on which faults act."""
         self._ledger, self._committer, self._orderer = ledger, committer, orderer
 
     def clear(self) -> None:
@@ -78,12 +78,12 @@ class Faults:
         self.active = True
 
     def drop_commit_status(self, msp_id: str) -> None:
-        """Never answers a commit status at the organisation's gateway."""
+        """Make the organisation's gateway never answer commit status requests."""
         self._commit_status[msp_id] = None
         self.active = True
 
     def stall_ordering(self) -> None:
-        """Accept transactions and orders none, until `clear` or `resume_ordering`."""
+        """Accept transactions but order none, until `clear` or `resume_ordering`."""
         self._attached_orderer().pause()
         self.active = True
 
@@ -91,7 +91,7 @@ class Faults:
         self._attached_orderer().resume()
 
     def reorder(self) -> None:
-        """Turn the order of transactions round within each block."""
+        """Reverse the order of transactions within each block."""
         self._attached_orderer().reorder = lambda batch: batch[::-1]
         self.active = True
 
@@ -123,7 +123,7 @@ class Faults:
     def free_disk(self) -> None:
         self._attached_committer().before_commit = None
 
-    # What the services ask. Only while `active`, but for `stream`.
+    # Hooks for the services, which call them only while `active`, except for `stream`.
 
     def before_endorsement(self, msp_id: str) -> None:
         """Count an endorsement.
@@ -175,7 +175,7 @@ class Faults:
 
     @contextmanager
     def stream(self, msp_id: str) -> Iterator[OpenStream]:
-        """Surround a stream that `cut_streams` may end.
+        """Register a stream for the duration of the context, so that `cut_streams` can end it.
 
         Raises:
             RpcError: It was cut.
@@ -220,9 +220,9 @@ class OpenStream:
 
     @contextmanager
     def sending(self) -> Iterator[None]:
-        """Surround the `yield` of a message: gRPC sends it then, and a cut waits until it has.
+        """Wrap the `yield` of a message, so that a cut is delayed until gRPC has sent the message.
 
-        gRPC tells the client nothing at all of a call that is cancelled while it sends.
+        If a call is cancelled while it is sending, gRPC sends the client no status at all.
 
         Raises:
             RpcError: The stream was cut meanwhile.
@@ -239,8 +239,8 @@ class OpenStream:
             self._task.cancel()
 
 
-class _View(Snapshot):
-    """A snapshot that several simulators look through; closing the view leaves it open."""
+class _SharedSnapshot(Snapshot):
+    """A snapshot shared by several simulators. Closing it leaves the underlying snapshot open."""
 
     def __init__(self, pinned: Snapshot) -> None:
         self.__dict__.update(pinned.__dict__)
@@ -250,7 +250,7 @@ class _View(Snapshot):
 
 
 class _Lag:
-    """A peer that stands still."""
+    """The state of a lagging peer: a ledger snapshot pinned at one height."""
 
     def __init__(self, ledger: KVLedger) -> None:
         # Held for as long as the peer lags: SQLite keeps the state of then for it.
@@ -259,7 +259,7 @@ class _Lag:
         self.ended = asyncio.Event()
 
     def snapshot(self) -> Snapshot:
-        return _View(self._pinned)
+        return _SharedSnapshot(self._pinned)
 
     def end(self) -> None:
         self._pinned.close()

@@ -39,11 +39,11 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         channel: The channel.
         endorsers: Every organisation's endorser, by MSP id.
         acl: The organisation's access control.
-        runs: Tells whether an organisation's peer can run a chaincode.
-        is_inside: Tells whether devnet itself executes a chaincode for these organisations. The same code on the same
-            state gives the same, so one execution is enough, unless there are faults.
-        once: Run a chaincode once and let the other endorsers sign what came out.
-        faults: Faults on request.
+        runs: Function that returns whether an organisation's peer can run a chaincode.
+        is_inside: Function that returns whether devnet runs a chaincode in-process for these organisations. The same
+            code on the same state gives the same result, so one execution is then enough, unless faults are active.
+        once: Whether to run a chaincode once and have the other endorsers sign that result.
+        faults: The injected faults.
     """
 
     def __init__(
@@ -269,7 +269,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         return name in SYSTEM_CHAINCODES or self._channel.definitions.current(name) is not None
 
     def _policy(self, chaincodes: Sequence[str]) -> Callable[[tuple[str, ...]], bool]:
-        """Return what tells whether the peers of some organisations are enough endorsers for the chaincodes."""
+        """Return a test of whether the peers of given organisations satisfy the chaincodes' endorsement policies."""
         policies = self._channel.endorsement_policies(chaincodes)
         msps = self._channel.config.msps
 

@@ -1,4 +1,4 @@
-"""Block 0: a channel of given organisations, as ``configtxgen`` would write it."""
+"""Build a channel's genesis block from its organisations, as ``configtxgen`` would."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ def genesis_block(
 
     Args:
         channel_id: The channel's name.
-        organizations: Those that run peers.
-        orderer: The one that orders.
+        organizations: The organisations that run peers.
+        orderer: The ordering organisation.
         orderer_address: Host and port of its orderer.
         anchor_peers: Host and port of each organisation's peer, by MSP id.
         batch: How blocks are cut.

@@ -1,7 +1,7 @@
-"""The peer's side of one chaincode stream: which request is answered how, and by whose simulator.
+"""The peer's side of the chaincode shim protocol: answer a chaincode's state requests from the right simulator.
 
-Transport is `hlf.devnet.chaincode`'s; here is the protocol that Fabric's ``core/chaincode/handler.go``
-speaks. Every answer echoes channel and transaction id, because a chaincode runs many transactions on one stream.
+`hlf.devnet.chaincode` provides the transport, and this module the protocol of Fabric's ``core/chaincode/handler.go``.
+Every response echoes the channel and transaction id, because a chaincode runs many transactions on one stream.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ NO_KEY_LEVEL_ENDORSEMENT = (
 
 
 class ChaincodeError(Exception):
-    """A call or a request that fails, in Fabric's words; the sender is told."""
+    """A failed invocation or state request. The message uses Fabric's wording and is returned to the sender."""
 
 
 @dataclass
@@ -45,7 +45,7 @@ class TransactionContext:
     invocation: asyncio.Task[None] | None = None
 
     def end(self) -> None:
-        """Give up what still runs in this invocation's name."""
+        """Cancel this invocation's pending chaincode call, and close its iterators."""
         if self.invocation is not None:
             self.invocation.cancel()
         for iterator in self.iterators.values():
@@ -61,8 +61,8 @@ class Handler:
     """Answer one chaincode's requests; know the transactions that run on its stream.
 
     Args:
-        send: Queues a message for the stream.
-        invoke: Runs another chaincode in the caller's simulator.
+        send: Function that queues a message for the stream.
+        invoke: Function that runs another chaincode in the caller's simulator.
     """
 
     def __init__(self, send: Callable[[Message], None], invoke: Invoke) -> None:
@@ -88,12 +88,12 @@ class Handler:
         }
 
     async def execute(self, context: TransactionContext, message: Message, time_limit: float) -> Message:
-        """Send an invocation and waits for its end.
+        """Send an invocation, and wait until it completes.
 
         Args:
             context: The invocation; its simulator collects the reads and writes.
             message: TRANSACTION or INIT.
-            time_limit: Seconds until the chaincode is given up; what it sends later finds no transaction.
+            time_limit: Timeout in seconds. Later messages from the chaincode for this transaction are rejected.
 
         Raises:
             ChaincodeError: It took too long, or the stream was lost.
@@ -122,7 +122,7 @@ class Handler:
         """Answer one message of a chaincode that is ready.
 
         Raises:
-            ChaincodeError: No chaincode may send this; the stream must end.
+            ChaincodeError: The message's type is not allowed, so the stream must be closed.
         """
         if message.type == Message.KEEPALIVE:
             return
@@ -174,23 +174,23 @@ class Handler:
         self._send(Message(type=Message.ERROR, payload=text.encode(), txid=request.txid, channel_id=request.channel_id))
 
     def _get_state(self, payload: bytes, context: TransactionContext) -> bytes:
-        request = _public(chaincode_shim_pb2.GetState, payload)
+        request = _parse_public_request(chaincode_shim_pb2.GetState, payload)
         return _simulator(context).get_state(context.namespace, request.key) or b""
 
     def _get_state_multiple(self, payload: bytes, context: TransactionContext) -> bytes:
-        request = _public(chaincode_shim_pb2.GetStateMultiple, payload)
+        request = _parse_public_request(chaincode_shim_pb2.GetStateMultiple, payload)
         values = _simulator(context).get_states(context.namespace, list(request.keys))
         result = chaincode_shim_pb2.GetStateMultipleResult(values=[value or b"" for value in values])
         serialized: bytes = result.SerializeToString()
         return serialized
 
     def _put_state(self, payload: bytes, context: TransactionContext) -> bytes:
-        request = _public(chaincode_shim_pb2.PutState, payload)
+        request = _parse_public_request(chaincode_shim_pb2.PutState, payload)
         _simulator(context).put_state(context.namespace, request.key, request.value)
         return b""
 
     def _del_state(self, payload: bytes, context: TransactionContext) -> bytes:
-        request = _public(chaincode_shim_pb2.DelState, payload)
+        request = _parse_public_request(chaincode_shim_pb2.DelState, payload)
         _simulator(context).del_state(context.namespace, request.key)
         return b""
 
@@ -211,7 +211,7 @@ class Handler:
         return b""
 
     def _get_state_by_range(self, payload: bytes, context: TransactionContext) -> bytes:
-        request = _public(chaincode_shim_pb2.GetStateByRange, payload)
+        request = _parse_public_request(chaincode_shim_pb2.GetStateByRange, payload)
         paging = unmarshal(chaincode_shim_pb2.QueryMetadata, request.metadata)
         simulator = _simulator(context)
         if paging.pageSize or paging.bookmark:
@@ -227,7 +227,7 @@ class Handler:
         return self._open(_simulator(context).get_history_for_key(context.namespace, request.key), context)
 
     def _get_query_result(self, payload: bytes, context: TransactionContext) -> bytes:
-        _public(chaincode_shim_pb2.GetQueryResult, payload)
+        _parse_public_request(chaincode_shim_pb2.GetQueryResult, payload)
         raise ChaincodeError("ExecuteQuery not supported for leveldb")
 
     def _open(self, iterator: ResultsIterator, context: TransactionContext) -> bytes:
@@ -263,7 +263,7 @@ def _name(kind: int) -> str:
     return name
 
 
-def _public(message_type: Any, payload: bytes) -> Any:
+def _parse_public_request(message_type: Any, payload: bytes) -> Any:
     request = unmarshal(message_type, payload)
     if request.collection:
         raise ChaincodeError(NO_PRIVATE_DATA)

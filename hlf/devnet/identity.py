@@ -41,8 +41,8 @@ class Organization:
         name: Short name in directories and host names, such as ``org1``.
         msp_id: Such as ``Org1MSP``.
         node_role: ``peer``, or ``orderer`` for the ordering organisation.
-        ca: Issues its members' certificates.
-        tls_ca: Issues its servers' certificates; vouches for no member.
+        ca: The CA that issues the members' certificates.
+        tls_ca: The CA that issues the servers' TLS certificates. It is not trusted for membership.
         node: Its peer's (or orderer's) identity.
         admin: Its administrator.
         client: An ordinary user.
@@ -102,7 +102,7 @@ class Organization:
         )
 
     def save(self, folder: Path) -> None:
-        """Write everything below ``folder``; private keys are readable by their owner alone."""
+        """Write all keys and certificates under `folder`. Only the owner can read the private keys."""
         folder.mkdir(parents=True, exist_ok=True)
         folder.chmod(0o700)
         self.ca.save(folder / "ca")
@@ -112,7 +112,7 @@ class Organization:
         write_private(folder / "tls" / "server.key", self.tls.private_key_pem)
         (folder / "tls" / "server.crt").write_bytes(self.tls.certificate_pem)
         about = {"name": self.name, "msp_id": self.msp_id, "node_role": self.node_role}
-        # Last: a folder that has this file is whole.
+        # Written last, so that its presence marks a complete folder.
         (folder / "organization.json").write_text(json.dumps(about, indent=2) + "\n")
 
     @classmethod
@@ -120,7 +120,7 @@ class Organization:
         """Read what `save` wrote.
 
         Raises:
-            FileNotFoundError: There is no whole organisation in ``folder``.
+            FileNotFoundError: `folder` does not hold a completely saved organisation.
         """
         about = json.loads((folder / "organization.json").read_text())
         msp_id = about["msp_id"]
@@ -142,7 +142,7 @@ class Organization:
         return MSP(self.msp_id, [self.ca.certificate], [self.tls_ca.certificate], crls=list(crls))
 
     def write_msp(self, path: Path, signer: SigningIdentity | None = None) -> Path:
-        """Write the MSP directory that Fabric's programs read, for one of its members or (None) for nobody."""
+        """Write an MSP directory for one of the organisation's members, or a verifying MSP if `signer` is None."""
         return write_msp_dir(
             path,
             ca_certs=[self.ca.certificate_pem],

@@ -1,6 +1,6 @@
-"""The chaincodes that devnet's configuration asks for, and committing their definitions.
+"""Commit the definitions of the chaincodes in devnet's configuration when devnet starts.
 
-What is committed are real ``_lifecycle`` transactions in the chain.
+The definitions are committed as ordinary ``_lifecycle`` transactions in the chain.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class ConfiguredChaincode:
     """A chaincode that devnet's configuration defines.
 
     Attributes:
-        definition: As devnet commits it when the channel starts.
+        definition: The definition that devnet commits when the channel starts.
         servers: Its processes, by MSP id; organisations that are missing do not run it.
     """
 
@@ -55,10 +55,10 @@ def configured_chaincodes(config: DevnetConfig) -> dict[str, ConfiguredChaincode
 
 
 def inside_makers(configured: Mapping[str, ConfiguredChaincode]) -> dict[str, Callable[[Sequence[str]], Chaincode]]:
-    """Import what makes the chaincodes that devnet executes itself, and return it by its path.
+    """Import the factories of the in-process chaincodes, and return them by ``module:name``.
 
     Raises:
-        InvalidConfig: It cannot be imported.
+        InvalidConfig: A factory cannot be imported.
     """
     makers = {}
     for name, chaincode in configured.items():
@@ -110,14 +110,14 @@ async def define(
     Raises:
         InvalidConfig: As `undefined`.
     """
-    for together in undefined(configured, channel.definitions):
-        await _commit(channel, together, orderer, members)
+    for batch in undefined(configured, channel.definitions):
+        await _commit(channel, batch, orderer, members)
 
 
 def undefined(
     configured: Mapping[str, ConfiguredChaincode], definitions: Definitions
 ) -> list[list[ChaincodeDefinition]]:
-    """Return the definitions that the channel lacks, in blocks: first ones all in one.
+    """Return the definitions that the channel lacks, grouped by block. All first definitions share one block.
 
     Raises:
         InvalidConfig: The chain has another definition of that name.
@@ -140,8 +140,8 @@ def undefined(
             raise InvalidConfig(f"chaincodes: {problem}")
         if definition.sequence != 1:
             raise InvalidConfig(f"chaincodes: the first definition of {definition.name} has sequence 1")
-    # those that follow one on the chain read it, so they come a block each
-    return [together for together in (missing, *([each] for each in later)) if together]
+    # An upgrade reads the previous definition, so each needs its own block.
+    return [batch for batch in (missing, *([each] for each in later)) if batch]
 
 
 async def _commit(

@@ -1,8 +1,7 @@
-"""A chaincode that devnet executes itself.
+"""Run a Python chaincode inside devnet's process instead of over gRPC.
 
-A chaincode process of its own costs a start, memory, and more processor time for its messages than for its rules. Where
-the chaincode is Python, as devnet is, a message to it is a call here, and so is its answer. What it reads and writes
-goes through the same handler.
+A separate chaincode process costs start-up time and memory, and spends more processor time on messages than on its
+logic. In-process, each message and response is a function call. Reads and writes go through the same `Handler`.
 """
 
 from __future__ import annotations
@@ -20,11 +19,11 @@ BATCH = 1000
 
 _FEATURES = PeerFeatures(write_batch=BATCH, get_multiple=BATCH)
 _REPLY_SECONDS = 1.0
-"""Each answer is there when the question has been asked; only a call of another chaincode would be awaited in vain."""
+"""Timeout for a response. Responses arrive synchronously, so only a call to another chaincode would reach it."""
 
 
 def maker(path: str) -> Callable[[Sequence[str]], Chaincode]:
-    """Return what makes a chaincode, given all MSP ids; the path is ``module:name``.
+    """Import a chaincode factory from ``module:name``. The factory takes all MSP ids and returns a chaincode.
 
     Raises:
         ImportError: There is no such module, or it has no such name.

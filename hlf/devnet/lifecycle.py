@@ -1,7 +1,7 @@
 """Fabric's ``_lifecycle`` chaincode: install, approve, commit, and the queries of each.
 
-Approvals are private writes to each organisation's implicit collection, whose hashes everybody sees; that is how a
-peer can tell who approved what. Rules and texts are Fabric's (``core/chaincode/lifecycle``).
+Approvals are private writes to each organisation's implicit collection. Their hashes are public, which lets any peer
+check who approved a definition. Rules and texts are Fabric's (``core/chaincode/lifecycle``).
 """
 
 from __future__ import annotations
@@ -143,7 +143,7 @@ class LifecycleSCC:
     def _approve(self, argument: Any, params: TransactionParams) -> Any:
         definition = _definition(argument)
         simulator = _simulator(params)
-        current = read_sequence(_public(simulator), definition.name)
+        current = read_sequence(_public_reader(simulator), definition.name)
         if definition.sequence == current == 0:
             raise _Refused("requested sequence is 0, but first definable sequence number is 1")
         if definition.sequence < current:
@@ -155,7 +155,7 @@ class LifecycleSCC:
                 f"requested sequence {definition.sequence} is larger than the next available sequence number "
                 f"{current + 1}"
             )
-        if definition.sequence == current and read_definition(_public(simulator), definition.name) != definition:
+        if definition.sequence == current and read_definition(_public_reader(simulator), definition.name) != definition:
             raise _Refused(
                 f"attempted to redefine the current committed sequence ({current}) for namespace {definition.name} "
                 "with different parameters"
@@ -188,7 +188,7 @@ class LifecycleSCC:
 
         sequence = argument.sequence
         if sequence == 0:
-            sequence = read_sequence(_public(simulator), argument.name)
+            sequence = read_sequence(_public_reader(simulator), argument.name)
             if get_private(metadata_key(NAMESPACES, private_name(argument.name, sequence + 1))) is not None:
                 sequence += 1
         fields = read_fields(get_private, NAMESPACES, private_name(argument.name, sequence), _PARAMETERS_TYPE)
@@ -198,7 +198,7 @@ class LifecycleSCC:
                 f"on channel '{params.channel_id}'"
             )
         definition = ChaincodeDefinition.of_parameters(argument.name, sequence, fields)
-        result = lifecycle_pb2.QueryApprovedChaincodeDefinitionResult(**_answer(definition))
+        result = lifecycle_pb2.QueryApprovedChaincodeDefinitionResult(**_definition_fields(definition))
         package_id = read_source(get_private, argument.name, sequence)
         if package_id:
             result.source.local_package.package_id = package_id
@@ -226,16 +226,16 @@ class LifecycleSCC:
         approvals = {each: not _mismatches(definition, each, simulator) for each in self._organisations}
         if not approvals[self._deployment.msp_id]:
             raise _Refused(f"chaincode definition not agreed to by this org ({self._deployment.msp_id})")
-        for key, value in definition.public_writes(_public(simulator)):
+        for key, value in definition.public_writes(_public_reader(simulator)):
             simulator.put_state(NAMESPACE, key, value)
         return lifecycle_pb2.CommitChaincodeDefinitionResult()
 
     def _query_definition(self, argument: Any, params: TransactionParams) -> Any:
         simulator = _simulator(params)
-        definition = read_definition(_public(simulator), argument.name)
+        definition = read_definition(_public_reader(simulator), argument.name)
         if definition is None:
             raise _NotFound(f"namespace {argument.name} is not defined")
-        result = lifecycle_pb2.QueryChaincodeDefinitionResult(**_answer(definition))
+        result = lifecycle_pb2.QueryChaincodeDefinitionResult(**_definition_fields(definition))
         for msp_id in self._organisations:
             configured = self._deployment.is_configured(definition, msp_id)
             result.approvals[msp_id] = configured or not _mismatches(definition, msp_id, simulator)
@@ -245,9 +245,9 @@ class LifecycleSCC:
         simulator = _simulator(params)
         result = lifecycle_pb2.QueryChaincodeDefinitionsResult()
         for name in self._deployment.definitions.names():
-            definition = read_definition(_public(simulator), name)
+            definition = read_definition(_public_reader(simulator), name)
             assert definition is not None
-            result.chaincode_definitions.add(name=name, **_answer(definition))
+            result.chaincode_definitions.add(name=name, **_definition_fields(definition))
         return result
 
 
@@ -257,7 +257,7 @@ def _simulator(params: TransactionParams) -> TxSimulator:
     return params.simulator
 
 
-def _public(simulator: TxSimulator) -> GetState:
+def _public_reader(simulator: TxSimulator) -> GetState:
     return lambda key: simulator.get_state(NAMESPACE, key)
 
 
@@ -265,7 +265,7 @@ def _definition(argument: Any) -> ChaincodeDefinition:
     """Read and check a definition from any of the arguments that carry one.
 
     Raises:
-        _Refused: It may not be called so, or asks for what devnet has not.
+        _Refused: The name or version is invalid, or the definition has collections, which devnet lacks.
     """
     problem = naming_problem(argument.name, argument.version)
     if problem is None and argument.collections.config:
@@ -284,7 +284,7 @@ def _definition(argument: Any) -> ChaincodeDefinition:
 
 
 def _check_next(definition: ChaincodeDefinition, simulator: TxSimulator) -> None:
-    current = read_sequence(_public(simulator), definition.name)
+    current = read_sequence(_public_reader(simulator), definition.name)
     if definition.sequence != current + 1:
         raise _Refused(
             f"requested sequence is {definition.sequence}, but new definition must be sequence {current + 1}"
@@ -306,7 +306,7 @@ def _mismatches(definition: ChaincodeDefinition, msp_id: str, simulator: TxSimul
     return [key.rpartition("/")[2] for key in differing]
 
 
-def _answer(definition: ChaincodeDefinition) -> dict[str, Any]:
+def _definition_fields(definition: ChaincodeDefinition) -> dict[str, Any]:
     return {
         "sequence": definition.sequence,
         "version": definition.version,

@@ -1,6 +1,6 @@
-"""What an orderer checks before it orders: size, expiry, signature and the right to write.
+"""The orderer's checks on a broadcast message: size, certificate expiry, signature and the Writers policy.
 
-It looks at no endorsement; that is the peers' part.
+Endorsements are not checked here, because peers validate them.
 
 References:
     Fabric, ``orderer/common/broadcast`` and ``orderer/common/msgprocessor``.
@@ -40,8 +40,8 @@ class MessageProcessor:
 
     Args:
         config: The channel's configuration.
-        signatures: Remembers what it verifies.
-        absolute_max_bytes: The largest transaction.
+        signatures: The cache of verified signatures.
+        absolute_max_bytes: Maximum size of a transaction.
     """
 
     def __init__(self, config: ChannelConfig, signatures: SignatureCache, absolute_max_bytes: int) -> None:
@@ -50,7 +50,7 @@ class MessageProcessor:
         self._absolute_max_bytes = absolute_max_bytes
 
     def check(self, envelope: common_pb2.Envelope) -> None:
-        """Let a transaction pass.
+        """Check that a transaction may be ordered.
 
         Raises:
             Rejected: It may not be ordered.
@@ -112,7 +112,7 @@ def message_size(envelope: common_pb2.Envelope) -> int:
 
 
 def _has_expired(creator: bytes) -> bool:
-    """Tell whether the creator's certificate has run out; what cannot be read has not, and fail later."""
+    """Return whether the creator's certificate has expired. An unreadable one gives False, and is rejected later."""
     try:
         end = Identity.deserialize(creator).certificate.not_valid_after_utc
     except InvalidIdentity:

@@ -1,6 +1,6 @@
 """The devnet: N organisations' peers and CAs and one orderer, in one process, behind Fabric's own protocols.
 
-It has no fault tolerance and no decentralisation: whoever runs the process holds every key.
+It has no fault tolerance and no decentralisation: the one process holds every key.
 """
 
 from __future__ import annotations
@@ -51,23 +51,23 @@ WHAT_IT_IS_NOT = (
     "with no fault tolerance and no decentralisation."
 )
 
-_LEFT_OUT = (
+_UNIMPLEMENTED_MESSAGE = (
     "devnet does not offer this service: for gossip, discovery, snapshots, operations and the like, "
     "run Hyperledger Fabric"
 )
 _ORDERER = "orderer"
 _CHANNEL_READERS = "/Channel/Readers"
-_GRACE = 0.5
-"""Seconds that running calls get when the devnet stops; streams of events have no end of their own."""
+_SHUTDOWN_GRACE_S = 0.5
+"""Seconds that running calls get to finish when the devnet stops. Event streams would otherwise never end."""
 
 
 class PortTaken(OSError):  # noqa: N818 -- says what is the matter
-    """Somebody else listens where the devnet should."""
+    """A port that the devnet needs is already in use."""
 
 
 @dataclass(frozen=True)
 class Endpoint:
-    """Where an organisation can be reached (``host:port``), and the folder of its client files."""
+    """An organisation's peer and CA addresses (``host:port``), and the folder of its client files."""
 
     name: str
     msp_id: str
@@ -90,13 +90,13 @@ class Devnet:
     """A devnet; started and stopped once, in one event loop.
 
     Args:
-        config: What it is made of.
+        config: The devnet's configuration.
 
     Attributes:
-        faults: Faults on request.
+        faults: The interface for injecting faults.
         orderer_address: ``host:port`` of the orderer, once started.
-        control_port: Where faults can be asked for, once started; 0 for nowhere.
-        endpoints: Each organisation's, once started.
+        control_port: Port of the control interface for faults, once started; 0 if there is none.
+        endpoints: Each organisation's addresses and client folder, once started.
     """
 
     def __init__(self, config: DevnetConfig) -> None:
@@ -127,7 +127,7 @@ class Devnet:
         try:
             await self._start()
         except BaseException:
-            await self.stop()  # nothing may run on that nobody will stop
+            await self.stop()  # do not leave a partly started devnet running
             raise
 
     async def stop(self) -> None:
@@ -160,7 +160,7 @@ class Devnet:
         for server in (orderer_server, *(each.server for each in nodes)):
             await server.start()
             # Pushed last, so that no call arrives at what is being closed.
-            self._stack.push_async_callback(server.stop, _GRACE)
+            self._stack.push_async_callback(server.stop, _SHUTDOWN_GRACE_S)
         self.endpoints = tuple(
             Endpoint(
                 each.config.name,
@@ -182,7 +182,7 @@ class Devnet:
     ) -> tuple[grpc.aio.Server, str]:
         """Take a port; nothing is served yet, because the genesis block must know all ports before."""
         wanted = port or storage.ports.get(name, 0)
-        server = new_server([UnmarshallingInterceptor()], SERVER_OPTIONS, unknown=_LEFT_OUT)
+        server = new_server([UnmarshallingInterceptor()], SERVER_OPTIONS, unknown=_UNIMPLEMENTED_MESSAGE)
         self._stack.push_async_callback(server.stop, None)
         if wanted:
             _check_free(_interface(host), wanted, host, name)
@@ -219,7 +219,7 @@ class Devnet:
         """Make the organisations members that the configuration lists and the channel does not have yet.
 
         Raises:
-            InvalidConfig: A member is not configured, or a chaincode is defined otherwise than configured.
+            InvalidConfig: A member is not configured, or a chaincode's definition differs from its configuration.
         """
         config = _configuration(ledger)
         known = [each.organization for each in nodes if each.config.msp_id in config.organizations]
@@ -230,7 +230,7 @@ class Devnet:
                 "configure these and any new ones, or another state folder"
             )
         if new:
-            undefined(configured_chaincodes(self.config), Definitions(ledger))  # a member cannot be taken back
+            undefined(configured_chaincodes(self.config), Definitions(ledger))  # check first: admission is irreversible
             block = admission_block(config, ledger, orderer.node, known, new, self._anchor_peers(nodes))
             ledger.commit(block, [transaction_pb2.VALID])
             _log.info("new on the channel: %s", ", ".join(each.msp_id for each in new))
@@ -307,7 +307,7 @@ class Devnet:
         authorities = [self._authority(storage, config, each) for each in nodes]
         servers: list[CAServer] = []
 
-        async def stop() -> None:  # all at once, because each takes its time over it
+        async def stop() -> None:  # concurrently, because each server takes a while to stop
             await asyncio.gather(*(each.stop() for each in servers))
 
         self._stack.push_async_callback(stop)
@@ -326,7 +326,7 @@ class Devnet:
         return addresses
 
     def _authority(self, storage: Storage, config: ChannelConfig, node: _Node) -> FabricCA:
-        """Open an organisation's CA; what it revokes, the channel's MSP refuses from then on."""
+        """Open an organisation's CA, and pass its revocations on to the channel's MSP."""
         name, organization = node.config.name, node.organization
         registry = storage.registry(name)
         self._stack.callback(registry.close)
@@ -347,7 +347,7 @@ def _configuration(ledger: KVLedger) -> ChannelConfig:
 
 
 def _check_free(interface: str, port: int, host: str, name: str) -> None:
-    """Try the port before gRPC does, which would fill the log with its own view of the matter."""
+    """Check that the port is free before gRPC binds it, because gRPC would log a verbose error."""
     with socket.socket(socket.AF_INET6 if ":" in interface else socket.AF_INET) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

@@ -1,7 +1,7 @@
 """The orderer: takes transactions in, puts them in an order, and signs the blocks.
 
-It is a single process without consensus. By default a block is cut as soon as the committer has nothing else to
-do: alone, a transaction waits for nobody; under load, blocks fill by themselves.
+It is a single process without consensus. By default a block is cut as soon as the committer is idle, so a single
+transaction is not delayed, and blocks grow under load.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ WHEN_IDLE = BatchSettings(absolute_max_bytes=99 * 1024 * 1024, timeout=0.0)
 """Blocks are cut whenever the committer is idle."""
 
 _MAX_QUEUED_BYTES = 256 * 1024 * 1024
-_RETRY_FIRST, _RETRY_LAST = 0.05, 2.0
+_FIRST_RETRY_S, _MAX_RETRY_S = 0.05, 2.0
 """Seconds between attempts to write a block that could not be written."""
 
 
@@ -40,11 +40,11 @@ class Orderer:
 
     Args:
         config: The channel's configuration.
-        ledger: Whose last block is followed by the next.
-        committer: Where blocks go.
+        ledger: The ledger whose chain the new blocks extend.
+        committer: The committer that receives the blocks.
         signer: The orderer's identity.
         batch: When blocks are cut; a timeout of 0 means whenever the committer is idle.
-        signatures: Shared with the committer's validator, which need not verify again.
+        signatures: The signature cache, shared with the committer's validator so that it need not verify again.
     """
 
     def __init__(
@@ -74,10 +74,10 @@ class Orderer:
         self._task: asyncio.Task[None] | None = None
         self._trouble: str | None = None
         self.reorder: Callable[[list[bytes]], list[bytes]] | None = None
-        """A fault on request: changes the order within a block that is about to be made."""
+        """A fault injection hook that reorders the transactions of the next blocks."""
 
     def broadcast(self, envelope: common_pb2.Envelope) -> ab_pb2.BroadcastResponse:
-        """Check a transaction and queues it; return without waiting for its block."""
+        """Check a transaction and queue it, without waiting for its block."""
         try:
             self._processor.check(envelope)
             self._enqueue(envelope)
@@ -133,19 +133,19 @@ class Orderer:
             await self._running.wait()
             if self._full:
                 return self._full.popleft()
-            patience = None
+            remaining = None
             if self._cutter:
-                patience = self._batch_started + self._timeout - asyncio.get_running_loop().time()
-                if self._timeout <= 0 or patience <= 0:
+                remaining = self._batch_started + self._timeout - asyncio.get_running_loop().time()
+                if self._timeout <= 0 or remaining <= 0:
                     return self._cutter.cut()
             self._arrived.clear()
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._arrived.wait(), patience)
+                await asyncio.wait_for(self._arrived.wait(), remaining)
 
     async def _write(self, batch: list[bytes]) -> None:
         block = new_block(self._ledger.height, self._ledger.tip_hash, batch)
         sign_block(block, self._signer, self._last_config)
-        delay = _RETRY_FIRST
+        delay = _FIRST_RETRY_S
         while True:
             try:
                 await self._committer.commit(block)
@@ -154,7 +154,7 @@ class Orderer:
                 self._trouble = f"block {block.header.number} cannot be written: {error}"
                 _log.error("%s", self._trouble)
                 await asyncio.sleep(delay)
-                delay = min(2 * delay, _RETRY_LAST)
+                delay = min(2 * delay, _MAX_RETRY_S)
             else:
                 self._trouble = None
                 return
@@ -169,8 +169,8 @@ class AtomicBroadcastService(ab_pb2_grpc.AtomicBroadcastServicer):  # type: igno
     """The orderer's endpoint.
 
     Args:
-        orderer: Takes what is broadcast.
-        deliver: Serves its blocks.
+        orderer: The orderer that receives broadcast transactions.
+        deliver: The handler that streams the orderer's blocks.
     """
 
     def __init__(self, orderer: Orderer, deliver: DeliverHandler) -> None:

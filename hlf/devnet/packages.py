@@ -19,7 +19,7 @@ from hlf.osutil.atomic_write import write_whole
 _LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+-]*")
 _INSIDE = re.compile(r"inside(:(?![0-9]+$).*)?")
 _MAX_UNPACKED = 16 * 1024 * 1024
-"""A package of a chaincode that runs elsewhere is an address and perhaps indexes: more is a mistake or an attack."""
+"""Maximum unpacked size. A ccaas package holds only an address and indexes, so more is a mistake or an attack."""
 
 _ONLY_CCAAS = (
     "devnet runs chaincode as a service only: package the address of a running chaincode with type 'ccaas', "
@@ -36,7 +36,7 @@ class ChaincodePackage:
     """An installed package.
 
     Attributes:
-        label: What people call it.
+        label: The package's human-readable label.
         package_id: ``label:hash``, the CHAINCODE_ID of its process.
         server: Where its process listens.
     """
@@ -70,10 +70,10 @@ class ChaincodePackage:
 
 
 def server_of(connection: Mapping[str, object], package_id: str | None) -> ChaincodeServer:
-    """Read the words of a ``connection.json``.
+    """Build a `ChaincodeServer` from the fields of a ``connection.json``.
 
     Raises:
-        InvalidPackage: It lacks what it needs.
+        InvalidPackage: A required field is missing or is not text.
     """
 
     def text(key: str) -> str:

@@ -29,14 +29,14 @@ class Peer:
     """An organisation's peer on the channel.
 
     Args:
-        organization: Whose it is.
+        organization: The organisation that runs the peer.
         address: ``host:port`` of its endpoint.
         channel: The channel.
         configured: The chaincodes that devnet's configuration defines, by name.
         packages: Folder of the packages that the organisation installs; None keeps them in memory.
-        signatures: Shared by everything that verifies.
+        signatures: The signature cache that all components share.
         execute_timeout: Seconds that a chaincode process may take.
-        inside: Returns a chaincode that devnet executes itself, by the name of what makes it.
+        inside: Function that returns an in-process chaincode, given the ``module:name`` of its factory.
     """
 
     def __init__(

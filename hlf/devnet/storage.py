@@ -1,4 +1,4 @@
-"""Where a devnet keeps its keys, registries, packages, ports and ledger: together, because none is of use alone."""
+"""Devnet's state folder: keys, CA registries, packages, ports and ledger, which are only useful together."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class Storage:
     """A devnet's folder.
 
     Args:
-        folder: Where it is; None for a temporary one, with ledger and registries in memory.
+        folder: The folder's path. None uses a temporary folder, with the ledger and registries in memory.
     """
 
     def __init__(self, folder: Path | None) -> None:
@@ -50,7 +50,7 @@ class Storage:
         return folder / "server.crt", folder / "server.key"
 
     def registry(self, name: str) -> Registry:
-        """Open what an organisation's CA remembers."""
+        """Open the database of an organisation's CA."""
         return Registry(self._organization_folder(name) / "registry.sqlite3" if self._persistent else ":memory:")
 
     def packages(self, name: str) -> Path | None:
@@ -58,7 +58,7 @@ class Storage:
         return self._organization_folder(name) / "chaincodes" if self._persistent else None
 
     def save_ports(self, ports: Mapping[str, int]) -> None:
-        """Keep the ports that were chosen, so that clients find the next start where they found this one."""
+        """Save the chosen ports, so that devnet uses the same ones after a restart."""
         self.ports = dict(ports)
         (self.folder / _PORTS).write_text(json.dumps(self.ports, indent=2) + "\n")
 

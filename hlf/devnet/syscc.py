@@ -26,7 +26,7 @@ _NUMBER = re.compile(r"[0-9]+")
 
 
 def success(payload: Any) -> Response:
-    """Return a good response with a message, or bytes."""
+    """Return a response with status 200 whose payload is a protobuf message or bytes."""
     return Response(status=200, payload=payload if isinstance(payload, bytes) else payload.SerializeToString())
 
 

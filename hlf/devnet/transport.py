@@ -27,6 +27,6 @@ CHAINCODE_OPTIONS = (
     # Subchannels are shared within a process: another organisation's failed dial would delay this one's.
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.enable_retries", 0),
-    # A chaincode process is the peer's own: a company's proxy has no business there.
+    # A chaincode process is local to its peer, so the connection bypasses any proxy.
     ("grpc.enable_http_proxy", 0),
 )

@@ -1,4 +1,4 @@
-"""What cannot be parsed is refused in Fabric's words, instead of ending in the log as a failure of devnet's."""
+"""A gRPC interceptor that rejects unparsable requests with Fabric's error, instead of logging a devnet failure."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def _with_parsing(handler: Handler) -> Handler:
 def _unary_unary(method: Any, parse: Parse) -> Any:
     async def call(data: bytes, context: grpc.aio.ServicerContext) -> Any:
         try:
-            return await method(await _parsed(parse, data, context, _UNARY), context)
+            return await method(await _parse_or_abort(parse, data, context, _UNARY), context)
         except grpc.aio.AbortError as aborted:
             del data
             _release(aborted)
@@ -65,7 +65,7 @@ def _unary_unary(method: Any, parse: Parse) -> Any:
 def _unary_stream(method: Any, parse: Parse) -> Any:
     async def call(data: bytes, context: grpc.aio.ServicerContext) -> AsyncIterator[Any]:
         try:
-            async for response in method(await _parsed(parse, data, context, _STREAM), context):
+            async for response in method(await _parse_or_abort(parse, data, context, _STREAM), context):
                 yield response
         except grpc.aio.AbortError as aborted:
             del data
@@ -79,7 +79,7 @@ def _stream_stream(method: Any, parse: Parse) -> Any:
     async def call(requests: AsyncIterator[bytes], context: grpc.aio.ServicerContext) -> AsyncIterator[Any]:
         async def messages() -> AsyncIterator[Any]:
             async for data in requests:
-                yield await _parsed(parse, data, context, _STREAM)
+                yield await _parse_or_abort(parse, data, context, _STREAM)
 
         responses = method(messages(), context)
         try:
@@ -96,15 +96,15 @@ def _stream_stream(method: Any, parse: Parse) -> Any:
 
 
 def _release(aborted: grpc.aio.AbortError) -> None:
-    """Let go of what an aborted call held.
+    """Break the reference cycle of an aborted call, so that its request is freed at once.
 
-    grpc keeps the exception in the call, and the exception's frames keep the call, the request and all that was made
-    of it: a circle, which would stay until Python happens to look for circles, however many megabytes there are.
+    gRPC stores the exception in the call, and the exception's frames refer to the call and its request. That cycle,
+    which can hold many megabytes, would otherwise remain until the garbage collector runs.
     """
     aborted.__context__ = aborted.__cause__ = aborted.__traceback__ = None
 
 
-async def _parsed(parse: Parse, data: bytes, context: grpc.aio.ServicerContext, text: str) -> Any:
+async def _parse_or_abort(parse: Parse, data: bytes, context: grpc.aio.ServicerContext, text: str) -> Any:
     try:
         return parse(data)
     except DecodeError as error:

@@ -4,7 +4,7 @@
         contract = gateway.network("fl").contract("fl")
         contract.submit("participants:Register", '{"name":"Hospital 1"}')
 
-Gateway → Network → Contract → Proposal → Transaction → SubmittedTransaction → Status: a noun for each step.
+Each step has its own class: Gateway → Network → Contract → Proposal → Transaction → SubmittedTransaction → Status.
 """
 
 from hlf.gateway.block_events import BlockEventsRequest, FilteredBlockEventsRequest

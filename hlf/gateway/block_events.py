@@ -1,4 +1,4 @@
-"""Blocks as the peer committed them, whole or filtered."""
+"""Requests for streams of committed blocks, full or filtered, from a peer's Deliver service."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from hlf.gateway.errors import BlockMissing, EventsError
 from hlf.gateway.event_stream import EventStream
 from hlf.gateway.signable import Signable, Signer
 
-# The deliver service reports in HTTP's numbers; only this one passes by itself.
+# The Deliver service uses HTTP status codes. Only this one is transient.
 _GRPC_CODES = {common_pb2.SERVICE_UNAVAILABLE: grpc.StatusCode.UNAVAILABLE}
 
 
 class _DeliverRequest(Signable):
-    """The question for blocks from some position on."""
+    """A signable request for the blocks from a start position onwards."""
 
     def __init__(self, client: GatewayClient, signer: Signer, envelope: common_pb2.Envelope) -> None:
         super().__init__(signer)
@@ -32,10 +32,10 @@ class _DeliverRequest(Signable):
         return bytes(self._envelope.SerializeToString())
 
     def get_events(self) -> EventStream[Any]:
-        """Return the blocks as they come; the stream ends with its connection, since the signature is for it alone.
+        """Return a stream of blocks. It does not reconnect, because resuming would need a newly signed request.
 
         Raises:
-            EventsError: While iterating: refused, or the connection broke.
+            EventsError: During iteration, if the peer rejects the request or the connection breaks.
         """
         return EventStream(self._client, self.open, blocks, lambda _: None, resume=False)
 
@@ -54,7 +54,7 @@ class _DeliverRequest(Signable):
 
 
 class BlockEventsRequest(_DeliverRequest):
-    """For whole blocks (`common.Block`)."""
+    """A request for full blocks (`common.Block`)."""
 
     def open(self) -> Stream:
         self._sign()
@@ -62,7 +62,7 @@ class BlockEventsRequest(_DeliverRequest):
 
 
 class FilteredBlockEventsRequest(_DeliverRequest):
-    """For filtered blocks (`protos.FilteredBlock`): transaction ids and codes without contents."""
+    """A request for filtered blocks (`protos.FilteredBlock`): transaction ids and codes without contents."""
 
     def open(self) -> Stream:
         self._sign()
@@ -70,7 +70,7 @@ class FilteredBlockEventsRequest(_DeliverRequest):
 
 
 def block_events_envelope(channel_name: str, signer: Signer, start: ab_pb2.SeekPosition) -> common_pb2.Envelope:
-    """Return the unsigned question for all blocks from `start` on, for ever."""
+    """Return an unsigned request for all blocks from `start` onwards, with no end."""
     seek = ab_pb2.SeekInfo(start=start, stop=protoutil.seek_specified(protoutil.MAX_BLOCK))
     header = common_pb2.Header(
         channel_header=protoutil.channel_header(
@@ -87,7 +87,7 @@ def blocks(response: Any) -> Iterator[Any]:
 
     Raises:
         BlockMissing: The peer has no such block.
-        EventsError: It holds another status instead.
+        EventsError: The response holds any other status instead of a block.
     """
     kind = response.WhichOneof("Type")
     if kind == "status" and response.status == common_pb2.NOT_FOUND:

@@ -1,4 +1,4 @@
-"""Events that a contract set in transactions which turned out valid."""
+"""Chaincode events from valid, committed transactions, and requests for streams of them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from hlf.gateway.signable import Signable, Signer
 
 @dataclass(frozen=True)
 class ChaincodeEvent:
-    """One event; a transaction has at most one."""
+    """An event emitted by a chaincode. A transaction has at most one."""
 
     block_number: int
     transaction_id: str
@@ -26,7 +26,7 @@ class ChaincodeEvent:
 
 
 class ChaincodeEventsRequest(Signable):
-    """The question for a chaincode's events from some position on."""
+    """A signable request for a chaincode's events from a start position onwards."""
 
     def __init__(
         self, client: GatewayClient, signer: Signer, request: gateway_pb2.SignedChaincodeEventsRequest
@@ -39,10 +39,10 @@ class ChaincodeEventsRequest(Signable):
         return bytes(self._request.SerializeToString())
 
     def get_events(self) -> EventStream[ChaincodeEvent]:
-        """Return the events as they come; the stream ends with its connection, since the signature is for it alone.
+        """Return a stream of events. It does not reconnect, because resuming would need a newly signed request.
 
         Raises:
-            EventsError: While iterating: refused, or the connection broke.
+            EventsError: During iteration, if the peer rejects the request or the connection breaks.
         """
         return EventStream(self._client, self.open, chaincode_events, lambda _: None, resume=False)
 
@@ -64,7 +64,7 @@ class ChaincodeEventsRequest(Signable):
 def chaincode_events_request(
     channel_name: str, chaincode_name: str, creator: bytes, start: ab_pb2.SeekPosition, after: str | None
 ) -> gateway_pb2.SignedChaincodeEventsRequest:
-    """Return the unsigned question for events from `start`, skipping all up to the transaction `after`."""
+    """Return an unsigned request for events from `start`, skipping all up to and including transaction `after`."""
     request = gateway_pb2.ChaincodeEventsRequest(
         channel_id=channel_name,
         chaincode_id=chaincode_name,

@@ -1,4 +1,4 @@
-"""Where a reader of events stands, so that a restart neither repeats nor skips one."""
+"""Checkpoints that record an event listener's position, so that a restart neither repeats nor skips an event."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class CheckpointError(FabricError):
 
 
 class InMemoryCheckpointer:
-    """A position that lives as long as the process."""
+    """A checkpointer that keeps its position in memory."""
 
     def __init__(self, block_number: int | None = None, transaction_id: str | None = None) -> None:
         self._block_number = block_number
@@ -66,10 +66,10 @@ class InMemoryCheckpointer:
 
 
 class FileCheckpointer(InMemoryCheckpointer):
-    """A position that survives a crash: written to a new file, synced, renamed over the old one.
+    """A checkpointer that saves its position to a file, atomically and durably, so that it survives a crash.
 
     Raises:
-        CheckpointError: The file is there and is not a checkpoint.
+        CheckpointError: The file exists but is not a checkpoint.
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:

@@ -1,4 +1,4 @@
-"""The gateway's gRPC services on a connection that belongs to somebody else."""
+"""Low-level client for a peer's Gateway and Deliver gRPC services, on a channel that the caller owns."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from hlf.gateway.timeouts import Timeouts
 
 E = TypeVar("E", bound=GatewayError)
 
-_EARLY_S = 0.05
-"""The peer knows a call's deadline, too. Where it is the first to notice, it cancels the call that nobody awaits."""
+_DEADLINE_SLACK_S = 0.05
+"""A call cancelled this close to its deadline counts as timed out: the peer may notice the deadline first."""
 
 
 class Stream(Protocol):
@@ -35,7 +35,7 @@ class Closeable(Protocol):
 
 
 class GatewayClient:
-    """One method an RPC; failures become this package's errors, each naming its transaction."""
+    """One method per RPC. gRPC failures are converted to `GatewayError`s that name the transaction."""
 
     def __init__(self, channel: grpc.Channel, timeouts: Timeouts) -> None:
         self._gateway = gateway_pb2_grpc.GatewayStub(channel)
@@ -92,14 +92,14 @@ def _call(method: Callable[..., Any], request: Any, timeout: float, transaction_
         return method(request, timeout=timeout)
     except grpc.RpcError as error:
         late = grpc.StatusCode.DEADLINE_EXCEEDED
-        if error.code() in (late, grpc.StatusCode.CANCELLED) and time.monotonic() - began > timeout - _EARLY_S:
+        if error.code() in (late, grpc.StatusCode.CANCELLED) and time.monotonic() - began > timeout - _DEADLINE_SLACK_S:
             message, remedy = f"{late.name}: no answer within {timeout:g} s", _remedy(error_class, late)
             raise error_class(message, transaction_id=transaction_id, grpc_code=late, remedy=remedy) from error
         raise from_rpc(error, error_class, transaction_id) from error
 
 
 def from_rpc(error: grpc.RpcError, error_class: type[E], transaction_id: str = "") -> E:
-    """Return `error` as one of this package's, with what each peer said."""
+    """Convert a gRPC error to `error_class`, including the error details from each peer."""
     code = error.code()
     return error_class(
         f"{code.name}: {error.details()}",

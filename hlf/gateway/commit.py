@@ -1,4 +1,4 @@
-"""What became of a transaction."""
+"""A submitted transaction's commit status, and the request that waits for it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Status:
-    """A transaction's place and fate in the ledger.
+    """A committed transaction's validation code and block number.
 
     Attributes:
         code: Fabric's TxValidationCode; 0 is valid.
@@ -41,7 +41,7 @@ class Status:
 
 
 class Commit(Signable):
-    """A transaction that was sent, to be asked about as often as needed."""
+    """A handle on a submitted transaction, whose commit status can be requested repeatedly."""
 
     def __init__(self, client: GatewayClient, signer: Signer, request: gateway_pb2.SignedCommitStatusRequest) -> None:
         super().__init__(signer)
@@ -53,13 +53,13 @@ class Commit(Signable):
         return bytes(self._request.SerializeToString())
 
     def status(self, *, timeout: float | None = None) -> Status:
-        """Wait until the transaction is in the ledger and return what became of it, good or bad.
+        """Wait until the transaction is committed and return its status, whether it is valid or not.
 
         Args:
-            timeout: Seconds; the gateway's own setting if None.
+            timeout: Seconds to wait. None uses the gateway's `commit_status` timeout.
 
         Raises:
-            CommitStatusError: It is unknown. The error holds this commit: ask again.
+            CommitStatusError: The status could not be obtained. Retry with the error's `commit`.
         """
         self._sign()
         try:
@@ -83,7 +83,7 @@ class Commit(Signable):
 
 
 class SubmittedTransaction(Commit):
-    """A commit together with the transaction that was sent, and the result that it has if it turns out valid."""
+    """A `Commit` that also has the submitted transaction and its result, which applies if it commits as valid."""
 
     def __init__(
         self,
@@ -103,6 +103,6 @@ class SubmittedTransaction(Commit):
 def commit_status_request(
     channel_name: str, transaction_id: str, creator: bytes
 ) -> gateway_pb2.SignedCommitStatusRequest:
-    """Return the unsigned question what became of a transaction."""
+    """Return an unsigned request for a transaction's commit status."""
     request = gateway_pb2.CommitStatusRequest(channel_id=channel_name, transaction_id=transaction_id, identity=creator)
     return gateway_pb2.SignedCommitStatusRequest(request=request.SerializeToString())

@@ -24,7 +24,7 @@ from hlf.profile import ConnectionProfile, Endpoint, ProfileError
 
 _log = logging.getLogger(__name__)
 
-MAX_MESSAGE_BYTES = 100 * 1024 * 1024  # what Fabric's own servers take
+MAX_MESSAGE_BYTES = 100 * 1024 * 1024  # the limit of Fabric's own servers
 _OPTIONS = (
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
@@ -37,11 +37,11 @@ _OPTIONS = (
     # Channels with equal settings share connections otherwise, and with them the back-off of each other's failures.
     ("grpc.use_local_subchannel_pool", 1),
 )
-# How long an attempt to connect may take, which gRPC calls the least time between two. A line with 400 ms of round trip
-# needs two seconds. Where another peer can take over, nobody waits long for one that is switched off.
-_ATTEMPT_MS, _ATTEMPT_OF_SEVERAL_MS = 20_000, 4_000
-_SOON = datetime.timedelta(days=30)
-_TRUE = frozenset({"1", "t", "true"})  # to Go's strconv.ParseBool, by which Fabric reads its variables
+# Timeouts of one connection attempt, which gRPC calls min_reconnect_backoff_ms. A link with a 400 ms round trip needs
+# two seconds. With several peers the timeout is shorter, so that failover is quick.
+_ATTEMPT_MS, _FAILOVER_ATTEMPT_MS = 20_000, 4_000
+_EXPIRY_WARNING = datetime.timedelta(days=30)
+_TRUE = frozenset({"1", "t", "true"})  # as Go's strconv.ParseBool, which Fabric uses for its variables
 
 
 @contextmanager
@@ -52,13 +52,14 @@ def connect(
     sign: Sign | None = None,
     timeouts: Timeouts | None = None,
 ) -> Iterator[Gateway]:
-    """Open a gateway for an organisation, and close its connections in the end.
+    """Open a gateway for an organisation, as a context manager that closes its connections on exit.
 
-    With several peers in the profile, calls go on to the next one when the present one is unavailable.
+    If the profile lists several of the organisation's peers, calls fail over to the next one when a peer is
+    unavailable.
 
     Args:
         profile: An organisation's folder such as `.network/org1`, a profile's file, or a loaded profile.
-        identity: In whose name; by default the client in the profile's folder.
+        identity: The identity that signs requests. By default, the client identity in the profile's folder.
         sign: Signs SHA-256 digests for an identity without its private key.
         timeouts: Seconds for each step.
 
@@ -78,11 +79,11 @@ def connect_from_environment(
 ) -> Iterator[Gateway]:
     """Open a gateway as the `peer` CLI would connect: CORE_PEER_ADDRESS, _LOCALMSPID, _MSPCONFIGPATH and _TLS_*.
 
-    If CORE_PEER_TLS_CLIENTCERT_FILE and _CLIENTKEY_FILE are set, the peer is shown that certificate, unless
-    CORE_PEER_TLS_CLIENTAUTHREQUIRED says that none is asked for.
+    If CORE_PEER_TLS_CLIENTCERT_FILE and _CLIENTKEY_FILE are set, that certificate is used for mutual TLS, unless
+    CORE_PEER_TLS_CLIENTAUTHREQUIRED is false.
 
     Raises:
-        ProfileError: A variable is missing, or names what is not there.
+        ProfileError: A variable is missing, or names a file that cannot be read.
     """
     try:
         identity = SigningIdentity.from_msp_dir(
@@ -129,22 +130,22 @@ def _open(
     timeouts: Timeouts | None,
 ) -> Iterator[Gateway]:
     with ExitStack() as stack:
-        _warn_in_time(identity)
-        attempt_ms = _ATTEMPT_MS if len(endpoints) == 1 else _ATTEMPT_OF_SEVERAL_MS
+        _warn_if_expiring(identity)
+        attempt_ms = _ATTEMPT_MS if len(endpoints) == 1 else _FAILOVER_ATTEMPT_MS
         channels = [stack.enter_context(open_channel(endpoint, attempt_ms=attempt_ms)) for endpoint in endpoints]
         channel = channels[0] if len(channels) == 1 else FailoverChannel(channels)
-        shown = endpoints[0].client
-        shown_hash = x509.load_pem_x509_certificate(shown[0]).fingerprint(hashes.SHA256()) if shown else b""
+        client_tls = endpoints[0].client
+        client_hash = x509.load_pem_x509_certificate(client_tls[0]).fingerprint(hashes.SHA256()) if client_tls else b""
         yield stack.enter_context(
-            Gateway(channel, identity, sign=sign, timeouts=timeouts, tls_client_certificate_hash=shown_hash)
+            Gateway(channel, identity, sign=sign, timeouts=timeouts, tls_client_certificate_hash=client_hash)
         )
 
 
-def _warn_in_time(identity: SigningIdentity | Identity) -> None:
-    """Log that the caller's certificate ends soon, in time to renew it."""
+def _warn_if_expiring(identity: SigningIdentity | Identity) -> None:
+    """Log a warning if the identity's certificate expires within `_EXPIRY_WARNING`."""
     certificate = (identity.identity if isinstance(identity, SigningIdentity) else identity).certificate
     left = certificate.not_valid_after_utc - datetime.datetime.now(datetime.UTC)
-    if left < _SOON:
+    if left < _EXPIRY_WARNING:
         text = "the certificate of %s at %s ends on %s: enrol the identity again before that day"
         _log.warning(text, _name(certificate), identity.msp_id, certificate.not_valid_after_utc.date())
 

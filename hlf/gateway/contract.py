@@ -1,4 +1,4 @@
-"""A chaincode on a channel, to be queried and to be given transactions."""
+"""`Contract`: evaluate queries and submit transactions to a chaincode on a channel."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ class Contract:
         transient: Mapping[str, bytes] | None = None,
         endorsing_organizations: Sequence[str] = (),
     ) -> bytes:
-        """Query: have one peer execute the function, and return its answer.
+        """Run a query: one peer executes the function and returns its result, without changing the ledger.
 
         If the peers of its own organisation cannot answer, the gateway asks another organisation's.
 
         Raises:
-            EvaluateError: No answer, or the contract refused.
+            EvaluateError: No peer answered, or the chaincode returned an error.
         """
         return self.new_proposal(
             name, *args, transient=transient, endorsing_organizations=endorsing_organizations
@@ -52,7 +52,7 @@ class Contract:
         An answer to a query carries no signature, so use this for everything that you trust.
 
         Raises:
-            EvaluateError: None of the organisation's peers answered, or the contract refused.
+            EvaluateError: None of the organisation's peers answered, or the chaincode returned an error.
         """
         return self.evaluate(name, *args, transient=_KEEP_LOCAL)
 
@@ -63,13 +63,13 @@ class Contract:
         transient: Mapping[str, bytes] | None = None,
         endorsing_organizations: Sequence[str] = (),
     ) -> bytes:
-        """Have the function executed, ordered and committed, and return its result.
+        """Submit a transaction: have it endorsed and ordered, wait for its commit, and return the function's result.
 
         Raises:
-            EndorseError: Nothing was sent.
-            SubmitError: Perhaps sent.
-            CommitStatusError: Sent; perhaps committed.
-            CommitError: In the ledger, as invalid.
+            EndorseError: Endorsement failed, so nothing was sent to the orderer.
+            SubmitError: The transaction may or may not have reached the orderer.
+            CommitStatusError: The orderer accepted the transaction, but its commit status is unknown.
+            CommitError: The transaction was committed as invalid, and changed nothing.
         """
         submitted = self.submit_async(name, *args, transient=transient, endorsing_organizations=endorsing_organizations)
         status = submitted.status()
@@ -84,11 +84,11 @@ class Contract:
         transient: Mapping[str, bytes] | None = None,
         endorsing_organizations: Sequence[str] = (),
     ) -> SubmittedTransaction:
-        """Have the function executed and ordered; the answer tells its result and waits for the commit if asked.
+        """Submit a transaction without waiting for its commit. The returned object has `result` and `status()`.
 
         Raises:
-            EndorseError: Nothing was sent.
-            SubmitError: Perhaps sent.
+            EndorseError: Endorsement failed, so nothing was sent to the orderer.
+            SubmitError: The transaction may or may not have reached the orderer.
         """
         proposal = self.new_proposal(name, *args, transient=transient, endorsing_organizations=endorsing_organizations)
         return proposal.endorse().submit()
@@ -103,10 +103,11 @@ class Contract:
         """Return a proposal with a new transaction ID, for callers that take each step themselves.
 
         Args:
-            name: Function of the contract.
-            args: Its arguments.
-            transient: What endorsers may see and the ledger may not.
-            endorsing_organizations: MSP ids; by default the gateway chooses after the endorsement policy.
+            name: Name of the chaincode function.
+            args: The function's arguments.
+            transient: Data that the endorsers see but that is not written to the ledger.
+            endorsing_organizations: MSP ids of the endorsers. By default, the gateway chooses them to satisfy the
+                endorsement policy.
         """
         proposal, transaction_id = protoutil.create_chaincode_proposal(
             self._channel_name, self.chaincode_name, (name, *args), self._signer.creator, transient=transient

@@ -1,14 +1,14 @@
-"""What can go wrong at each step of a transaction, as the caller has to tell it apart.
+"""Errors of the Gateway client, one class for each step of a transaction, because each needs a different response.
 
 GatewayError
 ├── EvaluateError        a query was not answered
 ├── EndorseError         not endorsed; nothing was sent to the orderer
-├── SubmitError          perhaps not sent to the orderer: submit the same transaction again
+├── SubmitError          may not have reached the orderer: submit the same transaction again
 ├── CommitStatusError    sent; whether it was committed is unknown: ask again with the same id
-├── CommitError          committed as invalid: decide anew
+├── CommitError          committed as invalid: read the ledger and decide again
 └── EventsError          a stream of events ended
-    └── BlockMissing     the peer does not have the block that it was to begin with
-NotSignedError           no signature was given and the gateway has nobody to ask for one
+    └── BlockMissing     the peer does not have the stream's start block
+NotSignedError           no signature was given and the gateway has no signer
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ _REFUSED = "FL-IDENTITY-REFUSED"
 _WRONG_TIME = "FL-CLOCK"
 """This machine and a peer or an orderer disagree about the time."""
 
-# What peers and orderers say of a certificate, all of them alike, and of a signature that is not its own.
-_ABOUT_THE_CALLER = {
+# Code and remedy by the text with which peers and orderers reject the caller's certificate or signature.
+_IDENTITY_ERRORS = {
     "client identity expired": (
         _EXPIRED,
         "Enrol the identity again, put the new MSP folder in the old one's place and start again: nothing is lost.",
@@ -50,22 +50,22 @@ _ABOUT_THE_CALLER = {
     ),
 }
 
-_FEW_ENDORSERS = (
+_POLICY_FAILURE_REMEDY = (
     "It changed nothing. This can happen while members join or leave the channel: run it again. "
     "If it continues, an organisation that the chaincode's policy needs does not endorse."
 )
 _NOT_LOCAL = "FAILED_PRECONDITION: no endorsers found in the gateway's organization"
-_DEPLOY = (
+_DEPLOY_REMEDY = (
     "No peer of your organisation runs this chaincode on this channel. Check both names, and that your organisation "
     "has installed and approved the committed definition."
 )
-_ANSWER = "chaincode response"  # how the gateway begins what a chaincode said
+_CHAINCODE_RESPONSE = "chaincode response"  # the gateway's prefix for a chaincode's own error
 _TLS_REMEDY = (
     "Check that the profile's tlsCACerts are the roots of that server, and that its certificate names the host: "
     "`grpcOptions.ssl-target-name-override` gives another name."
 )
 _CLOCK = (_WRONG_TIME, "Synchronise the clocks of this machine and of the peers with NTP, then start again.")
-# What keeps a connection from being made, or a peer from listening, until somebody mends it.
+# TLS and clock problems that persist until an operator fixes them: code, remedy and explanation by error text.
 _MISCONFIGURED = {
     "Hostname Verification Check failed": (
         "FL-GATEWAY-TLS",
@@ -86,8 +86,8 @@ _MISCONFIGURED = {
     ),
     "due to incorrect timestamp": (*_CLOCK, "the peer's clock and this machine's are too far apart"),
 }
-# A server that restarts does this for a moment; one that expects another protocol does it always.
-_CLOSED = (
+# A restarting server closes connections briefly; one that expects a different protocol always does.
+_SOCKET_CLOSED_REMEDY = (
     "If this lasts, the server wants TLS (grpcs:// in the profile, CORE_PEER_TLS_ENABLED) or a client certificate "
     "(client.tlsCerts, CORE_PEER_TLS_CLIENTCERT_FILE)."
 )
@@ -95,7 +95,7 @@ _CLOSED = (
 
 @dataclass(frozen=True)
 class ErrorDetail:
-    """What one peer or orderer said."""
+    """The error message from one peer or orderer."""
 
     address: str
     msp_id: str
@@ -110,9 +110,9 @@ class GatewayError(FabricError):
 
     Attributes:
         transaction_id: The transaction that the call was about; empty for a stream of events.
-        grpc_code: The gRPC status, where the failure came as one.
-        details: What each peer or orderer said that the gateway asked.
-        misconfigured: Whether a certificate, a host name or a clock is wrong, which does not pass by itself.
+        grpc_code: The gRPC status code, if the failure had one.
+        details: The error message from each peer or orderer that the gateway contacted.
+        misconfigured: Whether a certificate, a host name or a clock is wrong, so that retrying will not help.
     """
 
     code = "FL-GATEWAY"
@@ -127,17 +127,23 @@ class GatewayError(FabricError):
         details: tuple[ErrorDetail, ...] = (),
         remedy: str | None = None,
     ) -> None:
-        said = "".join(f"; {detail}" for detail in details)
-        about = f" (transaction {transaction_id})" if transaction_id else ""
-        # a chaincode's answer may have the same words, and mean something of its own
-        of_network = " ".join(text for text in (message, *(each.message for each in details)) if _ANSWER not in text)
-        problem = next((meaning for text, meaning in _MISCONFIGURED.items() if text in of_network), None)
-        closed = "failed to connect" in of_network and "Socket closed" in of_network
-        told = f"{problem[2]}: {message}{said}{about}" if problem else f"{message}{said}{about}"
-        remedy = _DEPLOY if message.startswith(_NOT_LOCAL) else remedy
-        known = problem[:2] if problem else (None, _CLOSED if closed else remedy)
-        code, remedy = next((meaning for text, meaning in _ABOUT_THE_CALLER.items() if text in told), known)
-        super().__init__(told, code=code, remedy=remedy)
+        detail_text = "".join(f"; {detail}" for detail in details)
+        transaction_text = f" (transaction {transaction_id})" if transaction_id else ""
+        # Ignore a chaincode's own error, which may use the same words with a different meaning.
+        network_text = " ".join(
+            text for text in (message, *(each.message for each in details)) if _CHAINCODE_RESPONSE not in text
+        )
+        problem = next((meaning for text, meaning in _MISCONFIGURED.items() if text in network_text), None)
+        closed = "failed to connect" in network_text and "Socket closed" in network_text
+        full_message = (
+            f"{problem[2]}: {message}{detail_text}{transaction_text}"
+            if problem
+            else f"{message}{detail_text}{transaction_text}"
+        )
+        remedy = _DEPLOY_REMEDY if message.startswith(_NOT_LOCAL) else remedy
+        known = problem[:2] if problem else (None, _SOCKET_CLOSED_REMEDY if closed else remedy)
+        code, remedy = next((meaning for text, meaning in _IDENTITY_ERRORS.items() if text in full_message), known)
+        super().__init__(full_message, code=code, remedy=remedy)
         self.misconfigured = problem is not None
         self.transaction_id = transaction_id
         self.grpc_code = grpc_code
@@ -150,12 +156,12 @@ class GatewayError(FabricError):
 
     @property
     def refuses_organisation(self) -> bool:
-        """Whether peers of the channel do not know the caller's organisation, or no longer."""
+        """Whether the channel's peers do not recognise the caller's organisation as a member."""
         return "creator org unknown" in self.message
 
     @property
     def lacks_local_chaincode(self) -> bool:
-        """Whether a query was to stay in the gateway's organisation, and none of its peers has the chaincode."""
+        """Whether a query restricted to the gateway's organisation failed because no peer there has the chaincode."""
         return self.message.startswith(_NOT_LOCAL)
 
 
@@ -175,7 +181,8 @@ class SubmitError(GatewayError):
     """The transaction may or may not have reached the orderer.
 
     Attributes:
-        transaction: To be submitted again as it is: of two copies with one id, only the first can be valid.
+        transaction: The transaction, to be submitted again unchanged. Of two copies with one id, only the first can be
+            valid.
     """
 
     code = "FL-GATEWAY-SUBMIT"
@@ -187,7 +194,7 @@ class CommitStatusError(GatewayError):
     """The transaction was sent; whether it was committed is unknown.
 
     Attributes:
-        commit: To be asked again, under the same transaction id.
+        commit: The `Commit` with which to request the status again.
     """
 
     code = "FL-GATEWAY-COMMIT-STATUS"
@@ -209,7 +216,7 @@ class CommitError(GatewayError):
         super().__init__(
             f"invalidated in block {status.block_number}: {status.name} ({status.code})",
             transaction_id=status.transaction_id,
-            remedy=_FEW_ENDORSERS if status.name == "ENDORSEMENT_POLICY_FAILURE" else None,
+            remedy=_POLICY_FAILURE_REMEDY if status.name == "ENDORSEMENT_POLICY_FAILURE" else None,
         )
         self.status = status
 
@@ -222,7 +229,7 @@ class EventsError(GatewayError):
 
 
 class BlockMissing(EventsError):  # noqa: N818 -- what it is
-    """The peer does not have the block that a stream was to begin with."""
+    """The peer does not have the block from which a stream was to start."""
 
     code = "FL-GATEWAY-BLOCK"
     remedy = (
@@ -232,7 +239,7 @@ class BlockMissing(EventsError):  # noqa: N818 -- what it is
 
 
 class NotSignedError(FabricError):
-    """A step was to be sent without a signature, and the gateway was given nothing to sign with."""
+    """A request has no signature, and the gateway has no private key or `sign` function."""
 
     code = "FL-GATEWAY-NOT-SIGNED"
     remedy = "Give the gateway a signing identity or a `sign` function, or sign get_digest() yourself."

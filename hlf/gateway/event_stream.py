@@ -1,4 +1,4 @@
-"""A stream of events that outlives its connection."""
+"""An iterator over block or chaincode events that reconnects with backoff and resumes where it stopped."""
 
 from __future__ import annotations
 
@@ -19,25 +19,25 @@ from hlf.gateway.errors import EventsError
 T = TypeVar("T")
 logger = logging.getLogger(__name__)
 
-# What a peer that stops, restarts or is cut off leaves behind; anything else would fail again in the same way.
+# The codes caused by a peer that stops, restarts or is cut off. Any other error would recur on a retry.
 TRANSIENT = frozenset({grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.ABORTED, grpc.StatusCode.CANCELLED})
 FIRST_DELAY, LONGEST_DELAY = 0.1, 2.0  # seconds
-# A stream that lasted this long worked, even if there was nothing to tell: its end is a new failure.
+# A stream that stayed open this long counts as working, even without events, so its failure restarts the backoff.
 WORKED_AFTER = 60.0  # seconds
 
 
 class EventStream(Generic[T]):
     """An iterator over events, to be closed when no longer needed: by `with`, or from another thread.
 
-    A stream that the connection or the peer breaks is opened again behind the last event that was returned, so that
-    the reader neither misses nor repeats one.
+    If the connection or the peer breaks the stream, it is reopened after the last event that was returned, so that no
+    event is missed or repeated.
 
     Args:
         client: Owner of the connection; closing it closes the stream.
-        start: Opens the stream behind the last event that was returned.
-        read: Turns one message into the events it holds.
-        advance: Told of each event as it is returned.
-        resume: Whether to open again after a break.
+        start: Function that opens the stream after the last event that was returned.
+        read: Function that extracts the events from one message.
+        advance: Callback for each event as it is returned, which records the position.
+        resume: Whether to reconnect after a transient failure.
     """
 
     def __init__(
@@ -94,7 +94,7 @@ class EventStream(Generic[T]):
         with self._lock:
             if not self._closed.is_set():
                 if self._stream is not None:
-                    self._stream.cancel()  # a peer may say that it goes and leave the stream open
+                    self._stream.cancel()  # a peer may announce its shutdown but leave the stream open
                 self._stream = self._start()
                 self._messages = iter(self._stream)
                 self._opened_at = time.monotonic()
@@ -109,7 +109,7 @@ class EventStream(Generic[T]):
             self.close()
             raise error
         logger.info("stream of events broken, opening it again in %.1f s: %s", self._delay, error)
-        self._closed.wait(self._delay * random.uniform(0.5, 1.0))  # noqa: S311 -- spreads readers, guards nothing
+        self._closed.wait(self._delay * random.uniform(0.5, 1.0))  # noqa: S311 -- jitter, not security
         self._delay = min(2 * self._delay, LONGEST_DELAY)
         self._open()
 

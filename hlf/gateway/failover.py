@@ -1,4 +1,4 @@
-"""Several peers of one organisation behind one connection."""
+"""Failover between an organisation's peers, behind a single gRPC channel."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ logger = logging.getLogger(__name__)
 
 
 class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
-    """A connection that goes on to the next peer when the present one is unavailable.
+    """A gRPC channel that switches to the next peer when the current one is unavailable.
 
-    A call of one answer is repeated at the next peer at once, within its time limit. This is safe for every gateway
-    call: proposals and queries change nothing, and of a transaction that arrives twice only the first copy can be
-    valid. A stream that breaks begins at the next peer when its reader opens it again.
+    A unary call is retried on the next peer at once, within its timeout. This is safe for every gateway call: proposals
+    and queries change nothing, and if a transaction arrives twice, only the first copy can be valid. A broken stream
+    uses the next peer when its reader reopens it.
 
     Args:
-        channels: One for each peer, in order of preference. They are lent: the caller closes them.
+        channels: One channel per peer, in order of preference. The caller remains responsible for closing them.
     """
 
     def __init__(self, channels: Sequence[grpc.Channel]) -> None:

@@ -1,4 +1,4 @@
-"""Where everything starts: an identity on a connection to a peer of its organisation."""
+"""`Gateway`, the client's entry point: an identity and a connection to a peer of its organisation."""
 
 from __future__ import annotations
 
@@ -22,17 +22,17 @@ from hlf.identity import Identity, SigningIdentity
 
 
 class Gateway:
-    """Act on the ledger in the name of one identity.
+    """A connection to a Fabric network on behalf of one identity.
 
-    The caller owns the connection and closes it. Several gateways may share it. Any thread may call.
+    The caller owns the gRPC channel and closes it; several gateways may share it. A gateway is thread-safe.
 
     Args:
         channel: A gRPC connection to a gateway peer of the identity's own organisation.
-        identity: With its private key, or without, when `sign` or offline signing takes its place.
-        sign: Signs a SHA-256 digest; for keys that this process must not hold.
+        identity: The client's identity. It needs no private key if `sign` or offline signing is used.
+        sign: Function that signs a SHA-256 digest, for keys that this process must not hold.
         timeouts: Seconds for each step.
-        tls_client_certificate_hash: SHA-256 of the certificate (DER) that the connection shows, where it shows one:
-            peers that ask for certificates give blocks only to who names it.
+        tls_client_certificate_hash: SHA-256 of the connection's TLS client certificate (DER), if it has one. Peers that
+            require mutual TLS deliver blocks only to requests that include this hash.
     """
 
     def __init__(

@@ -1,7 +1,7 @@
-"""Whether the channel still has an organisation as its member: its own peer cannot tell.
+"""Detect that an organisation was removed from a channel, by asking the other organisations' peers.
 
-A peer whose organisation was dismissed gets no more blocks, not even the one that says so. It goes on answering from
-those that it has.
+A removed organisation's own peer receives no more blocks, not even the one that removes it, and keeps answering from
+the blocks that it has.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from hlf.gateway.errors import GatewayError
 from hlf.gateway.peer import ask
 from hlf.profile import ConnectionProfile, Endpoint
 
-_AT_ONCE = 16
+_MAX_PARALLEL_QUERIES = 16
 
 
 def is_dismissed(profile: ConnectionProfile, channel: str) -> bool:
-    """Ask a peer of each other organisation; return whether most of them do not know this one any more."""
+    """Ask one peer of each other organisation, and return whether a majority no longer recognise this one."""
 
     def refuses(peer: Endpoint) -> bool:
         try:
@@ -26,5 +26,5 @@ def is_dismissed(profile: ConnectionProfile, channel: str) -> bool:
         return False
 
     others = [peers[0] for msp_id, peers in profile.organisations.items() if peers and msp_id != profile.msp_id]
-    with ThreadPoolExecutor(_AT_ONCE) as pool:
+    with ThreadPoolExecutor(_MAX_PARALLEL_QUERIES) as pool:
         return 2 * sum(pool.map(refuses, others)) > len(others)

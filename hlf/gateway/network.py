@@ -1,4 +1,4 @@
-"""A channel: its contracts, and what happens on it."""
+"""`Network`: access to a channel's contracts, commit statuses, and block and chaincode events."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ from hlf.gateway.signable import Signer
 class Network:
     """One channel, as the gateway's peer sees it.
 
-    The methods that stream events take a `start_block`, or a `checkpoint`, which wins where it says something. With
-    neither they begin with the next block. They come back by themselves after the connection broke.
+    The methods that stream events take a `start_block` or a `checkpoint`; a checkpoint that has a position takes
+    precedence. With neither, they start at the next block. The streams reconnect automatically.
     """
 
     def __init__(self, client: GatewayClient, signer: Signer, name: str) -> None:
@@ -45,7 +45,7 @@ class Network:
         return Contract(self._client, self._signer, self.name, chaincode_name)
 
     def commit(self, transaction_id: str) -> Commit:
-        """Return the commit of a transaction of which only the id is left."""
+        """Return a `Commit` for a transaction id, with which to request the transaction's status."""
         request = commit_status_request(self.name, transaction_id, self._signer.creator)
         return Commit(self._client, self._signer, request)
 
@@ -122,7 +122,7 @@ class Network:
         )
 
     def _position(self, start_block: int | None, checkpoint: Checkpoint | None) -> InMemoryCheckpointer:
-        """Return where to start, as a number: "next" would mean another block after a break than before it."""
+        """Return the start position as a block number, because "next block" would change after a reconnect."""
         block = start_block if checkpoint is None or checkpoint.block_number is None else checkpoint.block_number
         after = None if checkpoint is None else checkpoint.transaction_id
         return InMemoryCheckpointer(self.height() if block is None else block, after)

@@ -1,4 +1,4 @@
-"""One peer, asked itself: a gateway may answer a query through any peer of its organisation, or of another."""
+"""Query one specific peer directly, bypassing the gateway, which may route a query to any peer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A call of the contract, before any peer has executed it."""
+"""`Proposal`: a signable request to execute a chaincode function, for evaluation or endorsement."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from hlf.gateway.transaction import Transaction
 
 
 class Proposal(Signable):
-    """To be evaluated as a query, or endorsed into a transaction."""
+    """A transaction proposal, which can be evaluated as a query or endorsed to obtain a `Transaction`."""
 
     def __init__(self, client: GatewayClient, signer: Signer, proposed: gateway_pb2.ProposedTransaction) -> None:
         super().__init__(signer)
@@ -30,7 +30,7 @@ class Proposal(Signable):
         """Have one peer execute the call and return its answer; the ledger stays as it is.
 
         Raises:
-            EvaluateError: No answer, or the contract refused.
+            EvaluateError: No peer answered, or the chaincode returned an error.
         """
         self._sign()
         request = gateway_pb2.EvaluateRequest(
@@ -45,7 +45,7 @@ class Proposal(Signable):
         """Have as many organisations execute and sign the call as its endorsement policy asks for.
 
         Raises:
-            EndorseError: Not enough of them did, or their results differ, or the contract refused.
+            EndorseError: Too few organisations endorsed, their results differ, or the chaincode returned an error.
         """
         self._sign()
         request = gateway_pb2.EndorseRequest(

@@ -1,7 +1,8 @@
-"""Acting once, whatever fails on the way.
+"""Retry with backoff that applies a transaction at most once, and the classification of errors as transient or final.
 
-A transaction that was perhaps sent is pursued under its own id until its fate is known: the same bytes are submitted
-again, the same status is asked for again. Only what certainly changed nothing is done anew, from fresh reads.
+A transaction that may have been sent is retried under the same id until its outcome is known: the same bytes are
+resubmitted, and the same status is requested again. Only a call that certainly changed nothing is started again, from
+fresh reads.
 """
 
 from __future__ import annotations
@@ -29,16 +30,16 @@ from hlf.gateway.transaction import Transaction
 _log = logging.getLogger(__name__)
 
 CONFLICTS = frozenset({"MVCC_READ_CONFLICT", "PHANTOM_READ_CONFLICT"})
-# Those who endorsed were enough when they did. While a member is admitted or dismissed, or the contract gets another
-# policy, the block is judged by the new rule. Only where this lasts is the network itself wrong.
-_OUTDATED = "ENDORSEMENT_POLICY_FAILURE"
-# A commit takes a second or two; after so many an orderer may have lost the transaction.
+# The endorsements can have been sufficient when they were collected: if membership or the policy changes meanwhile, the
+# block is validated under the new rule. Only a persistent failure means that the network is misconfigured.
+_POLICY_FAILURE = "ENDORSEMENT_POLICY_FAILURE"
+# A commit takes a second or two. After this long, an orderer may have lost the transaction, so it is resubmitted.
 ASK_AGAIN = 5.0  # seconds
-_UNREACHED = frozenset({grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED})
-# gRPC's words where this program itself has closed the connection. Otherwise a peer that stops has cancelled the call.
+_UNAVAILABLE_CODES = frozenset({grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED})
+# gRPC's message when this process closed the connection. Any other cancellation comes from a peer that is stopping.
 _CLOSED_HERE = "Channel closed"
-# What the gateway or a peer refuses with these would be refused again.
-_LASTING = frozenset(
+# A request that is rejected with one of these codes would be rejected again.
+_PERMANENT_CODES = frozenset(
     {
         grpc.StatusCode.INVALID_ARGUMENT,
         grpc.StatusCode.NOT_FOUND,
@@ -48,15 +49,15 @@ _LASTING = frozenset(
         grpc.StatusCode.UNIMPLEMENTED,
     }
 )
-# A chaincode's answer, or a peer's own: the gateway passes both on as text, in this form.
+# The gateway reports both a chaincode's errors and a peer's own errors in this form.
 _RESPONSE = re.compile(r"chaincode response (\d+), (.*)", re.DOTALL)
-_NOBODY = "no peers available to evaluate"
+_NO_PEERS = "no peers available to evaluate"
 _DENIED = ("access denied", "creator org unknown")
-_PEERS_OWN = ("error in simulation", "make sure the chaincode", "endorsing with plugin failed")
-_BUSY = frozenset({429, 503})  # HTTP's numbers, which chaincodes use; ours are busy or shutting down
-# These pass by themselves: a chaincode process that restarts or is upgraded, a peer that lags behind, is being
-# replaced or has too much to do, a network that is still finding its members.
-_PASSING = (
+_PEER_ERROR_PREFIXES = ("error in simulation", "make sure the chaincode", "endorsing with plugin failed")
+_BUSY = frozenset({429, 503})  # HTTP status codes with which a chaincode says that it is busy or shutting down
+# Transient failures: a chaincode process that is restarting or being upgraded, a peer that is lagging, overloaded or
+# being replaced, or a network that is still discovering its members.
+_TRANSIENT_MESSAGES = (
     "ProposalResponsePayloads do not match",
     "could not launch chaincode",
     "could not find handler",
@@ -76,16 +77,16 @@ _PASSING = (
     "changed during invoke",
 )
 DOUBT = 15.0
-"""Seconds for which an error is tried again of which nobody knows whether it passes."""
-# The gateway says this when its own peer endorsed and others did not: they see another state than it does.
+"""Seconds for which to retry an error that may or may not be transient; see `is_doubtful`."""
+# The gateway reports this when its own peer endorsed but others did not, because they see a different state.
 DISAGREEMENT = "failed to collect enough transaction endorsements"
 
 
 class Backoff:
-    """Wait between attempts, longer each time and never in step with others, until patience ends.
+    """Exponential backoff with jitter, up to a total time limit.
 
     Args:
-        patience: Seconds in all.
+        patience: Total time limit, in seconds.
         first: Upper bound of the first wait, in seconds; doubled each time.
         longest: Upper bound of every wait, in seconds.
     """
@@ -104,8 +105,8 @@ class Backoff:
         self._bound, self._longest = first, longest
 
     def wait(self) -> bool:
-        """Wait before the next attempt; return False without waiting when patience has ended."""
-        delay = self._bound * random.uniform(0.5, 1.0)  # noqa: S311 -- spreads callers, guards nothing
+        """Sleep before the next attempt and return True, or return False at once if that would exceed the limit."""
+        delay = self._bound * random.uniform(0.5, 1.0)  # noqa: S311 -- jitter, not security
         if self._clock() + delay > self._deadline:
             return False
         self._bound = min(2 * self._bound, self._longest)
@@ -114,14 +115,15 @@ class Backoff:
 
 
 class PersistentContract:
-    """A contract whose transactions are pursued until their fate is known.
+    """A wrapper of `Contract` that retries each transaction until its outcome is known, and queries local peers.
 
     Args:
-        contract: Where calls go.
-        patience: Seconds for which a transaction is pursued after it was endorsed.
+        contract: The contract to call.
+        patience: Seconds for which a transaction is retried after it was endorsed.
 
     Attributes:
-        height: How many blocks the ledger had once the last valid transaction was in it; 0 before the first.
+        height: The ledger's height just after the last valid transaction that this object submitted; 0 before the
+            first.
     """
 
     def __init__(self, contract: Contract, patience: float) -> None:
@@ -149,7 +151,7 @@ class PersistentContract:
         try:
             answer = self._contract.evaluate(name, *args)
         except EvaluateError as error:
-            if _NOBODY in error.message:
+            if _NO_PEERS in error.message:
                 raise local_error from None
             self._warn()  # A refusal is an answer too.
             raise
@@ -166,39 +168,39 @@ class PersistentContract:
             )
 
     def submit(self, name: str, /, *args: str) -> bytes:
-        """Have the function executed once, ordered and committed, and return its result.
+        """Have the function endorsed once, retry submission until it is committed, and return its result.
 
         Raises:
-            EndorseError: Nothing was sent.
-            SubmitError: The orderer refused it, or could not be reached within the patience.
-            CommitStatusError: Its fate is still unknown when patience ends.
-            CommitError: In the ledger, as invalid.
+            EndorseError: Endorsement failed, so nothing was sent to the orderer.
+            SubmitError: The orderer rejected the transaction, or could not be reached within the time limit.
+            CommitStatusError: The outcome is still unknown at the time limit.
+            CommitError: The transaction was committed as invalid.
         """
         transaction = self._contract.new_proposal(name, *args).endorse()
-        self.height = _committed(transaction, Backoff(self._patience)).block_number + 1
+        self.height = _submit_until_committed(transaction, Backoff(self._patience)).block_number + 1
         return transaction.result
 
 
 def pursue(transaction: Transaction, backoff: Backoff) -> bytes:
-    """Submit a transaction until its fate is known; return its result if it was committed.
+    """Submit an endorsed transaction, retrying until its outcome is known. Return its result if it is valid.
 
     Raises:
-        SubmitError: The orderer refused it, or could not be reached within the patience.
-        CommitStatusError: Its fate is still unknown when patience ends.
-        CommitError: It is in the ledger as invalid.
+        SubmitError: The orderer rejected the transaction, or could not be reached within the time limit.
+        CommitStatusError: The outcome is still unknown at the time limit.
+        CommitError: The transaction was committed as invalid.
     """
-    _committed(transaction, backoff)
+    _submit_until_committed(transaction, backoff)
     return transaction.result
 
 
-def _committed(transaction: Transaction, backoff: Backoff) -> Status:
+def _submit_until_committed(transaction: Transaction, backoff: Backoff) -> Status:
     submitted: SubmittedTransaction | None = None
     while True:
         try:
             submitted = submitted or transaction.submit()
             status = submitted.status(timeout=ASK_AGAIN)
         except (SubmitError, CommitStatusError) as error:
-            if error.misconfigured or not (_unreached(error) and backoff.wait()):
+            if error.misconfigured or not (_is_unavailable(error) and backoff.wait()):
                 raise
             if error.grpc_code is grpc.StatusCode.DEADLINE_EXCEEDED:
                 # An orderer that died may have lost it. Of two copies with one id, only the first can be valid.
@@ -210,23 +212,23 @@ def _committed(transaction: Transaction, backoff: Backoff) -> Status:
 
 
 def is_passing(error: GatewayError) -> bool:
-    """Tell whether the call certainly changed nothing and may succeed when made again."""
+    """Return whether the error is transient: the call certainly changed nothing, and a retry may succeed."""
     if isinstance(error, CommitError):
         return error.status.name in CONFLICTS
-    if _decides(error):
+    if _is_final(error):
         return False
-    return _unreached(error) or DISAGREEMENT in error.message
+    return _is_unavailable(error) or DISAGREEMENT in error.message
 
 
 def is_doubtful(error: GatewayError) -> bool:
-    """Tell whether the call certainly changed nothing, and nobody knows whether it would succeed when made again.
+    """Return whether the call certainly changed nothing, but the error is neither clearly transient nor final.
 
-    That is known where the chaincode itself refuses, and where the gateway's status says that the caller is wrong.
-    Endorsements that are not enough in the block may be so because the channel's members have just changed.
+    An error is final if the chaincode itself rejected the call, or the gateway's status blames the caller. An
+    endorsement policy failure in a block is doubtful, because the channel's membership may have just changed.
     """
     if isinstance(error, CommitError):
-        return error.status.name == _OUTDATED
-    return not _decides(error) and not is_passing(error)
+        return error.status.name == _POLICY_FAILURE
+    return not _is_final(error) and not is_passing(error)
 
 
 def is_outage(error: GatewayError) -> bool:
@@ -238,28 +240,28 @@ def is_outage(error: GatewayError) -> bool:
     if error.refuses_caller or error.misconfigured or _CLOSED_HERE in error.message:
         return False
     if isinstance(error, CommitStatusError):
-        return error.grpc_code not in _LASTING
+        return error.grpc_code not in _PERMANENT_CODES
     if error.lacks_local_chaincode:  # The organisation has yet to install an upgrade, for example.
         return True
-    return _unreached(error) if isinstance(error, SubmitError) else is_passing(error)
+    return _is_unavailable(error) if isinstance(error, SubmitError) else is_passing(error)
 
 
-def _decides(error: GatewayError) -> bool:
-    """Tell whether an error is final: by its kind, by its status, or because the chaincode itself refused."""
+def _is_final(error: GatewayError) -> bool:
+    """Return whether an error is final: by its class, by its status, or because the chaincode rejected the call."""
     if not isinstance(error, EndorseError | EvaluateError) or error.refuses_caller or error.misconfigured:
         return True
-    if DISAGREEMENT in error.message or any(text in error.message for text in _PASSING):
+    if DISAGREEMENT in error.message or any(text in error.message for text in _TRANSIENT_MESSAGES):
         return False
     answers = [_RESPONSE.search(text) for text in (error.message, *(detail.message for detail in error.details))]
     for answer in answers:
-        if answer is not None and int(answer[1]) not in _BUSY and not answer[2].startswith(_PEERS_OWN):
+        if answer is not None and int(answer[1]) not in _BUSY and not answer[2].startswith(_PEER_ERROR_PREFIXES):
             return True
-    return error.grpc_code in _LASTING or any(text in error.message for text in _DENIED)
+    return error.grpc_code in _PERMANENT_CODES or any(text in error.message for text in _DENIED)
 
 
-def _unreached(error: GatewayError) -> bool:
-    """Tell whether nobody had the time or the place to look at the call."""
-    if error.grpc_code in _UNREACHED or any(text in error.message for text in _PASSING):
+def _is_unavailable(error: GatewayError) -> bool:
+    """Return whether the call failed because a server was unreachable, overloaded or not ready."""
+    if error.grpc_code in _UNAVAILABLE_CODES or any(text in error.message for text in _TRANSIENT_MESSAGES):
         return True
     if error.grpc_code is grpc.StatusCode.CANCELLED:
         return _CLOSED_HERE not in error.message

@@ -1,4 +1,4 @@
-"""Which certificates belong to a channel's organisations: asked of every organisation's peers, not of one alone."""
+"""Verify certificates against the channel's root CAs, as reported by a majority of the organisations' peers."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from hlf.identity import Identity, InvalidIdentity
 from hlf.msp import MSP
 from hlf.profile import ConnectionProfile, Endpoint
 
-_AT_ONCE = 16
+_MAX_PARALLEL_QUERIES = 16
 
 
 class ChannelRoots:
-    """The roots of a channel's organisations, as the peers of a majority of the profile's organisations name them.
+    """The root CAs of a channel's organisations, on which the peers of a majority of organisations agree.
 
     Args:
-        profile: Whose peers are asked, in the name of its identity.
+        profile: The connection profile that lists the peers to ask and provides the caller's identity.
         channel: The channel's name.
     """
 
@@ -35,12 +35,12 @@ class ChannelRoots:
         self._silent: GatewayError | None = None
 
     def require(self, identity: Identity) -> None:
-        """Refuse an identity for which no root of its organisation vouches.
+        """Check that an identity's certificate chains to a root CA of its organisation.
 
         Raises:
-            InvalidIdentity: None does.
+            InvalidIdentity: The certificate does not chain to any of the roots.
             GatewayError: Too few organisations' peers answer.
-            FabricError: They do not name the same roots (FL-LEDGER-ROOTS).
+            FabricError: No majority of them reports the same roots (FL-LEDGER-ROOTS).
         """
         if self._configs:
             try:
@@ -54,13 +54,13 @@ class ChannelRoots:
 
     def _ask(self) -> None:
         organisations = {msp_id: peers for msp_id, peers in self._profile.organisations.items() if peers}
-        with ThreadPoolExecutor(_AT_ONCE) as pool:
+        with ThreadPoolExecutor(_MAX_PARALLEL_QUERIES) as pool:
             answers = pool.map(self._config, organisations.values())
             by_organisation = dict(zip(organisations, answers, strict=True))
         self._configs = {msp_id: config for msp_id, config in by_organisation.items() if config is not None}
 
     def _config(self, peers: tuple[Endpoint, ...]) -> ChannelConfig | None:
-        """Return what the first of an organisation's peers answers that answers at all."""
+        """Return the channel configuration from the first of these peers that supplies one, or None."""
         for peer in peers:
             try:
                 answer = ask(peer, self._profile.identity, self._channel, "cscc", "GetChannelConfig", self._channel)
@@ -72,7 +72,7 @@ class ChannelRoots:
         return None
 
     def _msp(self, msp_id: str) -> MSP:
-        """Return the membership of an organisation on which a majority agrees."""
+        """Return an organisation's MSP, as a majority of the organisations report it."""
         named: dict[frozenset[bytes], MSP] = {}
         votes: Counter[frozenset[bytes]] = Counter()
         for config in self._configs.values():
@@ -82,11 +82,11 @@ class ChannelRoots:
                 key = frozenset(authority.public_bytes(Encoding.DER) for authority in authorities)
                 named[key] = msp
                 votes[key] += 1
-        asked = sum(1 for peers in self._profile.organisations.values() if peers)
+        voters = sum(1 for peers in self._profile.organisations.values() if peers)
         for key, count in votes.most_common(1):
-            if 2 * count > asked:
+            if 2 * count > voters:
                 return named[key]
-        if self._silent is not None and 2 * len(self._configs) <= asked:
+        if self._silent is not None and 2 * len(self._configs) <= voters:
             raise self._silent
         raise FabricError(
             f"the peers of {', '.join(self._configs) or 'nobody'} do not name the same roots for {msp_id}",

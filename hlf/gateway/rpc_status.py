@@ -1,4 +1,4 @@
-"""What a failed call says beyond its code: google.rpc.Status from the trailing metadata."""
+"""Extract the per-peer error details of a failed gRPC call, from google.rpc.Status in its trailing metadata."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ METADATA_KEY = "grpc-status-details-bin"
 
 
 def error_details(error: grpc.RpcError) -> tuple[ErrorDetail, ...]:
-    """Return what each peer said, in the gateway's order; nothing where the server attached nothing readable."""
+    """Return each peer's error detail, in the gateway's order. Empty if the server attached nothing readable."""
     for key, value in error.trailing_metadata() or ():
         if key == METADATA_KEY:
             return _parse(value)

@@ -1,4 +1,4 @@
-"""What has to be signed before it may be sent: here, by a hook, or offline."""
+"""Signing of gateway requests: with a local key, through a callback such as an HSM, or offline."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from hlf.gateway.errors import NotSignedError
 from hlf.identity import Identity
 
 Sign = Callable[[bytes], bytes]
-"""Takes a SHA-256 digest (32 bytes), returns an ECDSA signature in DER, or R and S: where an HSM attaches."""
+"""A signing callback, for example for an HSM. It takes a SHA-256 digest and returns ECDSA in DER, or R and S joined."""
 
 
 @dataclass(frozen=True)
@@ -22,7 +22,7 @@ class Signer:
 
     identity: Identity
     sign: Sign | None = field(repr=False)
-    tls_certificate_hash: bytes = b""  # of what the connection shows
+    tls_certificate_hash: bytes = b""  # SHA-256 of the TLS client certificate, if there is one
 
     @property
     def creator(self) -> bytes:
@@ -31,7 +31,7 @@ class Signer:
     def sign_digest(self, digest: bytes) -> bytes:
         if self.sign is None:
             raise NotSignedError(f"there is no signature, and {self.identity.msp_id} has no `sign` function here")
-        # HSMs know nothing of Fabric's rule that S be low, so it is applied to whatever signed.
+        # HSMs do not apply Fabric's low-S rule, so every signature is normalised.
         return self.normalised(self.sign(digest))
 
     def normalised(self, signature: bytes) -> bytes:
@@ -40,7 +40,7 @@ class Signer:
 
 
 class Signable(ABC):
-    """A protocol step that carries its own signature.
+    """Base class of requests that must be signed before they are sent.
 
     To sign elsewhere: take `get_bytes()` and `get_digest()`, have the digest signed, and hand bytes and signature
     to the gateway's matching `new_signed_…` method, in this process or another.
@@ -51,7 +51,7 @@ class Signable(ABC):
 
     @abstractmethod
     def get_bytes(self) -> bytes:
-        """Return the step as the official clients serialise it, so that another process can go on with it."""
+        """Serialise the request as the official clients do, so that another process can continue with it."""
 
     @abstractmethod
     def _message(self) -> bytes: ...
@@ -67,7 +67,7 @@ class Signable(ABC):
         return hashlib.sha256(self._message()).digest()
 
     def with_signature(self, signature: bytes) -> Self:
-        """Attach a signature that was made elsewhere and return the step itself."""
+        """Attach a signature that was made elsewhere, and return this request."""
         self._set_signature(self._signer.normalised(signature))
         return self
 

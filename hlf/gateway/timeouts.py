@@ -1,4 +1,4 @@
-"""How long each step of a transaction may take."""
+"""Timeouts for each step of a transaction."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ class Timeouts:
     """Seconds for each step, as the official clients recommend them.
 
     Attributes:
-        evaluate: A query at one peer.
-        endorse: Execution at every endorsing organisation.
-        submit: The orderer's acceptance.
-        commit_status: Ordering, validation and commit at the own peer.
-        resume: How long a broken stream of events tries to come back before it gives up.
+        evaluate: Timeout for a query at one peer.
+        endorse: Timeout for execution at all endorsing organisations.
+        submit: Timeout for the orderer to accept a transaction.
+        commit_status: Timeout for ordering, validation and commit at the gateway's peer.
+        resume: Time for which a broken event stream tries to reconnect.
     """
 
     evaluate: float = 5.0

@@ -1,4 +1,4 @@
-"""An endorsed call, before it is sent to be ordered."""
+"""`Transaction`: an endorsed transaction that is ready to be submitted to the orderer."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from hlf.gateway.signable import Signable, Signer
 
 
 class Transaction(Signable):
-    """To be submitted; submitting it twice is harmless, because only the first copy of an id can be valid."""
+    """An endorsed transaction. Submitting it twice is harmless, because only the first copy of an id can be valid."""
 
     def __init__(self, client: GatewayClient, signer: Signer, prepared: gateway_pb2.PreparedTransaction) -> None:
         super().__init__(signer)
@@ -31,10 +31,10 @@ class Transaction(Signable):
         return bytes(self._prepared.SerializeToString())
 
     def submit(self, *, timeout: float | None = None) -> SubmittedTransaction:
-        """Send the transaction to the orderer, which does not yet say that it will be valid.
+        """Send the transaction to the orderer. Acceptance does not mean that it will be valid: check its status.
 
         Raises:
-            SubmitError: The orderer may or may not have it. The error holds this transaction: submit it again.
+            SubmitError: The orderer may or may not have received it. Submit the error's `transaction` again.
         """
         self._sign()
         request = gateway_pb2.SubmitRequest(

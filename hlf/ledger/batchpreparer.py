@@ -1,4 +1,4 @@
-"""What a block does to the ledger: which transactions conflict, and what the others write."""
+"""Prepare a block for commit: find MVCC conflicts and collect the valid transactions' writes."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ class PreparedBatch:
     """Everything that a block adds to the ledger.
 
     Attributes:
-        statuses: What became of each transaction, in order.
-        updates: World state's changes.
+        statuses: The final validation status of each transaction, in order.
+        updates: The changes to the world state.
         history: Namespace, key and height of every valid write.
         rwsets: The valid transactions' read/write sets, by position in the block.
     """
@@ -37,20 +37,20 @@ class PreparedBatch:
 def prepare_batch(
     block: common_pb2.Block, codes: Sequence[int], state: StateDB, *, find_conflicts: bool = True
 ) -> PreparedBatch:
-    """Go through a block's transactions in order.
+    """Check a block's transactions for read conflicts in order, and collect the writes of the valid ones.
 
     Args:
         block: The block.
-        codes: What is known of each transaction's validity.
+        codes: Each transaction's validation code so far.
         state: World state before the block.
-        find_conflicts: Look for read conflicts; not when the codes already say what they were.
+        find_conflicts: Whether to run the MVCC check. False if `codes` already include its results.
     """
     number = block.header.number
     statuses = []
     batch = PreparedBatch((), UpdateBatch(), [], {})
     for index, (envelope, given) in enumerate(zip(block.data.data, codes, strict=True)):
         code = given
-        tx_id, rwset = _read(envelope, valid=given == _VALID)
+        tx_id, rwset = _parse_transaction(envelope, valid=given == _VALID)
         if rwset is not None:
             if find_conflicts:
                 code = mvcc.validate(rwset, state, batch.updates)
@@ -65,7 +65,7 @@ def prepare_batch(
 
 
 def private_updates(rwset: TxRWSet, data: bytes, height: Height) -> Iterator[tuple[str, str, bytes, Update]]:
-    """Yield a transaction's private writes: those of the given ones whose hashes it carries."""
+    """Yield the private writes in `data` whose hashes match those in the transaction's read/write set."""
     private = parse_private(data)
     for part in rwset.namespaces:
         for collection in part.collections:
@@ -76,7 +76,7 @@ def private_updates(rwset: TxRWSet, data: bytes, height: Height) -> Iterator[tup
                     yield part.namespace, collection.name, write.key.encode(), update
 
 
-def _read(envelope: bytes, *, valid: bool) -> tuple[str, TxRWSet | None]:
+def _parse_transaction(envelope: bytes, *, valid: bool) -> tuple[str, TxRWSet | None]:
     """Return a transaction's id, which an invalid one may lack, and a valid endorser transaction's read/write set."""
     try:
         unpacked = unpack_envelope(envelope)

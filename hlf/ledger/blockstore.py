@@ -15,10 +15,10 @@ _FIRST = "SELECT block, tx, code FROM transactions WHERE tx_id=? ORDER BY block,
 
 @dataclass(frozen=True)
 class TxStatus:
-    """What became of a transaction.
+    """A transaction's position in the chain and its validation code.
 
     Attributes:
-        tx_id: As its channel header says; empty if it has none.
+        tx_id: The transaction id from the channel header; empty if there is none.
         block: The block's number.
         index: The position in the block.
         code: Fabric's ``TxValidationCode``.
@@ -66,7 +66,7 @@ class BlockStore:
 
 
 def orderer_view(block: common_pb2.Block) -> common_pb2.Block:
-    """Return the block as its orderer has it: what only a peer adds, flags and commit hash, is not there."""
+    """Return a copy of the block as the orderer has it, without the validation flags and commit hash of a peer."""
     view = common_pb2.Block()
     view.CopyFrom(block)
     for slot in (TRANSACTIONS_FILTER, COMMIT_HASH):

@@ -1,6 +1,6 @@
 """The commit hash: one digest over every validation flag and every state update since block 1.
 
-Peers that agree on it agree on the whole world state, which the hash chain of the headers alone does not show.
+Peers that agree on it agree on the whole world state, which the hash chain of the block headers does not show.
 
 References:
     Fabric, ``core/ledger/kvledger/kv_ledger.go`` (addBlockCommitHash) and ``txmgmt/txmgr/updates.proto``.
@@ -21,7 +21,7 @@ def commit_hash(flags: bytes, updates: UpdateBatch, previous: bytes) -> bytes:
 def update_bytes(updates: UpdateBatch) -> bytes:
     """Return the updates as Fabric's ``Updates`` message, which has no published bindings.
 
-    The namespace stands at its first update only, and so does each collection's name.
+    A namespace's or collection's name is encoded only in its first update.
     """
     encoded = bytearray()
     last: tuple[str, str] = ("", "")

@@ -1,4 +1,4 @@
-"""The SQLite file under a ledger: one writer, any number of concurrent snapshots.
+"""The SQLite database that stores a ledger: one writer, and any number of concurrent snapshots.
 
 WAL gives each reader the state as of when it began while the writer goes on. An in-memory ledger is the same
 file in a directory of shared memory, because SQLite's own memory databases lock their readers out.
@@ -35,11 +35,11 @@ CREATE TABLE transient (tx_id TEXT PRIMARY KEY, height INTEGER NOT NULL, data BL
 """
 _PREFIX = "fabric-ledger-"
 _SHARED_MEMORY = Path("/dev/shm")  # noqa: S108 -- memory is the point; mkdtemp makes a private directory in it
-_ROOM = 1 << 30
-"""Bytes that must be free there: Docker gives a container 64 MB, which a task's ledger fills."""
+_MIN_FREE_BYTES = 1 << 30
+"""Free space required in /dev/shm. Docker gives a container only 64 MB there, which one task's ledger fills."""
 _IDLE_READERS = 16
-_LOCKED_BY_THEN = 60.0
-"""Seconds after which a directory whose lock is free is abandoned, not just being made."""
+_ABANDONED_AFTER_S = 60.0
+"""Age at which an unlocked directory counts as abandoned, rather than as still being created."""
 
 
 class LedgerInUse(RuntimeError):  # noqa: N818 -- says what is the matter
@@ -47,14 +47,14 @@ class LedgerInUse(RuntimeError):  # noqa: N818 -- says what is the matter
 
 
 class LedgerCorrupt(RuntimeError):  # noqa: N818 -- says what is the matter
-    """What is stored is not what was committed."""
+    """The stored ledger is damaged, or belongs to a different channel or schema version."""
 
 
 class Database:
     """The connections to one ledger's file.
 
     Args:
-        directory: Where it lies, created if absent; None keeps it in memory, gone when it is closed.
+        directory: The ledger's directory, created if absent. None keeps the ledger in memory until it is closed.
 
     Raises:
         LedgerInUse: Another process has it open.
@@ -71,7 +71,7 @@ class Database:
         self._readers_lock = threading.Lock()
         self._closed = False
         self.write_lock = threading.Lock()
-        with contextlib.ExitStack() as opened:  # closed again where it is no ledger
+        with contextlib.ExitStack() as opened:  # closes everything again if opening fails
             opened.enter_context(self._lock_file)
             try:
                 self.writer = self._connect()
@@ -83,7 +83,7 @@ class Database:
 
     @contextlib.contextmanager
     def transaction(self) -> Iterator[sqlite3.Connection]:
-        """Write all or nothing; durable when it returns."""
+        """Run a write transaction, which is atomic and is durable once the context exits."""
         with self.write_lock:
             self.writer.execute("BEGIN IMMEDIATE")
             try:
@@ -146,7 +146,7 @@ class Database:
             shutil.rmtree(self._directory, ignore_errors=True)
 
     def _connect(self) -> sqlite3.Connection:
-        # Connections wander between threads, one thread at a time: the pool and the write lock see to that.
+        # Connections move between threads, but the pool and the write lock ensure one thread at a time.
         connection = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False, timeout=30)
         try:
             connection.execute(f"PRAGMA synchronous={'OFF' if self.in_memory else 'FULL'}")
@@ -180,7 +180,7 @@ def _memory_directory() -> Path:
     if portability.is_posix():
         for parent in {_SHARED_MEMORY, temporary}:
             _remove_abandoned(parent)
-    has_room = os.access(_SHARED_MEMORY, os.W_OK) and shutil.disk_usage(_SHARED_MEMORY).free >= _ROOM
+    has_room = os.access(_SHARED_MEMORY, os.W_OK) and shutil.disk_usage(_SHARED_MEMORY).free >= _MIN_FREE_BYTES
     return Path(tempfile.mkdtemp(prefix=_PREFIX, dir=_SHARED_MEMORY if has_room else temporary))
 
 
@@ -188,7 +188,7 @@ def _remove_abandoned(parent: Path) -> None:
     """Free the memory of ledgers whose process was killed: those whose lock nobody holds."""
     for directory in parent.glob(f"{_PREFIX}*"):
         try:
-            if time.time() - directory.stat().st_mtime > _LOCKED_BY_THEN:
+            if time.time() - directory.stat().st_mtime > _ABANDONED_AFTER_S:
                 _lock(directory).close()
                 shutil.rmtree(directory, ignore_errors=True)
         except (LedgerInUse, OSError):

@@ -1,7 +1,7 @@
 """The ledger of one channel: blocks, world state, history and transaction index, committed together.
 
-A block and all that follows from it are one SQLite transaction, synced before anybody is told. So after a crash
-either all of a block is there or none of it, and what somebody was told is there.
+A block and all its effects are one SQLite transaction, which is synced before clients are notified. After a crash, a
+block is therefore either complete or absent, and no reported commit is lost.
 """
 
 from __future__ import annotations
@@ -41,12 +41,12 @@ class InvalidBlock(ValueError):  # noqa: N818 -- what it is
 
 @dataclass(frozen=True)
 class CommittedBlock:
-    """A block as the peers have it, and what became of its transactions.
+    """A committed block, and the validation status of its transactions.
 
     Attributes:
-        block: With validation flags and commit hash.
-        data: The same, serialised.
-        statuses: One a transaction, in order.
+        block: The block, with validation flags and commit hash.
+        data: The serialised block.
+        statuses: One status per transaction, in order.
     """
 
     block: common_pb2.Block
@@ -78,7 +78,7 @@ class KVLedger:
         """Open or make a ledger; verify its chain unless it was closed properly.
 
         Args:
-            directory: Where it lies; None keeps it in memory.
+            directory: The ledger's directory. None keeps the ledger in memory.
             channel_id: The channel's name.
 
         Raises:
@@ -126,7 +126,7 @@ class KVLedger:
         return Snapshot(self._database)
 
     def new_simulator(self, tx_id: str) -> TxSimulator:
-        """Return a simulator on a snapshot of its own; close it soon."""
+        """Return a transaction simulator with its own snapshot. Close it promptly."""
         return TxSimulator(self.snapshot(), tx_id)
 
     def block_bytes(self, number: int) -> bytes | None:
@@ -147,7 +147,7 @@ class KVLedger:
         return self.block(status.block) if status is not None else None
 
     def last_config(self) -> int:
-        """Return the number of the newest configuration block; 0 where there is none yet."""
+        """Return the number of the newest configuration block, or 0 if there is none yet."""
         tip = self.block(self._height - 1) if self._height else None
         return last_config_index(tip) if tip is not None else 0
 
@@ -155,7 +155,7 @@ class KVLedger:
         return self.block(self.last_config())
 
     def tx_status(self, tx_id: str) -> TxStatus | None:
-        """Return what became of the first transaction of that id; None if there is none."""
+        """Return the status of the first transaction with that id, or None if there is none."""
         with self._database.reader() as connection:
             return BlockStore(connection).status(tx_id)
 
@@ -183,11 +183,11 @@ class KVLedger:
             connection.execute("INSERT OR REPLACE INTO transient VALUES (?, ?, ?)", (tx_id, self._height, data))
 
     def commit(self, block: common_pb2.Block, codes: Sequence[int]) -> CommittedBlock:
-        """Check for conflicts, then add the block with everything that follows from it.
+        """Check a block for MVCC conflicts, then commit it with its state, history and index updates.
 
         Args:
             block: The next block; receives its flags and commit hash.
-            codes: What the transaction validator found.
+            codes: Each transaction's code from the transaction validator.
 
         Raises:
             InvalidBlock: It does not continue the chain.
@@ -215,7 +215,7 @@ class KVLedger:
         """Check every block against its own hashes and the block before.
 
         Raises:
-            LedgerCorrupt: Some block is not what it was.
+            LedgerCorrupt: A block is missing or has been modified.
         """
         previous = b""
         for number, block in self._stored_blocks():
@@ -228,7 +228,7 @@ class KVLedger:
                 raise LedgerCorrupt(f"block {number}: its header has been changed")
 
     def rebuild_state(self) -> None:
-        """Make world state, history and index anew from the blocks, and check every commit hash on the way.
+        """Rebuild the world state, history and transaction index from the blocks, checking every commit hash.
 
         Raises:
             LedgerCorrupt: Blocks and commit hashes do not fit; nothing has changed.

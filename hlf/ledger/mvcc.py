@@ -1,6 +1,7 @@
-"""Concurrency control: would the transaction, simulated now, still read what it read?
+"""Multi-version concurrency control (MVCC): detect read conflicts and phantom reads at commit.
 
-"Now" is the committed state under the updates of the valid transactions before it in the block.
+A transaction's reads are compared with the committed state, overlaid with the writes of earlier valid transactions in
+the same block.
 
 References:
     Fabric, ``core/ledger/kvledger/txmgmt/validation``.
@@ -35,9 +36,9 @@ def validate(rwset: TxRWSet, state: StateDB, updates: UpdateBatch) -> int:
 
 
 def validate_reads(namespace: str, reads: Iterable[kv_rwset_pb2.KVRead], state: StateDB, updates: UpdateBatch) -> bool:
-    """Tell whether every key still has the version that was read.
+    """Return whether every key still has the version that was read.
 
-    A key that this block wrote before is a conflict whatever was read: the reader cannot have seen that.
+    A key written earlier in this block is always a conflict, because the reader cannot have seen that write.
     """
     for read in reads:
         key = read.key.encode()
@@ -49,7 +50,7 @@ def validate_reads(namespace: str, reads: Iterable[kv_rwset_pb2.KVRead], state: 
 def validate_range_queries(
     namespace: str, queries: Iterable[kv_rwset_pb2.RangeQueryInfo], state: StateDB, updates: UpdateBatch
 ) -> bool:
-    """Tell whether every range holds the same keys in the same versions: no phantoms, nothing missing."""
+    """Return whether every range still holds the same keys with the same versions, with no phantom reads."""
     return all(_validate_range_query(namespace, query, state, updates) for query in queries)
 
 
@@ -67,7 +68,7 @@ def apply_writes(rwset: TxRWSet, height: Height, updates: UpdateBatch, state: St
             for metadata in collection.hashed.metadata_writes:
                 policies[collection.name, metadata.key_hash] = own_policy(metadata.entries)
         for (name, key), policy in policies.items():
-            if (name, key) not in written:  # the value stays, in a new version; what does not exist has no policy
+            if (name, key) not in written:  # keep the value under a new version; a missing key gets no policy
                 latest = updates.get(part.namespace, name, key) or state.get(part.namespace, key, name)
                 if latest is None or latest.value is None:
                     continue
@@ -97,7 +98,7 @@ def _validate_range_query(
     namespace: str, query: kv_rwset_pb2.RangeQueryInfo, state: StateDB, updates: UpdateBatch
 ) -> bool:
     # An iterator that was not exhausted saw its end key; an exhausted one stopped before it.
-    current = _current(
+    current = _current_range(
         namespace, query.start_key.encode(), query.end_key.encode(), state, updates, not query.itr_exhausted
     )
     if query.HasField("reads_merkle_hashes"):
@@ -118,7 +119,7 @@ def _same_summary(expected: kv_rwset_pb2.QueryReadsMerkleSummary, current: Itera
     return bool(summary == expected)
 
 
-def _current(
+def _current_range(
     namespace: str, start: bytes, end: bytes, state: StateDB, updates: UpdateBatch, include_end: bool
 ) -> Iterator[tuple[bytes, Height]]:
     """Yield what the range holds now, as keys and versions in order."""

@@ -1,4 +1,4 @@
-"""What a range query saw, recorded so that a validator can tell whether it would see the same again.
+"""Record a range query's results, so that a validator can detect phantom reads.
 
 Up to 50 results are recorded as they are; more become a Merkle summary, which keeps a transaction small however
 many keys it looked at.

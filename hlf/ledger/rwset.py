@@ -50,18 +50,18 @@ def new_read(key: str, version: Height | None) -> kv_rwset_pb2.KVRead:
 
 
 def hash_of(key: str) -> bytes:
-    """Return the hash that everybody sees instead of a collection's key."""
+    """Return the hash that represents a private data key on the public ledger."""
     return hashlib.sha256(key.encode()).digest()
 
 
 def is_delete(write: kv_rwset_pb2.KVWrite) -> bool:
-    """Tell whether a KVWrite deletes: an empty value is a delete too."""
+    """Return whether a KVWrite deletes its key. An empty value also counts as a delete."""
     return bool(write.is_delete or not write.value)
 
 
 @dataclass
 class _Collection:
-    # By the keys in the clear, whose order is that of the hashes in the transaction.
+    # Indexed by plaintext key, because the transaction lists the hashes in the order of the plaintext keys.
     reads: dict[str, kv_rwset_pb2.KVReadHash] = field(default_factory=dict)
     writes: dict[str, kv_rwset_pb2.KVWriteHash] = field(default_factory=dict)
     private_writes: dict[str, kv_rwset_pb2.KVWrite] = field(default_factory=dict)

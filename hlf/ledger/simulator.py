@@ -1,4 +1,4 @@
-"""Transaction simulation: runs on a snapshot, records what was read, and keeps the writes to itself.
+"""Transaction simulation: read from a snapshot, and record reads and writes without applying them.
 
 A simulation never reads its own writes. Error texts are Fabric's (``core/ledger/kvledger/txmgmt/txmgr``),
 because chaincode sees them.
@@ -35,7 +35,7 @@ class TxSimulator:
 
     Args:
         snapshot: The state to read; closed with the simulator.
-        tx_id: For error texts.
+        tx_id: The transaction's id, for error messages.
     """
 
     def __init__(self, snapshot: Snapshot, tx_id: str) -> None:
@@ -83,7 +83,7 @@ class TxSimulator:
         self.put_state(namespace, key, b"")
 
     def get_state_by_range(self, namespace: str, start: str, end: str) -> ResultsIterator:
-        """Query start ≤ key < end; an empty end stands for the namespace's."""
+        """Query start ≤ key < end. An empty `end` means the end of the namespace."""
         self._check_open()
         return self._range_query(namespace, start, end, None)
 
@@ -115,7 +115,7 @@ class TxSimulator:
         """Return a collection's value.
 
         Raises:
-            SimulationError: Only its hash is here.
+            SimulationError: This peer has only the value's hash.
         """
         self._check_open()
         hashed = self._read_hash(namespace, collection, key)
@@ -125,7 +125,7 @@ class TxSimulator:
         return entry.value if entry else None
 
     def get_private_data_hash(self, namespace: str, collection: str, key: str) -> bytes | None:
-        """Return the SHA-256 of a collection's value, which everybody may see."""
+        """Return the SHA-256 of a private value, which every member of the channel may read."""
         self._check_open()
         entry = self._read_hash(namespace, collection, key)
         return entry.value if entry else None
@@ -138,7 +138,7 @@ class TxSimulator:
         """Return the bytes of the read/write set.
 
         Raises:
-            SimulationError: They were asked for before.
+            SimulationError: This method was already called.
         """
         if self._computed:
             raise SimulationError("this function should only be called once on a transaction simulator instance")
@@ -190,7 +190,7 @@ class TxSimulator:
 
 
 class _RangeQuery:
-    """Iterate over serialised KVs and record what it has come past."""
+    """Iterate over a range as serialised KVs, and record the keys and versions that were returned."""
 
     def __init__(self, snapshot: Snapshot, namespace: str, start: str, end: str) -> None:
         self.namespace = namespace
@@ -210,7 +210,7 @@ class _RangeQuery:
             self._info.end_key = self._end
             raise
         self._results.add(key, version)
-        # The caller may never ask for more, so up to here, and no further, must the range stay as it was.
+        # The caller may stop here, so the phantom check covers the range only up to this key.
         self._info.end_key = key
         kv: bytes = kv_query_result_pb2.KV(namespace=self.namespace, key=key, value=value).SerializeToString()
         return kv
@@ -221,7 +221,7 @@ class _RangeQuery:
         return key
 
     def info(self) -> kv_rwset_pb2.RangeQueryInfo:
-        """Return what a validator needs to see the same again."""
+        """Return the ``RangeQueryInfo`` with which a validator checks for phantom reads."""
         reads, summary = self._results.done()
         if reads:
             self._info.raw_reads.kv_reads.extend(reads)
@@ -239,7 +239,7 @@ class ResultsIterator:
     Args:
         results: Serialised results.
         limit: How many of them are returned at most.
-        bookmark: Where the next page begins; None if the query is not paginated.
+        bookmark: Function that returns the next page's start key. None if the query is not paginated.
     """
 
     def __init__(

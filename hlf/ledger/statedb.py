@@ -1,4 +1,4 @@
-"""World state: the last value and version of every key, and when each key was written before."""
+"""The world state (each key's latest value and version), the history index, and snapshots of both."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from hlf.ledger.database import Database
 from hlf.ledger.rwset import Height
 
 PUBLIC = ""
-"""The collection of what everybody sees; the others hold hashes of keys and values."""
+"""The collection name for public state. Other collections hold hashes of private keys and values."""
 
 _POLICIES = "!"
-"""Before a collection's name: the endorsement policies of its keys. No collection's name begins so."""
+"""Prefix of the pseudo-collections that store key-level endorsement policies. No real collection starts with it."""
 
 _GET = "SELECT value, block, tx FROM state WHERE namespace=? AND collection=? AND key=?"
-_SEVERAL = "SELECT key, value, block, tx FROM state WHERE namespace=? AND collection='' AND key IN ({})"
+_GET_SEVERAL = "SELECT key, value, block, tx FROM state WHERE namespace=? AND collection='' AND key IN ({})"
 _ANY = "SELECT 1 FROM state WHERE namespace=? AND collection=? LIMIT 1"
 _VERSION = "SELECT block, tx FROM state WHERE namespace=? AND collection=? AND key=?"
 _RANGE = "SELECT key, value, block, tx FROM state WHERE namespace=? AND collection='' AND key>=?"
-_AT_ONCE = 500
-"""Keys that one query names: SQLite's oldest limit is 999."""
+_KEYS_PER_QUERY = 500
+"""Keys per SQL query. Old SQLite versions allow at most 999 parameters."""
 _PRIVATE = "SELECT value, block, tx FROM private_state WHERE namespace=? AND collection=? AND key=?"
 
 
@@ -33,7 +33,7 @@ class VersionedValue(NamedTuple):
 
 
 class Update(NamedTuple):
-    """What a block does to a key; no value means that it is deleted."""
+    """A write to a key. A value of None deletes the key."""
 
     value: bytes | None
     version: Height
@@ -85,10 +85,10 @@ class StateDB:
     def get_several(self, namespace: str, keys: Sequence[bytes]) -> dict[bytes, VersionedValue]:
         """Return the public entries of those of the keys that have one."""
         entries: dict[bytes, VersionedValue] = {}
-        for start in range(0, len(keys), _AT_ONCE):
-            asked = keys[start : start + _AT_ONCE]
-            query = _SEVERAL.format(",".join("?" * len(asked)))
-            for key, value, block, tx in self._connection.execute(query, (namespace, *asked)):
+        for start in range(0, len(keys), _KEYS_PER_QUERY):
+            batch = keys[start : start + _KEYS_PER_QUERY]
+            query = _GET_SEVERAL.format(",".join("?" * len(batch)))
+            for key, value, block, tx in self._connection.execute(query, (namespace, *batch)):
                 entries[key] = VersionedValue(value, Height(block, tx))
         return entries
 
@@ -97,7 +97,7 @@ class StateDB:
         return Height(row[0], row[1]) if row else None
 
     def has_policies(self, namespace: str, collection: str) -> bool:
-        """Tell whether any key of a collection has an endorsement policy of its own."""
+        """Return whether any key of a collection has a key-level endorsement policy."""
         return self._connection.execute(_ANY, (namespace, _POLICIES + collection)).fetchone() is not None
 
     def policy(self, namespace: str, collection: str, key: bytes) -> bytes | None:

@@ -1,4 +1,4 @@
-"""Writing a file whole: under its name stands the old content or the new one, never a part of it."""
+"""Atomic file writes: readers see either the old content or the new, never a partial file."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from pathlib import Path
 from hlf.osutil import portability
 
 PRIVATE = 0o600
-"""The mode of a file that its owner alone can read."""
+"""The mode of a file that only its owner can read."""
 
 
 def write_whole(path: Path, content: str | bytes, *, mode: int = 0o644, durable: bool = False) -> None:
-    """Write a file beside `path` and give it that name.
+    """Write a file atomically, by writing a temporary file beside `path` and renaming it.
 
     Args:
-        path: Where the file is to be; its folder exists.
+        path: The file's path. Its folder must exist.
         content: Text, which is written as UTF-8, or bytes.
-        mode: Who may read the file, from its first byte on; the process's umask applies.
-        durable: Return only when content and name would survive a loss of power.
+        mode: The file's permissions, set when it is created. The process's umask applies.
+        durable: Whether to sync the file and its folder, so that the write survives a power cut.
 
     Raises:
-        OSError: The file cannot be written. What stood there before is unchanged.
+        OSError: The file cannot be written. Its previous content is unchanged.
     """
     temporary = path.with_name(f".{secrets.token_hex(8)}-{path.name}")
     try:
@@ -40,9 +40,9 @@ def write_whole(path: Path, content: str | bytes, *, mode: int = 0o644, durable:
 
 
 def sync(path: Path) -> None:
-    """Return when a file's content, or the names in a folder, would survive a loss of power."""
+    """Sync a file's content, or a folder's entries, to disk."""
     if not portability.is_posix() and path.is_dir():
-        return  # Windows opens no folder, and writes out only what may be written to
+        return  # Windows cannot open a folder, and syncs only files opened for writing
     descriptor = os.open(path, os.O_RDONLY if portability.is_posix() else os.O_RDWR)
     try:
         os.fsync(descriptor)

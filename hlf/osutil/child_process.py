@@ -1,4 +1,4 @@
-"""Programs that end when this process does, also when it is killed and can end nothing itself."""
+"""Start child processes that exit with their parent, even if the parent is killed and cannot clean up."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
-# The shell becomes the program. What it leaves beside it waits at our pipe: a line says that the program has ended, and
-# the pipe's end, that we have.
+# The shell execs the program, after starting a watchdog that reads the parent's pipe. A line means that the program has
+# exited. End of file means that the parent has died, so the watchdog kills the program.
 _WITH_US = """exec 3<&0
 (trap '' HUP INT TERM; read -r _ <&3 || kill -9 $$) >/dev/null 2>&1 &
 exec "$@" 3<&- </dev/null"""
@@ -22,26 +22,26 @@ def start(
     env: Mapping[str, str] | None = None,
     output: IO[bytes] | None = None,
 ) -> subprocess.Popen[bytes]:
-    """Start a program that reads nothing; `end` ends it.
+    """Start a program with an empty standard input. Stop it with `end`.
 
     Args:
         command: The program and its arguments.
-        cwd: Where it runs, if not here.
-        env: Its environment, if not ours.
-        output: Takes what it writes, if not where we write.
+        cwd: The working directory. By default, that of this process.
+        env: The environment. By default, that of this process.
+        output: The file for standard output and standard error. By default, those of this process.
     """
     shell = ["/bin/sh", "-c", _WITH_US, "sh", *command]
     return subprocess.Popen(shell, cwd=cwd, env=env, stdin=subprocess.PIPE, stdout=output, stderr=output)
 
 
 def end(process: subprocess.Popen[bytes], grace_s: float = 0.0) -> None:
-    """Return when a program has ended: by itself within so many seconds, or killed."""
+    """Wait up to `grace_s` seconds for a program to exit, kill it if it has not, and stop its watchdog."""
     try:
         process.wait(grace_s)
     except subprocess.TimeoutExpired:
         process.kill()
         process.wait()
     assert process.stdin is not None
-    with suppress(OSError):  # who waited there has been killed, too
+    with suppress(OSError):  # the watchdog has already been killed
         process.stdin.write(b"\n")
         process.stdin.close()

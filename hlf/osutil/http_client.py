@@ -1,8 +1,8 @@
-"""Calls to other machines: through which proxy, for how long, and what their failures mean in plain words.
+"""Helpers for outgoing connections: proxy selection, timeouts, and readable explanations of network and TLS errors.
 
-One rule holds for every client. This machine itself is always asked directly. Peers and orderers are, too, unless
-`grpc_proxy` names a proxy for them. Everything else (blob stores, certificate authorities) goes through the proxy that
-`http_proxy` and `https_proxy` name, but for the hosts in `no_proxy`.
+One proxy rule applies to every client. Loopback addresses are always contacted directly. So are peers and orderers,
+unless `grpc_proxy` is set. Everything else (blob stores, certificate authorities) uses `http_proxy` and `https_proxy`,
+except for the hosts in `no_proxy`.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ if TYPE_CHECKING:
     import urllib.request
 
 _Result = TypeVar("_Result")
-_SHOWN_S = 5.0  # for a server to show its certificate
-_UNKNOWN = "its TLS certificate comes from an authority that is not known here"
+_CERTIFICATE_TIMEOUT_S = 5.0  # timeout for fetching a server's certificate
+_UNKNOWN_AUTHORITY = "its TLS certificate comes from an authority that is not known here"
 _VERIFICATION = {  # OpenSSL's X509_V_ERR_*
     9: "its TLS certificate is not valid yet: its clock or this machine's is off",
     10: "its TLS certificate has ended",
     18: "its TLS certificate is self-signed, and not known here",
-    **dict.fromkeys((19, 20, 21), _UNKNOWN),
+    **dict.fromkeys((19, 20, 21), _UNKNOWN_AUTHORITY),
     62: "its TLS certificate is for another host name",
     64: "its TLS certificate is for another address",
 }
 
 
 def is_here(host: str) -> bool:
-    """Tell whether a host name or address is this machine's loopback interface."""
+    """Return whether a host name or address is this machine's loopback interface."""
     name = host.strip("[]").lower()
     if name == "localhost" or name.endswith(".localhost"):
         return True
@@ -46,7 +46,7 @@ def is_here(host: str) -> bool:
 
 
 def proxies(url: str) -> dict[str, str]:
-    """Return the proxy for a web request by its scheme; nothing where the host is asked directly."""
+    """Return the proxy for a URL as `{scheme: proxy}`, or an empty dict for a direct connection."""
     import urllib.request  # It loads slowly, and a connection to a peer does not need it.
 
     parts = urlsplit(url)
@@ -59,10 +59,10 @@ def proxies(url: str) -> dict[str, str]:
 
 
 def open_url(request: urllib.request.Request, seconds: float, context: ssl.SSLContext | None = None) -> Any:
-    """Return the answer of a web server, for the caller to read and to close.
+    """Send an HTTP request under the module's proxy rule, and return the response for the caller to close.
 
     Raises:
-        OSError: As `urllib.request.urlopen`, whose errors these are.
+        OSError: As for `urllib.request.urlopen`.
     """
     import urllib.request
 
@@ -73,25 +73,25 @@ def open_url(request: urllib.request.Request, seconds: float, context: ssl.SSLCo
 
 
 def grpc_options(address: str, environ: Mapping[str, str]) -> tuple[tuple[str, int], ...]:
-    """Return the gRPC options by which a connection to ``host:port`` follows the rule."""
-    through = bool(environ.get("grpc_proxy")) and not is_here(address.rpartition(":")[0])
-    return (("grpc.enable_http_proxy", int(through)),)
+    """Return the gRPC options that apply the module's proxy rule to a connection to ``host:port``."""
+    use_proxy = bool(environ.get("grpc_proxy")) and not is_here(address.rpartition(":")[0])
+    return (("grpc.enable_http_proxy", int(use_proxy)),)
 
 
 def call_with_timeout(seconds: float, call: Callable[[], _Result]) -> _Result:
-    """Return what a call returns, and wait for it no longer than some seconds.
+    """Run `call` in a thread and return its result, waiting for at most `seconds`.
 
-    A call that does not end is left behind in a thread of its own, which keeps nobody from exiting.
+    A call that times out is abandoned in its daemon thread, which does not keep the process from exiting.
 
     Raises:
-        TimeoutError: It did not end in time.
+        TimeoutError: The call did not finish in time.
     """
     answers: queue.SimpleQueue[tuple[_Result | None, BaseException | None]] = queue.SimpleQueue()
 
     def run() -> None:
         try:
             answers.put((call(), None))
-        except BaseException as error:  # noqa: BLE001 -- it is raised again where somebody waits for it
+        except BaseException as error:  # noqa: BLE001 -- re-raised in the calling thread
             answers.put((None, error))
 
     threading.Thread(target=run, name="outside", daemon=True).start()
@@ -105,11 +105,11 @@ def call_with_timeout(seconds: float, call: Callable[[], _Result]) -> _Result:
 
 
 def reason(error: BaseException) -> str:
-    """Return why a machine could not be asked, in plain words; "" where nothing in the error is known."""
+    """Return a plain explanation of a connection or TLS error, or "" if the error is not recognised."""
     for cause in causes(error):
         if isinstance(cause, ssl.SSLCertVerificationError) and hasattr(cause, "verify_code"):
             return _VERIFICATION.get(cause.verify_code, f"its TLS certificate is not accepted: {cause.verify_message}")
-        if type(cause) is ssl.SSLError:  # and no library's own, which has the real one inside
+        if type(cause) is ssl.SSLError:  # not a library's subclass, which wraps the real error
             speaks = "WRONG_VERSION" not in str(cause) and "RECORD_LAYER" not in str(cause)
             return f"the TLS connection failed: {cause.reason}" if speaks else "it does not speak TLS on this port"
         if isinstance(cause, ConnectionRefusedError):
@@ -122,13 +122,13 @@ def reason(error: BaseException) -> str:
 
 
 def trusting(error: BaseException, variable: str = "SSL_CERT_FILE") -> str | None:
-    """Return how a server's authority is made known here, where an error says that it is not; else None.
+    """Return advice on trusting a server's CA if the error is an untrusted certificate, else None.
 
     Args:
-        error: What a library raised.
-        variable: The environment variable in which that library looks for authorities.
+        error: The exception that a client library raised.
+        variable: The environment variable from which that library reads trusted CA certificates.
     """
-    if reason(error) not in (_UNKNOWN, _VERIFICATION[18]):
+    if reason(error) not in (_UNKNOWN_AUTHORITY, _VERIFICATION[18]):
         return None
     return (
         "If it is your organisation's own authority, or that of its proxy: ask for its certificate in PEM, and start "
@@ -137,7 +137,7 @@ def trusting(error: BaseException, variable: str = "SSL_CERT_FILE") -> str | Non
 
 
 def causes(error: BaseException) -> Iterator[BaseException]:
-    """Yield an error and all that it was made of; libraries hide the cause in different places."""
+    """Yield an exception and all its nested causes, in whichever attributes libraries store them."""
     seen: set[int] = set()
     waiting: list[object] = [error]
     while waiting:
@@ -155,10 +155,10 @@ def causes(error: BaseException) -> Iterator[BaseException]:
 
 
 def ended_certificate(url: str) -> datetime.datetime | None:
-    """Return when the certificate of an https server ended; None where it has not, or the server does not show it."""
+    """Return the expiry time of an HTTPS server's certificate if it has expired; None if not, or if unreachable."""
     parts = urlsplit(url)
     try:
-        pem = ssl.get_server_certificate((parts.hostname or "", parts.port or 443), timeout=_SHOWN_S)
+        pem = ssl.get_server_certificate((parts.hostname or "", parts.port or 443), timeout=_CERTIFICATE_TIMEOUT_S)
         end = x509.load_pem_x509_certificate(pem.encode()).not_valid_after_utc
     except (OSError, ValueError):
         return None

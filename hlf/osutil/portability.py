@@ -1,4 +1,4 @@
-"""What Linux has and other operating systems lack, each with what takes its place there."""
+"""Portable wrappers for operating system features, with fallbacks for macOS and Windows."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ except ImportError:  # Windows
     fcntl = resource = None  # type: ignore[assignment]
 
 NO_LINK: int = getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_BINARY", 0)
-"""Flags of `os.open` for a file's own bytes, not those of what a link in its place leads to."""
+"""Flags for `os.open` that refuse to follow a symbolic link, and select binary mode on Windows."""
 NO_WAIT: int = getattr(os, "O_NONBLOCK", 0)
-"""The flag that keeps a named pipe in a file's place from making us wait for its writer."""
+"""The flag for `os.open` that prevents blocking if the path is a named pipe."""
 
-_position = threading.Lock()
-_GROUP_LIMITS = ("/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes")  # of containers
+_seek_lock = threading.Lock()
+_CGROUP_MEMORY_LIMITS = ("/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes")  # of containers
 
 
 def cores() -> int:
@@ -32,11 +32,11 @@ def cores() -> int:
 
 
 def memory() -> int:
-    """Return how many bytes this process may use: those of the machine, or as many as it is allowed."""
+    """Return the bytes of memory that this process may use: the least of physical memory, cgroup limit and rlimit."""
     limits = [sys.maxsize]
     if hasattr(os, "sysconf") and "SC_PHYS_PAGES" in os.sysconf_names:
         limits.append(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"))
-    for file in _GROUP_LIMITS:
+    for file in _CGROUP_MEMORY_LIMITS:
         with suppress(OSError, ValueError):  # without a limit it says `max`
             limits.append(int(Path(file).read_text(encoding="ascii")))
     if resource is not None:
@@ -46,7 +46,7 @@ def memory() -> int:
 
 
 def is_containers_own(path: Path) -> bool:
-    """Return whether a path lies on a container's own disk, which ends with the container."""
+    """Return whether a path is on a container's own overlay file system, which is deleted with the container."""
     with suppress(OSError):
         root = [line for line in Path("/proc/self/mountinfo").read_text().splitlines() if line.split()[4] == "/"]
         layered = any(" - overlay " in line for line in root)
@@ -55,10 +55,10 @@ def is_containers_own(path: Path) -> bool:
 
 
 def read_at(descriptor: int, block: memoryview, position: int) -> int:
-    """Read into a block from a place in a file, whoever else reads it; return how many bytes there were."""
+    """Read into `block` from `position` in a file, safely across threads. Return the number of bytes read."""
     if hasattr(os, "preadv"):
         return os.preadv(descriptor, [block], position)
-    with _position:
+    with _seek_lock:
         os.lseek(descriptor, position, os.SEEK_SET)
         content = os.read(descriptor, len(block))
     block[: len(content)] = content
@@ -66,15 +66,15 @@ def read_at(descriptor: int, block: memoryview, position: int) -> int:
 
 
 def is_posix() -> bool:
-    """Return whether this is Linux, macOS or a like of theirs: only there the processes of a network can run."""
+    """Return whether this is a POSIX system such as Linux or macOS. A network's processes run only on those."""
     return fcntl is not None
 
 
 def lock(file: IO[Any], *, wait: bool) -> None:
-    """Lock an open file until it is closed, which the system does however the process ends.
+    """Take an exclusive lock on an open file. It is released when the file is closed or the process exits.
 
     Raises:
-        OSError: Another process has it, and this one did not want to wait.
+        OSError: Another process holds the lock, and `wait` is false.
     """
     if sys.platform == "win32":
         _lock_on_windows(file, wait=wait)
@@ -83,14 +83,14 @@ def lock(file: IO[Any], *, wait: bool) -> None:
 
 
 def allow_most_files() -> None:
-    """Let this process open as many files as the system's own limit allows."""
+    """Raise this process's limit on open files to the hard limit."""
     if resource is not None:
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
 def limit_memory(most: int) -> None:
-    """Let this process take so many bytes at most, where the system can keep it from more."""
+    """Limit this process's data memory to `most` bytes, if the system supports it."""
     if resource is not None:
         least, highest = resource.getrlimit(resource.RLIMIT_DATA)
         known = [limit for limit in (least, highest) if limit != resource.RLIM_INFINITY]
@@ -98,7 +98,7 @@ def limit_memory(most: int) -> None:
 
 
 def set_mode(descriptor: int, mode: int) -> None:
-    """Say who may read an open file, where that is a file's property."""
+    """Set an open file's permissions, if the system supports it."""
     if hasattr(os, "fchmod"):
         os.fchmod(descriptor, mode)
 

@@ -1,4 +1,4 @@
-"""Which ports are free, and the directory in which this user's processes promise them to each other."""
+"""Find free TCP ports, and reserve them in a shared file so that this user's other processes do not take them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from hlf.osutil import portability
 # Below the range from which Linux takes the ports of outgoing connections: a network that restarts finds its own free.
 _RANGE = range(15_000, 32_000)
 
-# In which a command that ends has started the servers that it chose the ports for.
+# Minimum lifetime of a reservation, long enough for the servers of a command that has exited to start listening.
 _PROMISED_S = 60.0
 
 
@@ -35,7 +35,7 @@ def is_free(host: str, port: int) -> bool:
 
 def _can_listen(family: socket.AddressFamily, address: tuple[object, ...]) -> bool:
     with closing(socket.socket(family, socket.SOCK_STREAM)) as probe:
-        # a server of ours that has just ended leaves connections in TIME_WAIT: they keep nobody from listening
+        # Connections that a stopped server left in TIME_WAIT do not prevent listening.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind(address)
@@ -46,37 +46,37 @@ def _can_listen(family: socket.AddressFamily, address: tuple[object, ...]) -> bo
 
 
 def claim(host: str, port: int) -> bool:
-    """Return whether this process may have servers listen there: nobody does, nor was it promised to anybody else.
+    """Reserve a port for this process. Return False if it is in use or reserved by another process.
 
-    Two networks that start at the same moment so do not both take a port on which neither listens yet. The promise ends
-    with this process.
+    This keeps two networks that start at the same moment from taking a port on which neither listens yet. The
+    reservation ends with this process.
 
     Raises:
-        FabricError: What was promised cannot be written down: see `private_directory`.
+        FabricError: The reservation cannot be recorded; see `private_directory`.
     """
-    with _promises() as promises:
-        holder, _ = promises.get(port, (os.getpid(), 0.0))
+    with _reservations() as reservations:
+        holder, _ = reservations.get(port, (os.getpid(), 0.0))
         if holder != os.getpid() or not is_free(host, port):
             return False
-        promises.setdefault(port, (holder, 0.0))
+        reservations.setdefault(port, (holder, 0.0))
     return True
 
 
 def free_ports(count: int) -> list[int]:
     """Return `count` different free ports of the loopback interface.
 
-    Nobody listens on them before the caller's servers do, so they are promised: no other process of this user is
-    given them as long as this one lives, and for a minute in any case.
+    The ports are reserved, because nothing listens on them until the caller's servers start. No other process of this
+    user gets them while this one runs, or for at least a minute.
 
     Raises:
-        OSError: There are not so many.
-        FabricError: What was promised cannot be written down: see `private_directory`.
+        OSError: Too few ports are free.
+        FabricError: The reservations cannot be recorded; see `private_directory`.
     """
     if not count:
         return []
     ports: list[int] = []
-    with _promises() as promises, ExitStack() as held:
-        others = {port for port, (pid, _) in promises.items() if pid != os.getpid()}
+    with _reservations() as reservations, ExitStack() as held:
+        others = {port for port, (pid, _) in reservations.items() if pid != os.getpid()}
         for port in random.SystemRandom().sample(_RANGE, len(_RANGE)):
             if len(ports) == count:
                 break
@@ -90,15 +90,15 @@ def free_ports(count: int) -> list[int]:
             ports.append(port)
         if len(ports) < count:
             raise OSError(f"{count} free ports were asked for and {len(ports)} found")
-        promises.update(dict.fromkeys(ports, (os.getpid(), time.time())))
+        reservations.update(dict.fromkeys(ports, (os.getpid(), time.time())))
     return ports
 
 
 def private_directory() -> Path:
-    """Return it, made if it was not there.
+    """Return this user's private directory under the system's temporary directory, creating it if necessary.
 
     Raises:
-        FabricError: What has its name is somebody else's, or open to others.
+        FabricError: The path is not a directory, belongs to another user, or is accessible to others.
     """
     path = Path(tempfile.gettempdir()) / f"fabric-fl-{os.getuid()}"
     path.mkdir(mode=0o700, exist_ok=True)
@@ -113,25 +113,27 @@ def private_directory() -> Path:
 
 
 @contextmanager
-def _promises() -> Iterator[dict[int, tuple[int, float]]]:
-    """Lend the list of ports that were promised, with process and time, to one caller at a time."""
+def _reservations() -> Iterator[dict[int, tuple[int, float]]]:
+    """Lock the reservations file and yield its (process id, time) by port. Changes are saved on exit."""
     with (private_directory() / "ports.json").open("a+") as file:
         portability.lock(file, wait=True)
         file.seek(0)
         written = file.read()
         try:
             records = json.loads(written)
-        except ValueError:  # its writer was killed, or nobody has written yet
+        except ValueError:  # the file is new, or its writer was killed
             records = []
-        promises = {port: (pid, at) for port, pid, at in records if time.time() - at < _PROMISED_S or _lives(pid)}
-        yield promises
+        reservations = {
+            port: (pid, at) for port, pid, at in records if time.time() - at < _PROMISED_S or _is_alive(pid)
+        }
+        yield reservations
         file.truncate(0)
-        json.dump([(port, pid, at) for port, (pid, at) in promises.items()], file)
+        json.dump([(port, pid, at) for port, (pid, at) in reservations.items()], file)
 
 
-def _lives(pid: int) -> bool:
+def _is_alive(pid: int) -> bool:
     try:
         os.kill(pid, 0)
-    except (ProcessLookupError, PermissionError):  # another user's: the number has been given again
+    except (ProcessLookupError, PermissionError):  # PermissionError: another user's process has reused the id
         return False
     return True

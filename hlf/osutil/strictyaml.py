@@ -21,10 +21,10 @@ class Field:
     """One node of the document, with the path that leads to it.
 
     Args:
-        node: As `yaml.compose` gives it.
-        path: The names that lead to it, joined by dots.
-        source: The file; nothing where the reader knows which one it is.
-        error_class: What a mistake raises.
+        node: The node, as `yaml.compose` returns it.
+        path: The dotted path of field names that leads to the node.
+        source: The file's name for error messages, or "" to omit it.
+        error_class: The exception class to raise for invalid content.
     """
 
     def __init__(self, node: yaml.Node, path: str, source: str, error_class: type[Exception]) -> None:
@@ -37,8 +37,8 @@ class Field:
         return self._error_class(self.remark(sentence))
 
     def remark(self, sentence: str) -> str:
-        """Return a sentence about this field that begins with its place."""
-        mark = self._node.start_mark  # what was JSON has none
+        """Return `sentence` prefixed with this field's file, line and path."""
+        mark = self._node.start_mark  # nodes from JSON have no mark
         source = f"{self._source}, line {mark.line + 1}" if mark else self._source
         return ": ".join(part for part in (source, self.path, sentence) if part)
 
@@ -50,7 +50,7 @@ class Field:
         for key, value in self._node.value:
             name = str(key.value) if isinstance(key, yaml.ScalarNode) else "?"
             field = self._inner(value, f"{self.path}.{name}" if self.path else name)
-            # the key's own line, even where its value stands further down
+            # Report errors at the key's line, even if its value starts further down.
             at = self._inner(key, field.path)
             if name not in required + optional:
                 raise at.error(f"unknown field; known are {', '.join(required + optional)}")
@@ -63,7 +63,7 @@ class Field:
         return fields
 
     def without(self, *names: str) -> Field:
-        """Return these fields but for some, which are read elsewhere."""
+        """Return this mapping without the given fields."""
         if not isinstance(self._node, yaml.MappingNode):
             return self
         left = [(key, value) for key, value in self._node.value if getattr(key, "value", None) not in names]
@@ -103,7 +103,7 @@ class Field:
         return self._is("null")
 
     def is_text(self, text: str) -> bool:
-        """Return whether this text stands there, and nothing else."""
+        """Return whether the node is a scalar with exactly this text."""
         return isinstance(self._node, yaml.ScalarNode) and self._node.value == text
 
     @property
@@ -115,7 +115,7 @@ class Field:
         return isinstance(self._node, yaml.MappingNode)
 
     def named(self, pattern: str, meaning: str) -> Iterator[tuple[str, Field]]:
-        """Yield what stands under names that are the document's own, not fields that are known before."""
+        """Yield the (key, value) pairs of a mapping whose keys the user chooses. Each key must match `pattern`."""
         if not isinstance(self._node, yaml.MappingNode):
             raise self.error("expected names with values")
         names: set[str] = set()
@@ -163,7 +163,7 @@ class Field:
         return self._scalar("str", "text or a whole number")
 
     def json(self) -> Any:
-        """Return the node as JSON has it: also true, false, null, and numbers with a point."""
+        """Return the node as JSON data. Unlike `plain`, this allows booleans, null and floats."""
         if isinstance(self._node, yaml.MappingNode):
             return {name: field.json() for name, field in self.named(r"[^\x00-\x1f]{1,200}", "a name")}
         if isinstance(self._node, yaml.SequenceNode):
@@ -240,7 +240,7 @@ def load_json(path: Path, error_class: type[Exception]) -> Field:
 
 
 def loads_json(text: str, path: str, error_class: type[Exception]) -> Field:
-    """Read JSON, whose errors name no line: programs write it, and its tabs are not valid YAML.
+    """Parse JSON with the JSON parser, because tabs are not valid YAML. Errors therefore have no line numbers.
 
     Raises:
         Exception: As `error_class`: it is not JSON.

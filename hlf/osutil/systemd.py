@@ -1,4 +1,4 @@
-"""Text of units with which systemd starts programs with the machine."""
+"""Generate systemd unit files that start Python programs at boot."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ if sys.platform != "win32":
 
 
 def unit(about: str, folder: Path, command: Sequence[str], *service: str, after: str = "network-online.target") -> str:
-    """Return the unit of a Python program that runs as the owner of a folder, in it.
+    """Return the unit file for a Python program that runs in `folder`, as the folder's owner.
 
     Args:
-        about: What it is, for people.
-        folder: An absolute path.
-        command: What follows the interpreter, such as `-m` and a module.
-        service: Further lines of the section Service.
-        after: Other units that begin before it.
+        about: The unit's description.
+        folder: The working directory, as an absolute path.
+        command: The interpreter's arguments, such as `-m` and a module.
+        service: Additional lines for the Service section.
+        after: The units that must start before this one.
 
     Raises:
-        ValueError: systemd cannot read the folder's name.
+        ValueError: The folder or the command contains a line break.
     """
     if any(character in "".join((str(folder), sys.executable, *command)) for character in "\r\n"):
         raise ValueError("systemd reads no path with a line break")
@@ -55,7 +55,7 @@ _LONGEST_NAME = 64
 
 
 def quoted(word: str) -> str:
-    """Return a word as systemd reads it between quotation marks."""
+    """Return a word quoted and escaped for a unit file."""
     escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")
     return f'"{escaped}"'
 

@@ -1,4 +1,4 @@
-"""Text files as people and their tools save them: UTF-8 with or without a byte order mark, or UTF-16."""
+"""Read text and PEM files in the encodings that editors save: UTF-8 with or without a byte order mark, or UTF-16."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 # Windows shells write the last two: `>` of PowerShell 5 gives UTF-16.
-_MARKS = ((codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le"), (codecs.BOM_UTF16_BE, "utf-16-be"))
+_BYTE_ORDER_MARKS = ((codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le"), (codecs.BOM_UTF16_BE, "utf-16-be"))
 
 
 def decode(content: bytes) -> str:
@@ -16,22 +16,22 @@ def decode(content: bytes) -> str:
     Raises:
         UnicodeDecodeError: It is neither UTF-8 nor marked as UTF-16.
     """
-    mark, encoding = _marked(content)
+    mark, encoding = _detect_encoding(content)
     return content[len(mark) :].decode(encoding)
 
 
 def changed(content: bytes, change: Callable[[str], str]) -> bytes:
-    """Return a file's bytes after a change of its text; mark, encoding and ends of lines stay.
+    """Apply `change` to a file's text and return the new bytes, keeping byte order mark, encoding and line endings.
 
     Raises:
         UnicodeDecodeError: As `decode`.
     """
-    mark, encoding = _marked(content)
+    mark, encoding = _detect_encoding(content)
     return mark + change(decode(content)).encode(encoding)
 
 
-def _marked(content: bytes) -> tuple[bytes, str]:
-    return next(((mark, encoding) for mark, encoding in _MARKS if content.startswith(mark)), (b"", "utf-8"))
+def _detect_encoding(content: bytes) -> tuple[bytes, str]:
+    return next(((mark, encoding) for mark, encoding in _BYTE_ORDER_MARKS if content.startswith(mark)), (b"", "utf-8"))
 
 
 def read_text(path: Path) -> str:
@@ -45,7 +45,7 @@ def read_text(path: Path) -> str:
 
 
 def read_pem(path: Path) -> bytes:
-    """Return the PEM in a file in the bytes that Fabric's programs take; what is not marked text stays as it is.
+    """Read a PEM file and normalise it with `as_pem`, so that Fabric's programs accept it.
 
     Raises:
         OSError: The file cannot be read.
@@ -54,8 +54,8 @@ def read_pem(path: Path) -> bytes:
 
 
 def as_pem(content: bytes) -> bytes:
-    """Return PEM without a byte order mark and in ASCII; what is not marked text stays as it is."""
-    if not content.startswith(tuple(mark for mark, _ in _MARKS)):
+    """Return PEM as ASCII without a byte order mark. Content that has no mark is returned unchanged."""
+    if not content.startswith(tuple(mark for mark, _ in _BYTE_ORDER_MARKS)):
         return content
     try:
         return decode(content).encode("ascii")

@@ -1,4 +1,4 @@
-"""What all web servers share: quiet, without web sockets, and with an end for requests that never come whole."""
+"""Shared uvicorn settings for all web servers: no access log, no WebSockets, and timeouts for slow clients."""
 
 from __future__ import annotations
 
@@ -10,32 +10,32 @@ from starlette.types import ASGIApp
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 _PATIENCE_S = 30.0
-"""How long a client may take to begin a request, and from when on it must keep sending one."""
+"""Interval in seconds at which a connection is checked for an idle client or a slow, unfinished request."""
 _SLOWEST = 10_000
-"""Bytes a second: a request that comes more slowly than that, and takes longer than patience, is ended."""
-_LAST_S = 1
-"""How long answers may go on after the server was told to end. Streams of events would never end."""
+"""Minimum upload rate in bytes per second. A request that stays slower for a whole interval is aborted."""
+_SHUTDOWN_GRACE_S = 1
+"""Seconds for which responses may continue after shutdown begins. Event streams would otherwise never end."""
 
 
 def configuration(app: ASGIApp, **options: Any) -> uvicorn.Config:
-    """Return the settings of a server, to which options such as the certificate are added."""
+    """Return the uvicorn configuration for an app. `options`, such as a TLS certificate, override the defaults."""
     common: dict[str, Any] = {
-        "http": _Patient,
+        "http": _TimeoutProtocol,
         "ws": "none",
         "lifespan": "off",
         "log_config": None,
         "access_log": False,
         "server_header": False,
         "proxy_headers": False,
-        "timeout_graceful_shutdown": _LAST_S + 2,
+        "timeout_graceful_shutdown": _SHUTDOWN_GRACE_S + 2,
     }
     return uvicorn.Config(app, **(common | options))
 
 
-class _Patient(H11Protocol):
-    """A connection that ends when its client does not finish a request, for which uvicorn would wait for ever.
+class _TimeoutProtocol(H11Protocol):
+    """An HTTP connection that is aborted if its client does not finish a request. Uvicorn would wait for ever.
 
-    An answer may take as long as it likes: events of a page, a large model.
+    Responses have no time limit, because event streams and large models can take long.
     """
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
@@ -58,15 +58,15 @@ class _Patient(H11Protocol):
 
     def shutdown(self) -> None:
         super().shutdown()
-        self.loop.call_later(_LAST_S, self.transport.abort)
+        self.loop.call_later(_SHUTDOWN_GRACE_S, self.transport.abort)
 
     @property
     def _is_silent(self) -> bool:
         return self.cycle is None or self.cycle.response_complete
 
     def _make_room(self) -> None:
-        """End the connection that has waited longest for its client, so that idle ones cannot keep people out."""
-        others = (other for other in self.connections if isinstance(other, _Patient) and other is not self)
+        """Abort the connection that has waited longest for its client, so that idle ones cannot fill all slots."""
+        others = (other for other in self.connections if isinstance(other, _TimeoutProtocol) and other is not self)
         waiting = [other for other in others if other._is_silent or other.cycle.more_body]
         if waiting:
             oldest = min(waiting, key=lambda other: other._heard)
@@ -74,7 +74,7 @@ class _Patient(H11Protocol):
             oldest.transport.abort()
 
     def _look(self) -> None:
-        """End the connection when its client has not gone on since the last look."""
+        """Abort the connection if its client has made too little progress since the last check."""
         silent = self._is_silent
         unfinished = silent or self.cycle.more_body
         slow = silent or (self._received < _PATIENCE_S * _SLOWEST and not self.flow.read_paused)

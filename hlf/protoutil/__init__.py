@@ -1,6 +1,6 @@
-"""Fabric's messages, put together and taken apart: pure functions, nothing that sends or decides.
+"""Build and parse Fabric's protobuf messages. Nothing here uses the network or validates policies.
 
-``headers`` → ``proposals`` → ``transactions`` → ``blocks``, as one grows out of the other; ``unmarshal`` reads.
+Each module builds on the one before: ``headers`` → ``proposals`` → ``transactions`` → ``blocks``. ``unmarshal`` parses.
 """
 
 from hlf.protoutil.blocks import (

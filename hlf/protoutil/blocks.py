@@ -1,4 +1,4 @@
-"""Blocks: the hash chain, and the five slots of metadata."""
+"""Build, hash and sign Fabric blocks, and read their five metadata slots."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ NONCE_BYTES = 24
 
 
 class Signer(Protocol):
-    """Whoever signs: a `SigningIdentity`, or a caller's own key store behind the same two methods."""
+    """The interface of a signer: a `SigningIdentity`, or a caller's own key store with the same two methods."""
 
     def serialize(self) -> bytes: ...
 

@@ -20,7 +20,7 @@ from hlf.protoutil.headers import (
 )
 from hlf.protoutil.unmarshal import MalformedMessage, unmarshal
 
-_REMEMBERED, _REMEMBERED_BYTES = 16, 65_536
+_CACHE_SIZE, _MAX_CACHED_BYTES = 16, 65_536
 
 
 def create_chaincode_proposal(
@@ -96,7 +96,7 @@ def proposal_hash(channel_header_bytes: bytes, signature_header_bytes: bytes, pa
 
 
 def transaction_proposal_hash(channel_header_bytes: bytes, signature_header_bytes: bytes, payload: bytes) -> bytes:
-    """Return the same hash as a committer computes it: over the transaction's payload bytes as they stand."""
+    """Return the proposal hash as a committer computes it, over the transaction's unmodified payload bytes."""
     return hashlib.sha256(channel_header_bytes + signature_header_bytes + payload).digest()
 
 
@@ -107,7 +107,7 @@ def proposal_response_payload(
     events: bytes,
     chaincode_id: chaincode_pb2.ChaincodeID,
 ) -> bytes:
-    """Return the ``ProposalResponsePayload`` that all endorsers must produce alike."""
+    """Return the serialised ``ProposalResponsePayload``, which must be identical for all endorsers."""
     action = proposal_pb2.ChaincodeAction(results=results, events=events, response=response, chaincode_id=chaincode_id)
     payload = proposal_response_pb2.ProposalResponsePayload(proposal_hash=hash_, extension=action.SerializeToString())
     serialized: bytes = payload.SerializeToString()
@@ -158,12 +158,12 @@ class UnpackedProposal:
 
 
 def unpack_proposal(proposal_bytes: bytes) -> UnpackedProposal:
-    """Parse a proposal all the way down; judge nothing but that its parts are there.
+    """Parse all layers of a proposal. Only their presence is checked, not signatures or permissions.
 
     Raises:
         MalformedMessage: A layer cannot be parsed or is missing.
     """
-    return _remembered(proposal_bytes) if len(proposal_bytes) <= _REMEMBERED_BYTES else _unpack(proposal_bytes)
+    return _unpack_cached(proposal_bytes) if len(proposal_bytes) <= _MAX_CACHED_BYTES else _unpack(proposal_bytes)
 
 
 def _unpack(proposal_bytes: bytes) -> UnpackedProposal:
@@ -193,4 +193,4 @@ def _unpack(proposal_bytes: bytes) -> UnpackedProposal:
 
 
 # A gateway and each endorser of its process unpack the same proposal, one after the other.
-_remembered = lru_cache(_REMEMBERED)(_unpack)
+_unpack_cached = lru_cache(_CACHE_SIZE)(_unpack)

@@ -15,7 +15,7 @@ from hlf.protoutil.proposals import strip_transient
 from hlf.protoutil.unmarshal import MalformedMessage, unmarshal
 
 MAX_BLOCK = 2**64 - 1
-"""As the stop of a seek: for ever."""
+"""The stop position that makes a block request continue indefinitely."""
 
 
 class EndorsementMismatch(ValueError):  # noqa: N818 -- Fabric's own words for it
@@ -27,7 +27,7 @@ def create_tx(
 ) -> common_pb2.Envelope:
     """Assemble the unsigned transaction of a proposal and its endorsements.
 
-    The proposal's header bytes are used as they stand: endorsers hashed them, and another encoder's may differ.
+    The proposal's header bytes are reused unchanged: endorsers hashed them, and re-encoding could alter them.
 
     Raises:
         EndorsementMismatch: A response failed, payloads differ, or nobody endorsed.
@@ -104,7 +104,7 @@ def seek_envelope(
     *,
     fail_if_not_ready: bool = False,
 ) -> common_pb2.Envelope:
-    """Return a signed request for blocks; from the newest for ever unless told otherwise."""
+    """Return a signed request for blocks, by default from the newest block onwards with no end."""
     behavior = ab_pb2.SeekInfo.FAIL_IF_NOT_READY if fail_if_not_ready else ab_pb2.SeekInfo.BLOCK_UNTIL_READY
     seek = ab_pb2.SeekInfo(start=start or seek_newest(), stop=stop or seek_specified(MAX_BLOCK), behavior=behavior)
     return create_signed_envelope(common_pb2.DELIVER_SEEK_INFO, channel_id, signer, seek)

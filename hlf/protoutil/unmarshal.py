@@ -1,4 +1,4 @@
-"""Reading messages that others wrote: every failure is one error that names the message."""
+"""Parse untrusted protobuf messages, raising `MalformedMessage` with the message type on any failure."""
 
 from __future__ import annotations
 

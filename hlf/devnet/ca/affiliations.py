@@ -1,4 +1,4 @@
-"""Affiliations: the dotted tree of departments that identities and registrars belong to."""
+"""Fabric CA's affiliation endpoints. Affiliations form a dotted tree of departments to which identities belong."""
 
 from __future__ import annotations
 
@@ -26,21 +26,21 @@ _AFFILIATION_CHANGED = 3
 
 def list_affiliations(ca: FabricCA, request: Request) -> dict[str, Any]:
     """Answer with the tree below the caller's affiliation."""
-    caller = _manager(ca, request)
+    caller = _authenticate_manager(ca, request)
     return _tree(ca, ca.registry.affiliations(caller.affiliation), caller.affiliation)
 
 
 def get_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
     """Answer with the tree below one affiliation."""
-    _existing(ca, request, _manager(ca, request))
+    _require_existing(ca, request, _authenticate_manager(ca, request))
     return _tree(ca, ca.registry.affiliations(request.name), request.name)
 
 
 def add_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Add an affiliation; with ``force``, the missing ones above it too."""
-    caller = _manager(ca, request)
+    """Add an affiliation. With ``force``, also add its missing ancestors."""
+    caller = _authenticate_manager(ca, request)
     request.require_body()
-    name = _valid(request.text("name"), ADD_AFFILIATION)
+    name = _require_valid_name(request.text("name"), ADD_AFFILIATION)
     if ca.registry.has_affiliation(name):
         raise RequestRefused(409, ADD_AFFILIATION, "Affiliation already exists")
     permissions.require_affiliation(caller, name)
@@ -54,13 +54,13 @@ def add_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def modify_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Rename an affiliation with all below it; with ``force``, where identities belong to them too."""
-    caller = _manager(ca, request)
+    """Rename an affiliation and its descendants. If any of them has identities, ``force`` is required."""
+    caller = _authenticate_manager(ca, request)
     request.require_body()
-    new = _valid(request.text("name"), MODIFY_AFFILIATION)
+    new = _require_valid_name(request.text("name"), MODIFY_AFFILIATION)
     permissions.require_affiliation(caller, new)
     with ca.registry.transaction():
-        old = _existing(ca, request, caller)
+        old = _require_existing(ca, request, caller)
         if ca.registry.has_affiliation(new):
             raise RequestRefused(400, MODIFY_AFFILIATION, f"Affiliation '{new}' already exists")
         names, identities = ca.registry.affiliations(old), ca.registry.identities_below(old)
@@ -76,20 +76,20 @@ def modify_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
         renamed = {name: new + name[len(old) :] for name in names}
         ca.registry.remove_affiliations(names)
         ca.registry.add_affiliations(renamed.values())
-        moved = [_moved(identity, new + identity.affiliation[len(old) :]) for identity in identities]
+        moved = [_with_affiliation(identity, new + identity.affiliation[len(old) :]) for identity in identities]
         for identity in moved:
             ca.registry.put_identity(identity)
     return _tree(ca, sorted(renamed.values()), new, moved)
 
 
 def remove_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Remove an affiliation; with ``force``, all below it and their identities, whose certificates it revokes."""
-    caller = _manager(ca, request)
+    """Remove an affiliation. With ``force``, also remove its descendants and identities, and revoke certificates."""
+    caller = _authenticate_manager(ca, request)
     if caller.affiliation == request.name:
         raise not_authorized("the caller belongs to the affiliation")
     revoked = []
     with ca.registry.transaction():
-        name = _existing(ca, request, caller)
+        name = _require_existing(ca, request, caller)
         names, identities = ca.registry.affiliations(name), ca.registry.identities_below(name)
         if identities:
             _require_registrar(caller)
@@ -104,14 +104,14 @@ def remove_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
     return _tree(ca, names, name, identities)
 
 
-def _manager(ca: FabricCA, request: Request) -> Registered:
+def _authenticate_manager(ca: FabricCA, request: Request) -> Registered:
     caller = ca.authenticate_token(request).identity
     ca.check_name(request)
     permissions.require(caller, attributes.AFFILIATION_MANAGER)
     return caller
 
 
-def _existing(ca: FabricCA, request: Request, caller: Registered) -> str:
+def _require_existing(ca: FabricCA, request: Request, caller: Registered) -> str:
     permissions.require_affiliation(caller, request.name)
     if not ca.registry.has_affiliation(request.name):
         raise RequestRefused(404, NOT_FOUND, f"Failed to get affiliation: no affiliation '{request.name}'")
@@ -123,13 +123,13 @@ def _require_registrar(caller: Registered) -> None:
         raise not_authorized("the affiliation has identities, but the caller is not a registrar")
 
 
-def _valid(name: str, code: int) -> str:
+def _require_valid_name(name: str, code: int) -> str:
     if not name or any(not part or part != part.strip() for part in name.split(".")):
         raise RequestRefused(400, code, f"'{name}' is not an affiliation")
     return name
 
 
-def _moved(identity: Registered, affiliation: str) -> Registered:
+def _with_affiliation(identity: Registered, affiliation: str) -> Registered:
     fixed = attributes.Attribute(attributes.AFFILIATION, affiliation, ecert=True)
     return replace(identity, affiliation=affiliation, attributes=attributes.merge(identity.attributes, [fixed]))
 

@@ -26,7 +26,7 @@ Handler = Callable[[FabricCA, Request], dict[str, Any]]
 
 
 def cainfo(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Answer with the CA's name, certificate chain and version, to anybody."""
+    """Return the CA's name, certificate chain and version. No authentication is needed."""
     ca.check_name(request)
     return {**ca.info()}
 
@@ -73,7 +73,7 @@ async def _not_found(http: HTTPRequest, _: Exception) -> Response:
 
 
 class _Endpoint:
-    """One path. An object rather than a function, so that it sees every method and refuses in Fabric CA's form."""
+    """The ASGI app for one path. Unlike a function, it gets every method, and can reject one in Fabric CA's format."""
 
     def __init__(self, ca: FabricCA, methods: Mapping[str, tuple[Handler, int]]) -> None:
         self._ca = ca

@@ -32,17 +32,17 @@ class Attribute:
 
 
 class AttributeRefused(ValueError):  # noqa: N818 -- what happened
-    """An attribute that this registrar may not give."""
+    """A registrar may not assign an attribute, or a required attribute is missing."""
 
 
 def registrar_attributes() -> tuple[Attribute, ...]:
-    """Return what a CA's first registrar has: everything."""
+    """Return the attributes of a CA's first registrar, which grant every permission."""
     lists = [Attribute(name, "*") for name in sorted(_LISTS)]
     return (*lists, *(Attribute(name, "true") for name in sorted(_BOOLEANS)))
 
 
 def standard_attributes(identity: str, kind: str, affiliation: str) -> tuple[Attribute, ...]:
-    """Return those that every registered identity carries in its certificate."""
+    """Return the attributes that every registered identity has in its certificate."""
     values = {ENROLLMENT_ID: identity, TYPE: kind, AFFILIATION: affiliation}
     return tuple(Attribute(name, value, ecert=True) for name, value in values.items())
 
@@ -73,14 +73,14 @@ def for_certificate(
     """Choose what goes into a certificate's attribute extension.
 
     Args:
-        attributes: All that the identity has.
-        requests: Names with whether each may be missing; None for those marked ``ecert``.
+        attributes: All attributes of the identity.
+        requests: Pairs of attribute name and whether it is optional. None selects the attributes marked ``ecert``.
 
     Returns:
         Values by name, or None for no extension at all.
 
     Raises:
-        AttributeRefused: One that may not be missing is.
+        AttributeRefused: A required attribute is missing.
     """
     if requests is None:
         chosen = {attribute.name: attribute.value for attribute in attributes if attribute.ecert}
@@ -98,12 +98,12 @@ def check_registration(
     """Check that a registrar may give all the requested attributes.
 
     Args:
-        requested: What it wants to give.
-        registrar: Its own attributes.
-        existing: What the identity already has; None for a new one.
+        requested: The attributes to assign.
+        registrar: The registrar's own attributes.
+        existing: The identity's current attributes. None for a new identity.
 
     Raises:
-        AttributeRefused: It may not.
+        AttributeRefused: The registrar may not assign one of the attributes.
     """
     allowed = split(registrar.get(REGISTRAR_ATTRIBUTES, ""))
     for attribute in requested:

@@ -56,7 +56,7 @@ class CertificateAuthority:
         return cls(certificate, key)
 
     def save(self, folder: Path) -> None:
-        """Write ``cert.pem`` and ``key.pem``, the key readable by its owner alone."""
+        """Write ``cert.pem`` and ``key.pem``. Only the owner can read the key."""
         write_private(folder / "key.pem", private_key_pem(self.private_key))
         (folder / "cert.pem").write_bytes(self.certificate_pem)
 
@@ -78,11 +78,11 @@ class CertificateAuthority:
         """Sign an end entity's certificate.
 
         Args:
-            public_key: The subject's.
-            subject: Who it is; `subject_name` makes one.
-            attributes: For Fabric CA's attribute extension, which is left out when None.
+            public_key: The subject's public key.
+            subject: The subject's name; see `subject_name`.
+            attributes: Content of Fabric CA's attribute extension. None omits the extension.
             hosts: Subject alternative names: IP addresses and DNS names.
-            tls: For a TLS server or client rather than an MSP identity.
+            tls: Whether the certificate is for a TLS server or client rather than an MSP identity.
             not_before: Five minutes ago unless given; never before the authority's own start.
             not_after: In ten years unless given; never after the authority's own end.
         """
@@ -130,7 +130,7 @@ class CertificateAuthority:
 
 
 def subject_name(common_name: str, units: Sequence[str], organization: str | None = None) -> x509.Name:
-    """Return a subject: organisation where given, then the organisational units, then the common name."""
+    """Return a subject name: the organisation if given, then the organisational units, then the common name."""
     attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, organization)] if organization else []
     attributes += [x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, unit) for unit in units]
     return x509.Name([*attributes, x509.NameAttribute(NameOID.COMMON_NAME, common_name)])

@@ -1,4 +1,4 @@
-"""Issued certificates: list, revoke, and the list of those revoked."""
+"""Fabric CA's endpoints for listing and revoking certificates, and for generating a revocation list (CRL)."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def revoke(ca: FabricCA, request: Request) -> dict[str, Any]:
     caller = ca.authenticate_token(request)
     ca.check_name(request)
     reason = _REASONS.get(request.text("reason").lower(), 0)
-    serial, aki, id_ = _hex(request.text("serial")), _hex(request.text("aki")), request.text("id")
+    serial, aki, id_ = _normalise_hex(request.text("serial")), _normalise_hex(request.text("aki")), request.text("id")
     if serial and aki:
         revoked = _revoke_one(ca, caller, serial, aki, id_, reason)
     elif id_:
@@ -82,7 +82,9 @@ def generate_crl(ca: FabricCA, request: Request) -> dict[str, Any]:
     caller = ca.authenticate_token(request).identity
     ca.check_name(request)
     permissions.require(caller, attributes.GEN_CRL)
-    limits = {key: _time(request, key) for key in ("revokedafter", "revokedbefore", "expireafter", "expirebefore")}
+    limits = {
+        key: _parse_body_time(request, key) for key in ("revokedafter", "revokedbefore", "expireafter", "expirebefore")
+    }
     for kind, code in (("revoked", INVALID_REVOKED_AFTER), ("expire", INVALID_EXPIRED_AFTER)):
         before = limits[f"{kind}before"]
         if before and limits[f"{kind}after"] > before:
@@ -117,7 +119,7 @@ def _revoke_one(ca: FabricCA, caller: Caller, serial: str, aki: str, owner: str,
             raise RequestRefused(404, ALREADY_REVOKED, f"{which} was already revoked")
         if owner and owner != certificate.id:
             raise RequestRefused(400, WRONG_OWNER, f"{which} is not owned by {owner}")
-        if (serial, aki) != _own(caller):
+        if (serial, aki) != _caller_serial_and_aki(caller):
             _require_manager(ca, caller, certificate.id)
         ca.registry.revoke([certificate], reason)
     return [certificate]
@@ -144,7 +146,7 @@ def _require_manager(ca: FabricCA, caller: Caller, id_: str) -> None:
     permissions.require_manager_of(caller.identity, identity)
 
 
-def _own(caller: Caller) -> tuple[str, str] | None:
+def _caller_serial_and_aki(caller: Caller) -> tuple[str, str] | None:
     if caller.certificate is None:
         return None
     return serial_hex(caller.certificate.serial_number), authority_key_hex(caller.certificate)
@@ -154,7 +156,7 @@ def _encode_crl(ca: FabricCA, chosen: list[Issued] | None = None) -> str:
     return base64.b64encode(ca.crl(chosen).public_bytes(Encoding.PEM)).decode()
 
 
-def _hex(value: str) -> str:
+def _normalise_hex(value: str) -> str:
     return value.lower().lstrip("0").replace(":", "")
 
 
@@ -162,7 +164,9 @@ def _filters(request: Request) -> list[tuple[str, object]]:
     conditions: list[tuple[str, object]] = []
     if request.query.get("id"):
         conditions.append(("id = ?", request.query["id"]))
-    conditions += [(f"{key} = ?", _hex(request.query[key])) for key in ("serial", "aki") if request.query.get(key)]
+    conditions += [
+        (f"{key} = ?", _normalise_hex(request.query[key])) for key in ("serial", "aki") if request.query.get(key)
+    ]
     for column, word in (("expires", "expired"), ("revoked", "revoked")):
         start, end = (request.query.get(f"{word}_{edge}") for edge in ("start", "end"))
         if request.flag(f"not{word}"):
@@ -171,12 +175,12 @@ def _filters(request: Request) -> list[tuple[str, object]]:
                 raise RequestRefused(400, GETTING_CERTIFICATE, message)
             now = datetime.datetime.now(datetime.UTC).timestamp()
             conditions.append(("revoked IS ?", None) if word == "revoked" else ("expires >= ?", now))
-        conditions += [(f"{column} >= ?", _moment(start))] if start else []
-        conditions += [(f"{column} <= ?", _moment(end))] if end else []
+        conditions += [(f"{column} >= ?", _parse_query_time(start))] if start else []
+        conditions += [(f"{column} <= ?", _parse_query_time(end))] if end else []
     return conditions
 
 
-def _moment(text: str) -> float:
+def _parse_query_time(text: str) -> float:
     """Read a query's time: RFC 3339, a date, or a distance from now such as ``-30d``."""
     relative = _DURATION.fullmatch(text.lower())
     now = datetime.datetime.now(datetime.UTC)
@@ -190,8 +194,8 @@ def _moment(text: str) -> float:
         raise RequestRefused(400, GETTING_CERTIFICATE, f"Invalid Request: {error}") from error
 
 
-def _time(request: Request, key: str) -> float:
-    """Read a body's time in RFC 3339, which has a zone; 0 where it is absent or Go's zero time."""
+def _parse_body_time(request: Request, key: str) -> float:
+    """Parse a body's RFC 3339 time, which must have a zone. Return 0 if it is absent or Go's zero time."""
     text = request.text(key)
     if not text:
         return 0.0

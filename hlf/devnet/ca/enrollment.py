@@ -1,4 +1,4 @@
-"""Enrol and re-enrol: a certificate signing request becomes a certificate."""
+"""Fabric CA's enrol and re-enrol endpoints, which issue a certificate for a certificate signing request (CSR)."""
 
 from __future__ import annotations
 
@@ -27,25 +27,25 @@ from hlf.devnet.ca.request import Request
 from hlf.identity import CERTIFICATE_ERRORS
 
 LIFETIME = datetime.timedelta(days=365)
-_COPIED = (
+_COPIED_SUBJECT_FIELDS = (
     NameOID.COUNTRY_NAME,
     NameOID.STATE_OR_PROVINCE_NAME,
     NameOID.LOCALITY_NAME,
     NameOID.ORGANIZATION_NAME,
 )
-_LONGEST = {NameOID.COUNTRY_NAME: 2, NameOID.STATE_OR_PROVINCE_NAME: 128, NameOID.LOCALITY_NAME: 128}
+_MAX_FIELD_LENGTHS = {NameOID.COUNTRY_NAME: 2, NameOID.STATE_OR_PROVINCE_NAME: 128, NameOID.LOCALITY_NAME: 128}
 _CURVES = (ec.SECP256R1, ec.SECP384R1)
 
 
 def enroll(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Issue a certificate to whoever knows the secret, as often as the registration allows."""
+    """Issue a certificate to a caller with the enrolment secret, as often as the registration allows."""
     ca.check_name(request)
     caller = ca.authenticate_secret(request)
     certificate = _sign(ca, request, caller.identity)
     with ca.registry.transaction():
         ca.count_enrollment(caller.identity)
         ca.registry.add_certificate(caller.identity.id, certificate)
-    return _answer(ca, request, certificate)
+    return _enrollment_response(ca, request, certificate)
 
 
 def reenroll(ca: FabricCA, request: Request) -> dict[str, Any]:
@@ -54,14 +54,14 @@ def reenroll(ca: FabricCA, request: Request) -> dict[str, Any]:
     caller = ca.authenticate_token(request)
     certificate = _sign(ca, request, caller.identity)
     ca.registry.add_certificate(caller.identity.id, certificate)
-    return _answer(ca, request, certificate)
+    return _enrollment_response(ca, request, certificate)
 
 
-def _answer(ca: FabricCA, request: Request, certificate: x509.Certificate) -> dict[str, Any]:
+def _enrollment_response(ca: FabricCA, request: Request, certificate: x509.Certificate) -> dict[str, Any]:
     tls = request.text("profile") == "tls"
     return {
         "Cert": base64.b64encode(certificate_pem(certificate)).decode(),
-        # Whose chain the client stores as the certificate's root.
+        # The client stores this chain as the certificate's root.
         "ServerInfo": ca.info(ca.tls_authority if tls else ca.authority),
     }
 
@@ -120,10 +120,10 @@ def _attribute_requests(request: Request) -> list[tuple[str, bool]] | None:
 
 
 def _subject(requested: x509.Name, identity: Registered) -> x509.Name:
-    """Keep country, state, locality and organisation; the units say type and affiliation, whatever was asked for."""
-    kept = [name for oid in _COPIED for name in requested.get_attributes_for_oid(oid)]
+    """Build the subject: country, state, locality and organisation from the CSR; OUs from type and affiliation."""
+    kept = [name for oid in _COPIED_SUBJECT_FIELDS for name in requested.get_attributes_for_oid(oid)]
     for name in kept:
-        if isinstance(name.value, bytes) or len(name.value) > _LONGEST.get(name.oid, 64):
+        if isinstance(name.value, bytes) or len(name.value) > _MAX_FIELD_LENGTHS.get(name.oid, 64):
             raise ValueError(f"{name.oid.dotted_string} of the subject is longer than its field allows")
     units = [identity.type, *identity.affiliation.split(".")]
     kept += [x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, unit) for unit in units if unit]

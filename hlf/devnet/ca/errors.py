@@ -1,6 +1,6 @@
-"""Refusals in Fabric CA's words: HTTP status, numeric code, message.
+"""Error responses in Fabric CA's format: HTTP status, numeric code and message.
 
-Why a caller was not let in is logged here and not told to it, as Fabric CA does.
+As in Fabric CA, the reason for an authentication or authorisation failure is logged but not sent to the caller.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""One organisation's Fabric CA: its keys, its registry, and who may come in."""
+"""The core of devnet's Fabric CA: one organisation's signing keys, registry, authentication and revocation list."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from hlf.devnet.ca.token import InvalidToken, verify_token
 from hlf.identity import CERTIFICATE_ERRORS, Identity
 
 VERSION = "1.5.21"
-"""Whose REST API this is: clients show it."""
+"""The Fabric CA version whose REST API is implemented. Clients display it."""
 
 _MAX_FAILURES = 10
 _AFFILIATIONS = ("org1", "org1.department1", "org1.department2", "org2", "org2.department1")
@@ -35,7 +35,7 @@ _AFFILIATIONS = ("org1", "org1.department1", "org1.department2", "org2", "org2.d
 
 @dataclass(frozen=True)
 class Caller:
-    """Who proved what: an identity, and (with a token) the certificate it used."""
+    """An authenticated caller: its identity and, with token authentication, the certificate that it used."""
 
     identity: Registered
     certificate: x509.Certificate | None = None
@@ -49,9 +49,9 @@ class FabricCA:
 
     Args:
         name: The CA's name, by which requests may address it.
-        authority: Signs members' certificates and revocation lists.
-        tls_authority: Signs certificates of the profile ``tls``.
-        registry: Where it remembers.
+        authority: The CA that signs members' certificates and revocation lists.
+        tls_authority: The CA that signs certificates of the profile ``tls``.
+        registry: The database of identities, affiliations and certificates.
     """
 
     def __init__(
@@ -74,7 +74,7 @@ class FabricCA:
             self.registry.put_identity(Registered(identity, "client", "", given, max_enrollments=-1), secret)
 
     def adopt(self, identity: Identity) -> None:
-        """Make known an identity whose certificate this authority issued by other means.
+        """Register an identity whose certificate this authority issued outside the REST API.
 
         It has no secret: it can re-enrol with its certificate, and be revoked.
         """
@@ -128,9 +128,9 @@ class FabricCA:
             raise RequestRefused(404, CA_NOT_FOUND, f"CA '{name}' does not exist")
 
     def authenticate_secret(self, request: Request) -> Caller:
-        """Check enrolment id and secret; count wrong ones, and refuse everybody after ten."""
+        """Check enrolment id and secret. After ten wrong secrets in a row, the identity is locked."""
         self._require_authorization(request)
-        id_, secret = _basic(request.authorization)
+        id_, secret = _parse_basic_auth(request.authorization)
         self._unlocked(id_)
         matches = self.registry.secret_matches(id_, secret)  # slow on purpose, so outside of the transaction
         with self.registry.transaction():
@@ -203,7 +203,7 @@ def _check_enrollments(identity: Registered) -> None:
         raise not_authenticated(f"{identity.id!r} has used up its {identity.max_enrollments} enrolments")
 
 
-def _basic(header: str) -> tuple[str, str]:
+def _parse_basic_auth(header: str) -> tuple[str, str]:
     scheme, _, encoded = header.partition(" ")
     try:
         user, separator, password = base64.b64decode(encoded, validate=True).decode().partition(":")

@@ -1,4 +1,4 @@
-"""Registered identities: register, list, read, change, remove."""
+"""Fabric CA's identity endpoints: register, list, read, modify and remove identities."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def register(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def add_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Register an identity; answer with all of it."""
+    """Register an identity, and return its full description with the secret."""
     ca.check_name(request)
     caller = ca.authenticate_token(request).identity
     request.require_body()
@@ -58,13 +58,13 @@ def list_identities(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def get_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
-    _, identity = _managed(ca, request)
+    _, identity = _caller_and_managed_identity(ca, request)
     return {**describe(identity), "caname": ca.name}
 
 
 def modify_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
     """Change what the request names, and leave the rest."""
-    caller, identity = _managed(ca, request)
+    caller, identity = _caller_and_managed_identity(ca, request)
     request.require_body()
     requested = _attributes(request)
     affiliation, kind, secret = request.text("affiliation"), request.text("type"), request.text("secret")
@@ -86,7 +86,7 @@ def modify_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
         _check_attributes(requested, caller, identity)
         changed = replace(changed, attributes=attributes.merge(changed.attributes, requested))
     if request.integer("max_enrollments"):
-        # Zero cannot be told from absent in Go, so the protocol writes -2 for it.
+        # Go cannot distinguish zero from absent, so the protocol sends -2 for zero.
         wanted = request.integer("max_enrollments")
         changed = replace(changed, max_enrollments=0 if wanted == -2 else wanted)
     if secret:
@@ -97,7 +97,7 @@ def modify_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 def remove_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
     """Remove an identity and revoke its certificates."""
-    caller, identity = _managed(ca, request)
+    caller, identity = _caller_and_managed_identity(ca, request)
     if caller.id == identity.id and not request.flag("force"):
         raise RequestRefused(403, REMOVE_IDENTITY, "Need to use 'force' option to delete your own identity")
     with ca.registry.transaction():
@@ -119,8 +119,8 @@ def describe(identity: Registered) -> dict[str, Any]:
     }
 
 
-def _managed(ca: FabricCA, request: Request) -> tuple[Registered, Registered]:
-    """Return the caller and the identity in the path, once it is sure that the one may manage the other."""
+def _caller_and_managed_identity(ca: FabricCA, request: Request) -> tuple[Registered, Registered]:
+    """Return the caller and the identity named in the path, after checking that the caller may manage it."""
     ca.check_name(request)
     caller = ca.authenticate_token(request).identity
     identity = ca.registry.identity(request.name)

@@ -1,4 +1,4 @@
-"""What a caller may do to whom: by its registrar roles, its attributes and its affiliation."""
+"""Authorisation checks of devnet's CA, based on a caller's registrar roles, attributes and affiliation."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def require(caller: Registered, attribute: str) -> None:
 
 
 def contains(caller: Registered, affiliation: str) -> bool:
-    """Tell whether an affiliation is the caller's or lies below it."""
+    """Return whether an affiliation is the caller's own or one of its descendants."""
     own = caller.affiliation
     return not own or affiliation == own or affiliation.startswith(own + ".")
 
@@ -34,7 +34,7 @@ def may_act_on_type(caller: Registered, kind: str) -> bool:
 
 
 def require_manager_of(caller: Registered, identity: Registered) -> None:
-    """Refuse a caller who is not the registrar of such identities."""
+    """Check that the caller is a registrar for the identity's affiliation and type."""
     require_affiliation(caller, identity.affiliation)
     require_type(caller, identity.type)
 

@@ -1,4 +1,4 @@
-"""What a certificate authority remembers: identities, affiliations, certificates. SQLite, one writer."""
+"""The SQLite database of a certificate authority: identities, affiliations and issued certificates."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ class Registered:
 
     Attributes:
         id: Its enrolment id, the common name of its certificates.
-        type: client, peer, orderer, admin or whatever the registrar said; becomes the first OU.
+        type: client, peer, orderer, admin or any type that the registrar chose. It becomes the first OU.
         affiliation: Dotted path, empty for the root.
-        attributes: What it has.
-        max_enrollments: How often its secret works; -1 for always.
-        state: How often it has, or `REVOKED`.
-        failures: Wrong secrets since the last right one.
+        attributes: The identity's attributes.
+        max_enrollments: Number of times that the secret can be used; -1 for no limit.
+        state: Number of enrolments so far, or `REVOKED`.
+        failures: Number of wrong secrets since the last correct one.
     """
 
     id: str
@@ -120,7 +120,7 @@ class Registry:
         return self.identities("WHERE affiliation = ? OR substr(affiliation, 1, ?) = ?", _below(affiliation))
 
     def put_identity(self, identity: Registered, secret: str | None = None) -> None:
-        """Write an identity; without a secret it keeps the one that it has, or has none."""
+        """Insert or update an identity. Without `secret`, an existing secret is kept."""
         salt = secrets.token_bytes(16)
         values = {
             **asdict(identity),

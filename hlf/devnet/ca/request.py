@@ -1,4 +1,4 @@
-"""A request as the handlers see it: already read, not yet believed."""
+"""A request to devnet's CA, with type-checked access to its untrusted JSON body and query parameters."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ class Request:
     Attributes:
         method: GET, POST, PUT, DELETE or HEAD.
         uri: Path and query exactly as sent: tokens sign it.
-        authorization: The header's value, empty where there is none.
-        body: As sent.
+        authorization: The Authorization header's value, or "" if there is none.
+        body: The body's bytes, exactly as sent.
         query: Decoded parameters.
-        name: What the path names: an identity or an affiliation.
+        name: The identity or affiliation named in the path.
     """
 
     method: str
@@ -40,7 +40,7 @@ class Request:
         """The body's JSON object, its keys in lower case because Go's decoder ignores case.
 
         Raises:
-            RequestRefused: The body is something else.
+            RequestRefused: The body is not a JSON object.
         """
         if not self.body:
             return {}
@@ -53,7 +53,7 @@ class Request:
         return {str(key).lower(): each for key, each in value.items() if each is not None}
 
     def require_body(self) -> None:
-        """Raise the refusal of an empty body where there has to be one."""
+        """Raise `RequestRefused` if the body is empty."""
         if not self.body:
             raise RequestRefused(400, EMPTY_BODY, "Empty request body")
 
@@ -70,7 +70,7 @@ class Request:
         return self._field(key, bool, False)
 
     def objects(self, key: str) -> list[dict[str, Any]] | None:
-        """Return a list of objects, or None where the body has no such key."""
+        """Return a list of objects, or None if the body has no such key."""
         if key not in self.fields:
             return None
         values: list[Any] = self._field(key, list, [])

@@ -23,7 +23,7 @@ class CAServer:
     """A TLS server for one CA; `start` and `stop` run in the caller's event loop.
 
     Args:
-        ca: What it serves.
+        ca: The CA to serve.
         host: Address to listen on.
         port: Port to listen on; 0 for any free one.
         certificate: PEM file of the server's certificate.
@@ -75,7 +75,7 @@ class CAServer:
             return
         self._server.end()
         await self._task
-        # Idle clients that keep their connections would hold them half closed for 30 seconds, TLS's way.
+        # Abort idle connections, which TLS shutdown would otherwise keep half closed for 30 seconds.
         for connection in list(self._server.server_state.connections):
             if connection.transport is not None:
                 connection.transport.abort()
@@ -84,7 +84,7 @@ class CAServer:
 
 
 class _Embedded(uvicorn.Server):
-    """A server that leaves the process's signal handlers alone, and wakes once a second instead of ten times."""
+    """A uvicorn server that installs no signal handlers, and wakes once a second instead of ten times."""
 
     def __init__(self, config: uvicorn.Config) -> None:
         super().__init__(config)
@@ -95,7 +95,7 @@ class _Embedded(uvicorn.Server):
         self._ending.set()
 
     async def main_loop(self) -> None:
-        while not await self.on_tick(0):  # renews the answers' dates, and tells whether to end
+        while not await self.on_tick(0):  # updates the Date header, and returns whether to exit
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._ending.wait(), 1.0)
 

@@ -1,4 +1,4 @@
-"""The token that authenticates a caller: its certificate, and its signature over the request."""
+"""Verify Fabric CA's authentication token: the caller's certificate and its signature over the request."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from hlf.identity import CERTIFICATE_ERRORS
 
 
 class InvalidToken(ValueError):  # noqa: N818 -- what it is
-    """A token that proves nothing."""
+    """A token that is malformed or has an invalid signature."""
 
 
 def verify_token(token: str, method: str, uri: str, body: bytes) -> x509.Certificate:
-    """Return the certificate whose key signed the request; do not judge the certificate.
+    """Return the certificate whose key signed the request. The certificate itself is not validated.
 
-    Older clients sign the body alone; Fabric CA accepts that too by default.
+    Older clients sign only the body and the certificate, which Fabric CA also accepts by default.
 
     Raises:
         InvalidToken: The token is malformed, or its signature is not over this request.

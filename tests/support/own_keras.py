@@ -69,6 +69,20 @@ class OwnKerasChecks:
         assert np.array_equal(model.predict_on_batch(X), created.predict_on_batch(X))
         assert not np.array_equal(own.predict_on_batch(X), created.predict_on_batch(X))
 
+    def test_an_evaluation_is_not_averaged_with_earlier_ones(self, keras, tmp_path):
+        def evaluate(model, data):
+            (tracker,) = (metric for metric in model.metrics if metric.name == "tracker")
+            tracker.update_state(data.pop())
+            return {"loss": float(tracker.result())}
+
+        layer = keras.layers.Dense(1)
+        layer.tracker = keras.metrics.Mean(name="tracker")
+        own = keras.Sequential([keras.Input((4,)), layer])
+        task = OwnTask(tmp_path, own)
+        trainer = task.trainer(DATA, [1.0, 5.0], model=own, fit=fit, evaluate=evaluate)
+
+        assert trainer.evaluate(task.training, task.initial) == {"loss": 1}
+
     def test_an_adapted_normalisation_computes_with_the_tasks_values(self, keras, tmp_path):
         def adapted(x):
             scaling = keras.layers.Normalization()

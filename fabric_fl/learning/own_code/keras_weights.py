@@ -41,7 +41,9 @@ class KerasWeights(Weights):
         self._keras = sys.modules[next(package for package in packages if package in PACKAGES)]
 
     def load(self, arrays: Sequence[Array]) -> None:
-        """Assign these values."""
+        """Assign these values, and reset the metrics, which `test_on_batch` of Keras 3.9 would go on averaging."""
+        if hasattr(self.model, "reset_metrics"):
+            self.model.reset_metrics()
         for part, array in zip(self.sent, arrays, strict=True):
             part.value.assign(array)
         for layer in self._layers:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import queue
 import threading
 from collections.abc import Callable, Mapping, Sequence
@@ -9,9 +10,12 @@ from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import Any
 
+from fabric_fl.blobs.errors import BlobMissingError, BlobUnavailableError
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.seeding import TURN
 from fabric_fl.ledger.status import TaskStatus
+
+logger = logging.getLogger(__name__)
 
 _NO_METRICS = ("model", "round")
 _LOOK_S = 0.1
@@ -58,11 +62,13 @@ class RoundCaller:
     ) -> None:
         self._task, self._on_round, self._history, self._load = task, require_function(on_round), history, load
         self._called: int | None = None  # the last model; None in a process that only helps to train
+        self._oldest = 0  # the first model within the task's horizon
 
     def look(self, status: TaskStatus) -> None:
         """Report the models whose rounds are settled."""
         if status.task.id == self._task:
             self._called = self._called or 0
+            self._oldest = status.head.j - status.task.horizon_rounds
             settled = min((unsettled.round.j - 1 for unsettled in status.unsettled), default=status.head.j)
             if settled > self._called:
                 self.report([row for row in self._history() if row["model"] <= settled])
@@ -74,7 +80,20 @@ class RoundCaller:
                 self._called = number = row["model"]
                 numbers = {name: value for name, value in row.items() if isinstance(value, int | float)}
                 metrics = {name: value for name, value in numbers.items() if name not in _NO_METRICS}
-                _call(self._on_round, CommittedRound(number, metrics, partial(self._load, number)))
+                _call(self._on_round, CommittedRound(number, metrics, partial(self._model, number)))
+
+    def _model(self, number: int) -> Any:
+        """Return a model. If it was deleted, leave out all that are past the horizon: each would be waited for."""
+        try:
+            return self._load(number)
+        except BlobUnavailableError as error:
+            if error.away or number >= self._oldest:
+                raise
+            self._called = max(self._called or 0, self._oldest - 1)
+            raise BlobMissingError(
+                f"the models of {self._task} before model {self._oldest} are past its horizon",
+                remedy="To keep all models, create a task whose `horizon_rounds` are its rounds.",
+            ) from error
 
 
 class CallerThread:
@@ -117,6 +136,8 @@ class CallerThread:
 def _call(on_round: OnRound, round_: CommittedRound) -> None:
     try:
         on_round(round_)
+    except BlobMissingError as error:  # Otherwise, no call with this function could continue a long task.
+        logger.warning("`on_round` is left out from model %d, because %s", round_.number, error.message)
     except Exception as error:
         error.add_note(f"This happened in `on_round`, for model {round_.number}. The same call continues the task.")
         raise

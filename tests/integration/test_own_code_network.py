@@ -16,6 +16,7 @@ from fabric_fl.cli import main
 from fabric_fl.learning import ModelError, describe_mlp
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.way_out import WAY_OUT
+from fabric_fl.models import CommittedModels
 from fabric_fl.tasks.taskfile import TaskFileError
 from fabric_fl.workspace.approval_text import statement
 
@@ -125,6 +126,22 @@ def test_an_exception_in_on_round_stops_a_masked_task_and_the_same_call_continue
     assert result.model["slope"] == pytest.approx(pooled(5)[5]["slope"], abs=1e-5)
     assert {round(row["close"] * 10, 9) % 2 for row in result.history} == {0}  # Of 20 records, in steps of 0.2.
     assert "records=40" in capsys.readouterr().err
+
+
+def test_on_round_goes_on_within_the_horizon_if_earlier_models_were_deleted(network, caplog, monkeypatch):
+    monkeypatch.setitem(CommittedModels.__init__.__kwdefaults__, "patience", 0)
+    network["North"].create_task(
+        "long", fl.weights_of(LINE | {"height": np.ones((), "f4")}), rounds=4, horizon_rounds=1
+    )
+    history, seen = network.train("long", DATA, **OWN).history, []
+    for row in history[:2]:
+        for file in list(network["North"].profile.parent.rglob(f"{row['digest']}*")):
+            file.unlink()
+
+    network.train("long", DATA, on_round=lambda round_: seen.append((round_.number, round_.model)), **OWN)
+
+    assert [number for number, _ in seen] == [3, 4]
+    assert caplog.text.count("before model 3 are past its horizon") == 1
 
 
 def test_each_organisation_may_have_its_own_fit_and_one_for_all_must_read_the_job(network, caplog):

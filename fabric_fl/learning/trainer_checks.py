@@ -188,6 +188,8 @@ def held_out(trainer: Trainer, answers: Any) -> tuple[Array, Array]:
 
 
 def _method(trainer: Trainer, name: str) -> str:
+    if isinstance(organisation := getattr(trainer, "own_code_of", None), str):
+        return f"`{'fit' if name == 'train' else name}` of {organisation}"
     return f"{type(trainer).__name__}.{name}"
 
 

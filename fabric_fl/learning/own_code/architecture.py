@@ -21,7 +21,7 @@ class Unsent:
     Attributes:
         place: Its index in that list.
         dtype: Its type, as numpy names it.
-        values: Its initial values, as nested lists; None if there are too many.
+        values: Its initial values, as nested lists; None if the task does not list them.
         tied_to: Index of the sent weight of which it is another name; None for an array that stays local.
     """
 

@@ -32,12 +32,13 @@ class OwnCodeTrainer(ABC):
     Attributes:
         task: The task's record.
         site: The organisation.
+        own_code_of: Its name, with which the checks of all trainers name its functions.
     """
 
     corrects_drift = True  # `check` rejects the task if it cannot, and says why.
 
     def __init__(self, task: Task, site: Site) -> None:
-        self.task, self.site = task, site
+        self.task, self.site, self.own_code_of = task, site, site.name
         self._architecture = Architecture.from_text(task.model.architecture)
 
     @abstractmethod

@@ -120,12 +120,12 @@ class ClientTrainer(OwnCodeTrainer):
         return self._local[place]
 
     def _asked(self, place: int) -> Array:
-        """Return a local array that is too large for the task to list."""
+        """Return a local array whose values the task does not list."""
         with self.site.calling("get_parameters"):
             own = self._client.get_parameters({}) if hasattr(self._client, "get_parameters") else []
         if not 0 <= place < len(own):
             raise ModelError(
-                f"parameter {place} is a large integer array, which the task does not hold",
+                f"parameter {place} stays in each organisation, and the task does not hold its values",
                 code="FL-MODEL-OPTION",
                 remedy="Give the client the method `get_parameters(config)`, which returns all its parameters.",
             )

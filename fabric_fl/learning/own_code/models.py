@@ -28,7 +28,8 @@ def weights_of(model: Any) -> ModelDescription:
 
     Args:
         model: A model of Keras 2 or 3; a `torch.nn.Module`; lists and dicts of arrays, also nested; or a function that
-            builds one of these. Frozen weights and integer arrays are not sent.
+            builds one of these. Frozen weights and integer arrays are not averaged. Only of a plain list, as
+            clients exchange it, does the task hold the integer arrays' initial values, on the ledger.
 
     Returns:
         What `create_task` takes as the model.
@@ -130,7 +131,12 @@ def save_arrays(place: Path, task: Task, _number: int, model: ModelBlob, _state:
 
 
 def _unsent(weights: Weights) -> Iterator[Unsent]:
-    """Yield what a client's list of parameters has besides the weights that are sent."""
+    """Yield what a client's list of parameters has besides the weights that are sent.
+
+    The ledger keeps these values for ever, and a model's counters and tables may come from the creator's records. So
+    they are listed only for a client's own list. For any other model, a counter begins at 0.
+    """
+    is_list = isinstance(weights.model, list | tuple) and all(hasattr(item, "dtype") for item in weights.model)
     sent = {id(part.value): place for place, part in enumerate(weights.sent)}
     room = _LISTED
     for place, part in enumerate(weights.parts):
@@ -138,6 +144,7 @@ def _unsent(weights: Weights) -> Iterator[Unsent]:
             yield Unsent(place, tied_to=sent[id(part.value)])
         elif part.role in (Role.LOCAL, Role.TIED):
             array = weights.array(part.value)
-            fits = array.size <= room and array.dtype.kind in "biuf"
+            array = array if is_list or array.ndim else np.zeros_like(array)
+            fits = array.size <= room and array.dtype.kind in "biuf" and (is_list or not array.any())
             room -= array.size if fits else 0
             yield Unsent(place, array.dtype.name, array.tolist()) if fits else Unsent(place)

@@ -16,6 +16,7 @@ from fabric_fl.learning import DataError, ModelError, TrainerError, TrainingErro
 from fabric_fl.learning.datasets.holdout import Share
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.own_code.examples import count_examples, split
+from fabric_fl.learning.trainer_checks import require_change
 from fabric_fl.tasks.taskfile import TaskFileError
 
 
@@ -95,10 +96,14 @@ def test_a_fit_that_cannot_be_used_is_rejected(line, fit, kind, said):
         line.update(DATA, model=LINE, fit=fit)
 
 
-def test_a_fit_that_has_changed_weights_before_may_keep_them_also_after_a_restart(line):
+def test_a_fit_that_has_changed_weights_before_may_keep_them_also_after_a_restart(line, caplog):
     line.update(DATA, model=LINE, fit=step)
+    trainer, later = line.trainer(DATA, model=LINE, fit=lambda model, job: None), line.training.for_round(2)
 
-    assert not line.update(DATA, model=LINE, fit=lambda model, job: None).delta.flat().any()
+    require_change(trainer, later, result := trainer.train(later, line.initial, 1))
+
+    assert not result.delta.flat().any()
+    assert "`fit` of North has changed no weight in round 2" in caplog.text
 
 
 def test_an_exception_keeps_its_traceback_and_names_the_organisation(line):
@@ -269,13 +274,24 @@ def test_a_large_integer_array_is_not_in_the_task_but_asked_of_the_client(tmp_pa
     parameters = [np.ones(2), np.arange(5000)]
     task, client = OwnTask(tmp_path, parameters), Client()
     assert json.loads(task.record.model.architecture)["unsent"][0]["values"] is None
-    with pytest.raises(ModelError, match="large integer array"):
+    with pytest.raises(ModelError, match="does not hold its values"):
         task.trainer(client=client)
 
     client.get_parameters = lambda config: parameters
     task.update(client=client)
 
     assert client.calls[0][0][1].tolist() == list(range(5000))
+
+
+def test_the_integer_arrays_of_a_model_that_is_no_clients_list_are_not_on_the_ledger(tmp_path):
+    model = {"weight": np.ones(2), "seen": np.array(731), "patients": np.array([4711, 4712]), "new": np.zeros(2, int)}
+    task, client = OwnTask(tmp_path, model), Client()
+    assert [array["values"] for array in json.loads(task.record.model.architecture)["unsent"]] == [0, None, [0, 0]]
+
+    client.get_parameters = lambda config: [np.ones(2), np.array(5), np.array([8, 9]), np.zeros(2, int)]
+    task.update(client=client)
+
+    assert [array.tolist() for array in client.calls[0][0]] == [[1, 1], 0, [8, 9], [0, 0]]
 
 
 def test_a_client_that_evaluates_no_examples_gives_no_scores(line):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
@@ -22,7 +24,7 @@ def train_alone(
         initial: The task's initial model.
         times: How many models were committed.
     """
-    model = initial
+    model, task = initial, replace(task, is_alone=True)
     for number in range(1, times + 1):
         delta = train_and_validate(trainer, task.for_round(number), model, training_seed(name, number, msp_id)).delta
         weights = {

@@ -53,6 +53,7 @@ class TrainingTask:
         decay_every: See `decay`.
         round: In `train`, the number of the model that is being trained, from 1. `learning_rate` is this round's.
         correction: In `train` with `scaffold`, what is subtracted from each gradient, by the model's names.
+        is_alone: In `train`, whether the model is the organisation's own, as for a comparison, and not the task's.
     """
 
     kind: str
@@ -75,6 +76,7 @@ class TrainingTask:
     decay_every: int = 1
     round: int = field(default=1, compare=False)
     correction: Tensors | None = field(default=None, compare=False, repr=False)
+    is_alone: bool = field(default=False, compare=False)
 
     def for_round(self, number: int, correction: Tensors | None = None) -> Self:
         """Return the task for training its `number`-th model. Every organisation computes the same learning rate."""

@@ -12,8 +12,10 @@ from torch.utils.data import DataLoader, SubsetRandomSampler, TensorDataset
 from torch_network import LOSS, task_of
 
 import fabric_fl as fl
+from fabric_fl.aggregation import Tensors
 from fabric_fl.learning import DataError, ModelError, TorchTrainer, TrainerError
 from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.local_training import train_alone
 from fabric_fl.learning.own_code.examples import count_examples, split
 from fabric_fl.learning.torch.model import describe_torch_model
 from fabric_fl.learning.way_out import WAY_OUT
@@ -92,6 +94,90 @@ def test_fedprox_pulls_towards_the_rounds_weights_and_must_be_used(tmp_path):
     np.testing.assert_allclose(update(prox, 2), update(plain, 2) - 0.1 * 2 * update(plain, 1), atol=1e-6)
     with pytest.raises(TrainerError, match=r"job\.penalty"):
         prox.update((X, Y), model=line, fit=lambda net, job: None)
+
+
+def descent(times=1, optimizer=torch.optim.SGD, on_copy=False, rate=1, **settings):
+    """Return a `fit` that takes `times` as many steps on all its records as the task implies."""
+
+    def fit(net, job):
+        net, (x, y) = copy.deepcopy(net) if on_copy else net, job.data
+        stepping = optimizer(net.requires_grad_(True).parameters(), rate * job.learning_rate, **settings)
+        for _ in range(times * job.epochs * -(-len(x) // job.batch_size)):
+            stepping.zero_grad()
+            (((net(x) - y) ** 2).mean() / 2 + job.penalty()).backward()
+            stepping.step()
+        return net
+
+    return fit
+
+
+def test_scaffold_takes_unequal_organisations_with_their_own_fit_to_the_pooled_optimum():
+    data = {}
+    for number, name in enumerate(["North", "South", "East"]):
+        x = torch.tensor(np.random.default_rng(number).normal(0, 0.6 + number / 2, (16 * number + 16, 2))).float()
+        data[name] = x, x @ torch.tensor([[1.0 + 2 * number], [-number]]) + number
+    x, y = map(torch.cat, zip(*data.values(), strict=True))
+    optimum = np.linalg.lstsq(np.c_[x, np.ones(len(x))], y.numpy(), rcond=None)[0].ravel()
+    torch.manual_seed(0)
+    line, training = nn.Linear(2, 1), {"algorithm": "scaffold", "epochs": 2}
+
+    with fl.local_network(list(data)) as local:
+        local["North"].create_task("line", fl.weights_of(line), rounds=14, scoring={"rule": "none"}, training=training)
+        model = local.train("line", data, model=line, fit=descent()).model
+
+    # Without the correction, the bias settles 0.12 beside it.
+    assert [*model.weight[0].tolist(), model.bias.item()] == pytest.approx(optimum, abs=0.03)
+
+
+def corrected(task, initial):
+    return task.for_round(1, Tensors({name: np.full_like(array, 0.3) for name, array in initial.tensors.items()}))
+
+
+@pytest.mark.parametrize(
+    ("fit", "said"),
+    [
+        (descent(times=2), "are 0.6, and the task's are 3 times 0.1"),
+        (descent(rate=3), "are 0.9"),
+        (descent(momentum=0.9), "trains with momentum"),
+        (descent(optimizer=torch.optim.Adam), "trains with Adam"),
+        (descent(on_copy=True), "has trained a copy"),
+    ],
+)
+def test_a_fit_with_which_scaffold_goes_wrong_is_rejected_and_in_a_described_task_warned_of(
+    tmp_path, caplog, fit, said
+):
+    line, data = nn.Linear(4, 1), (X, X[:, :1])
+    task = OwnTask(tmp_path, line, training={"algorithm": "scaffold"})
+    with pytest.raises(TrainerError, match=said):
+        task.trainer(data, model=line, fit=fit).train(corrected(task.training, task.initial), task.initial, 1)
+
+    described, trainer = describe_torch_model(line, "mean_squared_error", (4,)), TorchTrainer(data, model=line, fit=fit)
+    for _ in range(2):
+        trainer.train(corrected(task_of(described, algorithm="scaffold"), described.initial), described.initial, 1)
+    assert caplog.text.count(said) == 1
+
+
+def test_scaffold_corrects_more_steps_at_a_lower_rate_and_parameters_that_fit_unfreezes(tmp_path):
+    line = nn.Linear(4, 1)
+    task = OwnTask(tmp_path, line, training={"algorithm": "scaffold"})
+
+    def update(net):
+        trainer = task.trainer((X, X[:, :1]), model=net, fit=descent(times=4, rate=0.25))
+        return trainer.train(corrected(task.training, task.initial), task.initial, 1).delta
+
+    assert update(copy.deepcopy(line).requires_grad_(False)) == update(line)
+
+
+def test_training_for_a_comparison_leaves_the_logged_metrics_of_the_task(tmp_path):
+    described, figures, rows = describe_torch_model(network(), LOSS, (4,)), [2, 1], [{"model": 1, "digest": ""}]
+    trainer = TorchTrainer((X, Y), model=network, fit=lambda net, job: job.log(figure=figures.pop()))
+    trainer.site = OwnTask(tmp_path, network()).site
+
+    trainer.train(task_of(described), described.initial, 1)
+    train_alone(trainer, task_of(described), "own", "Org1MSP", described.initial, 1)
+
+    trainer.site.metrics.add_to(rows)
+    assert (rows[0]["figure"], figures) == (1, [])
 
 
 def test_a_client_gets_the_whole_state_dict_with_counters_and_tied_weights(tmp_path):

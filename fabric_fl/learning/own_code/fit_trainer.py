@@ -127,7 +127,8 @@ class FitTrainer(OwnCodeTrainer):
         first = weights.read()  # A model with fewer bits has rounded them.
         own = {"data": self._data, "organisation": self.site.name, "log": partial(self.site.metrics.log, task.round)}
         last = weights.train(self._call_fit, Job.of(task, seed, weights.device, **own), task)
-        return first, last, self.num_examples(task)
+        weights.require_algorithm(count := self.num_examples(task))
+        return first, last, count
 
     def _call_fit(self, model: Any, job: Job) -> object:
         assert self._fit is not None  # `check` has seen to it.

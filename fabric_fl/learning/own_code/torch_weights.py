@@ -31,6 +31,7 @@ class TorchWeights(Weights):
         self._net = unwrapped(model)
         super().__init__(model, list(_parts(self._net)))
         self._loop: OwnLoop | None = None
+        self._penalty: Penalty | None = None  # of the last `fit`
 
     @property
     def device(self) -> Any:
@@ -55,10 +56,16 @@ class TorchWeights(Weights):
                 layer.eval()
         penalty = Penalty(task, [part.value for part in self.sent])
         with self._restoring_frozen(_assign):
-            self._loop(self.model, replace(job, penalty=penalty))
+            self._loop(self.model, replace(job, penalty=penalty), penalty)
         penalty.require_used()
+        self._penalty = penalty
         self._refresh()
         return self.read()
+
+    def require_algorithm(self, examples: int) -> None:
+        """Reject the last `fit` as `Penalty.misuse` says."""
+        if self._penalty is not None and (misuse := self._penalty.misuse(examples)):
+            raise misuse
 
     def _refresh(self) -> None:
         """Look the tensors up again: moving a module to another device, or training it, may replace them."""

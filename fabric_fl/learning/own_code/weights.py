@@ -75,6 +75,9 @@ class Weights(ABC):
     def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
         """Call `fit`, and return the trained values of `sent`, whose shapes the caller checks."""
 
+    def require_algorithm(self, examples: int) -> None:  # noqa: B027 - Without a penalty, there is no algorithm.
+        """Reject the last `fit`, on so many examples, if FedProx or SCAFFOLD cannot work with it."""
+
     def copy(self) -> Any:
         """Return an independent copy of the model. It raises whatever the library raises."""
         return deepcopy(self.model)

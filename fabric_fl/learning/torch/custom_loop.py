@@ -5,6 +5,8 @@ from __future__ import annotations
 import copy
 import gc
 import logging
+import math
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -14,6 +16,13 @@ from fabric_fl.learning.torch.runtime import pytorch
 from fabric_fl.learning.trainer import TrainingTask
 
 logger = logging.getLogger(__name__)
+
+_TOO_FAR = 1.5
+"""How much further than the task's steps a `fit` may go under SCAFFOLD. From twice as far, the correction diverges."""
+_PLAIN_STEPS = (
+    "Use `torch.optim.SGD` without momentum, and follow `job.epochs`, `job.batch_size` and `job.learning_rate`. Or ask "
+    "the creator for a task with your settings, or with fedprox."
+)
 
 
 class Penalty:
@@ -30,16 +39,19 @@ class Penalty:
         self._terms = [
             (part, part.detach().clone(), part.new_tensor(correction))
             for part, correction in zip(parts, corrections, strict=True)
-            if part.requires_grad
+            if isinstance(part, pytorch().nn.Parameter)  # `fit` may unfreeze one.
         ]
-        self._algorithm, self._mu = task.algorithm, task.mu
-        self._is_used = False
+        self._task, self._ids = task, {id(part) for part, _, _ in self._terms}
+        self._calls = 0
+        self._rates: defaultdict[int, float] = defaultdict(float)  # by parameter: summed over its steps
+        self._other_optimizer = ""
+        self._was_untrained = False
 
     def __call__(self) -> Any:
         """Return the term for the weights as they are now."""
-        self._is_used = True
+        self._calls += 1
         return sum(
-            ((now - first) * (self._mu / 2 * (now - first) - correction)).sum()
+            ((now - first) * (self._task.mu / 2 * (now - first) - correction)).sum()
             for now, first, correction in self._terms
         )
 
@@ -49,11 +61,56 @@ class Penalty:
         Raises:
             TrainerError: It has.
         """
-        if self._algorithm is not None and not self._is_used:
+        if self._task.algorithm is not None and not self._calls:
             raise TrainerError(
-                f"the task trains with {self._algorithm}, but `fit` has not called `job.penalty()`",
+                f"the task trains with {self._task.algorithm}, but `fit` has not called `job.penalty()`",
                 remedy="Add `job.penalty()` to the loss of each step. Nothing was sent.",
             )
+
+    def note_step(self, optimizer: Any) -> None:
+        """Record a step of an optimizer in `fit`."""
+        for group in optimizer.param_groups if self._task.correction is not None else ():
+            for part in self._ids.intersection(map(id, group["params"])):
+                if not isinstance(optimizer, pytorch().optim.SGD):
+                    self._other_optimizer = type(optimizer).__name__
+                elif group["momentum"]:
+                    self._other_optimizer = "momentum"
+                else:
+                    self._rates[part] += float(group["lr"])
+
+    def note_copy(self) -> None:
+        """Record that `fit` has returned another module, before its weights are taken."""
+        self._was_untrained = not self._has_moved()
+
+    def misuse(self, examples: int) -> TrainerError | None:
+        """Return why the algorithm does not work with what `fit` has done on so many examples; None if it does.
+
+        SCAFFOLD divides by the steps and the rate that the task implies, which must be the same for all organisations.
+        """
+        task = self._task
+        if self._was_untrained and self._has_moved():
+            return TrainerError(
+                f"the task trains with {task.algorithm}, but `fit` has trained a copy of the module, on which "
+                "`job.penalty()` has no effect",
+                remedy="Train the module that `fit` is given. It may still return a copy of its best epoch.",
+            )
+        if task.correction is None:
+            return None
+        if self._other_optimizer:
+            message = f"scaffold needs plain gradient steps, and `fit` trains with {self._other_optimizer}"
+            return TrainerError(message, remedy=_PLAIN_STEPS)
+        steps, rate = task.epochs * math.ceil(examples / task.batch_size), float(task.learning_rate)
+        taken = max(self._rates.values(), default=self._calls * rate)  # A loop without an optimizer shows no rate.
+        if taken > _TOO_FAR * steps * rate:
+            return TrainerError(
+                f"scaffold can diverge, because the steps of `fit` times their learning rate are {taken:.3g}, and the "
+                f"task's are {steps} times {rate:g}",
+                remedy=_PLAIN_STEPS,
+            )
+        return None
+
+    def _has_moved(self) -> bool:
+        return not all(now.to(first).equal(first) for now, first, _ in self._terms)
 
 
 class OwnLoop:
@@ -69,8 +126,8 @@ class OwnLoop:
         self._at_start: list[tuple[Any, dict[str, Any]]] = []  # optimizers and schedules of the first call
         self._is_checked = False
 
-    def __call__(self, net: Any, job: Job) -> None:
-        """Train a module in place.
+    def __call__(self, net: Any, job: Job, penalty: Penalty | None = None) -> None:
+        """Train a module in place, and tell the job's `penalty` how.
 
         Raises:
             TrainerError: `fit` has returned a module with other weights than the task's.
@@ -84,6 +141,8 @@ class OwnLoop:
         stepped: list[Any] = []
 
         def note(optimizer: Any, *_: Any) -> None:
+            if penalty is not None:
+                penalty.note_step(optimizer)
             if not any(optimizer is known for known in stepped):
                 stepped.append(optimizer)
                 if is_first:
@@ -96,6 +155,8 @@ class OwnLoop:
         if not is_first and not self._is_checked:
             self._keep_only(stepped)
         if isinstance(returned, pytorch().nn.Module) and returned is not net:
+            if penalty is not None:
+                penalty.note_copy()
             _take_weights(net, returned)
 
     def _keep_only(self, stepped: list[Any]) -> None:

@@ -106,7 +106,7 @@ class TorchTrainer(BaseTrainer):
         self._workers = workers
         super().__init__(data, holdout, reading)
         self._given, self._is_share = data, isinstance(holdout, Real)
-        self._allow = allow
+        self._allow, self._has_warned = allow, False
         is_builder = callable(model) and not isinstance(model, pytorch().nn.Module)
         self._own = model() if is_builder else model
         self._loss, self._fit = loss, None if fit is None else OwnLoop(fit)
@@ -302,12 +302,17 @@ class TorchTrainer(BaseTrainer):
         learnt = {name for name, part in module.net.named_parameters() if part.requires_grad}
         module.train()
         penalty, site = Penalty(task, [part for _, part in module.parts()]), self.site
-        own = {} if site is None else {"organisation": site.name, "log": partial(site.metrics.log, task.round)}
+        own: dict[str, Any] = {} if site is None else {"organisation": site.name}
+        if site is not None and not task.is_alone:  # The history has the figures of the task's rounds.
+            own["log"] = partial(site.metrics.log, task.round)
         data = self._data.like(self._given)
         job, read = watched(Job.of(task, seed, self._device, penalty=penalty, data=data, **own))
         with nullcontext() if site is None else site.calling("fit"):
-            self._fit(module.called, job)
+            self._fit(module.called, job, penalty)
         penalty.require_used()
+        if not self._has_warned and (misuse := penalty.misuse(len(self._data))):  # Such programs ran in 0.3.0.
+            self._has_warned = True
+            _log.warning("%s. %s", misuse.message, misuse.remedy)
         if self._is_share and "data" not in read:
             self._is_share = False
             warn_of_unread_share()

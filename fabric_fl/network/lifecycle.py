@@ -1,4 +1,4 @@
-"""Bringing a network up, showing it, and ending it."""
+"""Start, inspect, restart and stop a network: `up`, `status`, `restart` and `down`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _READY_SECONDS = 60.0
 
 @dataclass(frozen=True)
 class RunningNetwork:
-    """A network that endorses: its ports decided, its profiles written."""
+    """A network that is ready to endorse transactions, with all ports assigned and profiles written."""
 
     home: Path
     plan: Plan
@@ -44,7 +44,7 @@ class RunningNetwork:
         return self.plan.consortium
 
     def profiles(self) -> list[Path]:
-        """Return the directory that each organisation here connects with."""
+        """Return the profile folder of each organisation on this machine."""
         return [self.home / organisation.name for organisation in self.plan.organisations]
 
 
@@ -79,22 +79,22 @@ def up(
     """Start what does not run yet, and return when every organisation's gateway endorses.
 
     Args:
-        consortium: Who takes part; a port 0 is chosen by the first `up` and stays.
+        consortium: The organisations and settings. For a port 0, the first `up` chooses a free port and keeps it.
         home: Directory for all that the network writes.
         engine: fabric or devnet; None leaves it to ENGINE, then to the last `up`, then to what is installed.
         memory: Keep the ledger off the disk.
         chaincodes: Chaincode processes that others run.
-        tell: Is given lines for people.
-        timeout_s: How long everything together may take to endorse.
+        tell: Receives progress messages.
+        timeout_s: Seconds to wait for all gateways to endorse.
         here: The organisations whose part runs on this machine, if others run theirs elsewhere. If empty: those
             of the last `up`, and all for a new network.
-        any_ports: Whether what is new in `consortium` may take other ports where another process listens on its own.
+        any_ports: Whether new addresses in `consortium` may move to free ports if theirs are in use.
 
     Raises:
         EngineError: The engine cannot run this network.
-        NetworkChangedError: Another network lies in `home`.
+        NetworkChangedError: `home` holds a different network.
         PortTakenError: Another process listens on a port.
-        OthersAwaitedError: What other organisations' machines send is not here yet.
+        OthersAwaitedError: Other organisations' files have not been imported yet.
         NotReadyError: It did not endorse in time.
     """
     place = Home.at(home)
@@ -130,11 +130,11 @@ def up(
                 what: address
                 for program in programs
                 for what, address in program.listens.items()
-                if address in new or not running  # on the others the network itself listens
+                if address in new or not running  # the running network holds its existing ports itself
             },
             movable=set() if any_ports else new,
         )
-        # only now: who has to change a port must not be told that this is another network
+        # Record the plan only now, or changing a port that was in use would count as a different network.
         keep(place, asked, plan)
         if plan.engine == "fabric":
             remember_programs(place)
@@ -169,7 +169,7 @@ def down(home: str | Path = ".network", *, wipe: bool = False) -> bool:
         supervisor = runner_of(place)
         ran = supervisor.is_running() or bool(orphans.find(place))
         supervisor.shutdown()
-        # only what a network wrote is a network's to delete
+        # delete the directory only if `up` created a network in it
         if wipe and place.record.exists():
             shutil.rmtree(place.root)
     return ran
@@ -203,7 +203,7 @@ def restart(name: str, home: str | Path = ".network") -> None:
 
 
 def log_command(name: str | None, home: str | Path = ".network", *, lines: int = 50, follow: bool = False) -> list[str]:
-    """Return the command that prints what the network's programs said; `name` chooses one of them.
+    """Return the command that prints the logs of all programs, or only that of `name`.
 
     Raises:
         NoNetworkError: There is no such log.
@@ -214,7 +214,7 @@ def log_command(name: str | None, home: str | Path = ".network", *, lines: int =
 
 
 def _program_of(plan: Plan, name: str) -> str:
-    """Return the program that does what `name` names: devnet executes the contract, which elsewhere has processes."""
+    """Return the program for a name. On devnet, the names of contract processes refer to devnet itself."""
     contracts = [f"{plan.consortium.chaincode}-{organisation.name}" for organisation in plan.consortium.organisations]
     return DEVNET if plan.engine == DEVNET and name in contracts else name
 

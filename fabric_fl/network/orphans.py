@@ -28,7 +28,7 @@ def find(home: Home) -> list[int]:
 
 
 def end(home: Home, grace_s: float) -> None:
-    """End the network's processes: SIGTERM, and SIGKILL for who is still there after `grace_s` seconds."""
+    """End the network's processes with SIGTERM, and with SIGKILL if they remain after `grace_s` seconds."""
     end_marked(_VARIABLE, str(home.root), grace_s)
 
 

@@ -16,8 +16,7 @@ from hlf.osutil.atomic_write import write_whole
 from hlf.osutil.textfile import changed
 from hlf.profile import ParticipantFile, ProfileError
 
-_BETWEEN = re.compile(r"[\s:,]*")
-"""What stands between a name and its value, and between a value and the next name."""
+_SEPARATORS = re.compile(r"[\s:,]*")
 
 
 def write_participant_files(home: Home, plan: Plan, tell: Callable[[str], None] = lambda _: None) -> None:
@@ -29,8 +28,8 @@ def write_participant_files(home: Home, plan: Plan, tell: Callable[[str], None] 
 
     Args:
         home: The network's directory.
-        plan: Who takes part, and whose part runs on this machine.
-        tell: Is given a line for people where a file that exists was changed, or could not be read.
+        plan: The network, and which organisations run on this machine.
+        tell: Receives a message if an existing file was changed or could not be read.
     """
     consortium = plan.consortium
     for organisation in plan.organisations:
@@ -41,10 +40,10 @@ def write_participant_files(home: Home, plan: Plan, tell: Callable[[str], None] 
             if other is not organisation and (other.blobs or other in plan.organisations)
         }
         if path.exists():
-            _add(path, stores, tell)
+            _add_stores(path, stores, tell)
             continue
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        bucket = organisation.blobs if driver_of(organisation.blobs or "") else None  # a web server takes nothing
+        bucket = organisation.blobs if driver_of(organisation.blobs or "") else None  # a web server is read-only
         if bucket is None:  # A web server for the blobs cannot start without the folder.
             (path.parent / "blobs").mkdir(exist_ok=True)
         write_participant_file(
@@ -52,7 +51,7 @@ def write_participant_files(home: Home, plan: Plan, tell: Callable[[str], None] 
         )
 
 
-def _add(path: Path, stores: Mapping[str, str], tell: Callable[[str], None]) -> None:
+def _add_stores(path: Path, stores: Mapping[str, str], tell: Callable[[str], None]) -> None:
     """Add those of the stores that a file lacks."""
     try:
         known = ParticipantFile.load(path).stores
@@ -62,7 +61,7 @@ def _add(path: Path, stores: Mapping[str, str], tell: Callable[[str], None]) -> 
     missing = {msp_id: store for msp_id, store in stores.items() if msp_id not in known}
     if not missing:
         return
-    target = path.resolve()  # a link stays one
+    target = path.resolve()  # preserve a symbolic link
     mode = stat.S_IMODE(target.stat().st_mode)
     write_whole(target, changed(target.read_bytes(), lambda text: with_stores(text, missing)), mode=mode)
     tell(f"{shown(path)} names the blob stores of {', '.join(missing)} now.")
@@ -72,10 +71,10 @@ def with_stores(text: str, missing: Mapping[str, str]) -> str:
     """Return the text of a participant.json with more entries in `stores`; every other character stays.
 
     Args:
-        text: Of a file that can be read.
-        missing: Where blobs are read, by MSP id.
+        text: Content of a valid participant.json.
+        missing: Blob store locations to add, by MSP ID.
     """
-    start, end = _members(text)["stores"]
+    start, end = _value_spans(text)["stores"]
     inner = text[start + 1 : end - 1]
     entries = [f"{json.dumps(msp_id)}: {json.dumps(store)}" for msp_id, store in missing.items()]
     if not inner.strip():
@@ -85,20 +84,20 @@ def with_stores(text: str, missing: Mapping[str, str]) -> str:
     return text[:last] + "".join(f",{between}{entry}" for entry in entries) + text[last:]
 
 
-def _members(text: str) -> dict[str, tuple[int, int]]:
+def _value_spans(text: str) -> dict[str, tuple[int, int]]:
     """Return where the value of each member of a JSON object begins and ends."""
     decoder, places = json.JSONDecoder(), {}
-    position = _after(text, text.index("{") + 1)
+    position = _skip_separators(text, text.index("{") + 1)
     while text[position] != "}":
         name, position = decoder.raw_decode(text, position)
-        start = _after(text, position)
+        start = _skip_separators(text, position)
         _, end = decoder.raw_decode(text, start)
         places[name] = (start, end)
-        position = _after(text, end)
+        position = _skip_separators(text, end)
     return places
 
 
-def _after(text: str, position: int) -> int:
+def _skip_separators(text: str, position: int) -> int:
     """Return where the next name or value begins, or the object ends."""
-    match = _BETWEEN.match(text, position)
+    match = _SEPARATORS.match(text, position)
     return position if match is None else match.end()

@@ -1,4 +1,4 @@
-"""What was asked of `network up`, kept beside the network so that the next `up` starts the same one."""
+"""The settings of `network up`, stored in network.json so that the next `up` starts the same network."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ class ExternalChaincode:
 
 @dataclass(frozen=True)
 class Plan:
-    """One network.
+    """A network's engine, consortium and options.
 
     Attributes:
-        memory: Nothing of the ledger is written to disk.
-        chaincodes: Those that this network reaches but does not run.
-        here: Whose part of it runs on this machine; all where empty.
+        memory: Whether the ledger is kept only in memory.
+        chaincodes: Chaincode processes that the network connects to but does not run.
+        here: Names of the organisations that run on this machine; empty means all.
         runtime: native or docker.
     """
 
@@ -76,12 +76,12 @@ def settle(home: Home, asked: Plan) -> Plan:
     and its members. Members come and go where each organisation runs its own part; devnet takes new ones in.
 
     Raises:
-        NetworkChangedError: Another network than the one asked for lies there.
+        NetworkChangedError: `home` holds a network that cannot be changed into `asked`.
     """
     if not home.record.exists():
         return dataclasses.replace(asked, consortium=asked.consortium.resolved())
     known, plan = _read(home)
-    if not _continues(known, asked):
+    if not _can_become(known, asked):
         difference = "; ".join(_differences(known, asked))
         raise NetworkChangedError(
             f"{shown(home.root)} holds another network: {difference}", remedy=_remedy(home, known, asked)
@@ -99,13 +99,13 @@ def settle(home: Home, asked: Plan) -> Plan:
     return dataclasses.replace(asked, consortium=consortium.resolved())
 
 
-def _continues(known: Plan, asked: Plan) -> bool:
-    """Tell whether a network can become what is asked for now."""
+def _can_become(known: Plan, asked: Plan) -> bool:
+    """Return whether the differences between two plans are changes that an existing network allows."""
     before = {organisation.name: organisation for organisation in known.consortium.organisations}
     now = {organisation.name: organisation for organisation in asked.consortium.organisations}
-    takes_in = known.here or (known.engine == "devnet" and not known.memory)  # a start anew loses what is in memory
-    come, gone = now.keys() - before.keys(), before.keys() - now.keys()
-    if (come and not takes_in) or (gone and not known.here) or gone & set(known.here):
+    can_add = known.here or (known.engine == "devnet" and not known.memory)  # a restart would lose an in-memory ledger
+    added, removed = now.keys() - before.keys(), before.keys() - now.keys()
+    if (added and not can_add) or (removed and not known.here) or removed & set(known.here):
         return False
     grown = dataclasses.replace(
         known.consortium,
@@ -127,7 +127,7 @@ def _extended(organisation: Organisation, peers: tuple[Address, ...]) -> Organis
 
 
 def keep(home: Home, asked: Plan, plan: Plan) -> None:
-    """Write down what was asked for and what was decided; nothing when that is written already."""
+    """Store the requested and the resolved plan in network.json, unless they are unchanged."""
     if home.record.exists() and _read(home) == (asked, plan):
         return
     record = {"schema": _SCHEMA, "asked": asked.to_json(), "plan": plan.to_json()}
@@ -172,7 +172,7 @@ def _read(home: Home) -> tuple[Plan, Plan]:
 
 
 def _differences(known: Plan, asked: Plan) -> Iterator[str]:
-    """Yield what is asked for now and was not before, a part of a sentence each."""
+    """Yield a phrase for each difference between the existing and the requested plan."""
     before, now = known.consortium, asked.consortium
     members = {organisation.name: organisation for organisation in before.organisations}
     wanted = {organisation.name: organisation for organisation in now.organisations}
@@ -191,10 +191,10 @@ def _differences(known: Plan, asked: Plan) -> Iterator[str]:
 def _changed(of: str, before: Mapping[str, object], now: Mapping[str, object]) -> Iterator[str]:
     for name, value in before.items():
         if value != now[name]:
-            yield f"{of}{name} was {_said(value)}, now {_said(now[name])}"
+            yield f"{of}{name} was {_format_value(value)}, now {_format_value(now[name])}"
 
 
-def _said(value: object) -> str:
+def _format_value(value: object) -> str:
     if isinstance(value, tuple):
         return ", ".join(map(str, value)) or "empty"
     if dataclasses.is_dataclass(value) and not isinstance(value, Address):

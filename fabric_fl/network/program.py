@@ -1,4 +1,4 @@
-"""A program that a network consists of: how it is run, and what is known of it."""
+"""Data classes for a network's processes: how each is started, natively or in a container, and its status."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from fabric_fl.network.consortium import Address
 
-_OVERRULING = re.compile(r"(CORE|ORDERER|FABRIC|CHAINCODE)_")
+_FABRIC_VARIABLES = re.compile(r"(CORE|ORDERER|FABRIC|CHAINCODE)_")
 _PROXIES = re.compile(r"(http|https|all|grpc)_proxy", re.IGNORECASE)
 
 
@@ -18,12 +18,12 @@ class Container:
     """How a program runs where the network runs in Docker.
 
     Attributes:
-        image: With its tag.
-        command: What runs in it; empty for what the image runs by itself.
-        reads: What it sees of the network's directory, relative to it.
-        writes: The directories in there that it may write.
-        alive: A command that ends with 0 while the program serves.
-        build: The image's Dockerfile, in a folder of the project's, which it is built in; None for one that is pulled.
+        image: Image name with its tag.
+        command: Command to run; empty for the image's default.
+        reads: Paths to mount read-only, relative to the network's directory.
+        writes: Paths to mount writable, relative to the network's directory.
+        alive: Health check command, which exits with 0 while the program is serving.
+        build: Dockerfile of the image, whose folder's parent is the build context; None if the image is pulled.
     """
 
     image: str
@@ -36,13 +36,13 @@ class Container:
 
 @dataclass(frozen=True)
 class Program:
-    """What supervisord runs.
+    """One long-running process of a network.
 
     Attributes:
-        name: The word for it in `status`, `logs` and `restart`.
-        command: Runs in the network's directory.
-        listens: Where it will listen, by the field of consortium.yaml that says so.
-        container: How it runs in Docker, where the network does.
+        name: Its name in `status`, `logs` and `restart`.
+        command: Command line, run in the network's directory.
+        listens: Addresses on which it will listen, by their field in consortium.yaml.
+        container: Its container, if the network runs in Docker.
     """
 
     name: str
@@ -70,5 +70,7 @@ def program_environment(environ: Mapping[str, str]) -> dict[str, str]:
     Nor do they get a proxy: the channel's nodes reach each other directly.
     """
     return {
-        name: value for name, value in environ.items() if not _OVERRULING.match(name) and not _PROXIES.fullmatch(name)
+        name: value
+        for name, value in environ.items()
+        if not _FABRIC_VARIABLES.match(name) and not _PROXIES.fullmatch(name)
     }

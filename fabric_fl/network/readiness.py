@@ -1,4 +1,4 @@
-"""Ready means: through each organisation's gateway a transaction was endorsed by all of them."""
+"""Readiness check: a network is ready when all organisations endorse a transaction through each local gateway."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def endorse_with_all(
 
 
 def probe(home: Home, plan: Plan) -> dict[str, str]:
-    """Return for the name of every organisation here what `endorse_with_all` says."""
+    """Return the result of `endorse_with_all` for each local organisation, by name."""
     with ThreadPoolExecutor(max(1, len(plan.organisations))) as pool:
         answers = pool.map(
             lambda organisation: endorse_with_all(home, plan.consortium, organisation), plan.organisations
@@ -89,10 +89,10 @@ def wait_until_ready(
     """Return when every gateway here had a transaction endorsed by all, except those that have yet to upgrade.
 
     Args:
-        home: Where the organisations' profiles lie.
-        plan: With the ports decided.
+        home: The network's directory.
+        plan: The network, with all ports assigned.
         timeout_s: How long to wait.
-        died: Says which program cannot start, "" while all can: then nobody needs to wait any longer.
+        died: Returns a message about a program that cannot start, which ends the wait, or "" if there is none.
         tell: Receives a line for each organisation that has yet to upgrade.
 
     Raises:
@@ -128,7 +128,7 @@ def wait_until_ready(
 
 
 def found_consortium(home: Home, plan: Plan) -> None:
-    """Write the consortium onto the ledger where it is not there yet; every operator's process must name the same."""
+    """Submit `consortium:Init` unless the ledger has a consortium. All endorsers must list the same members."""
     from hlf.gateway import CommitError, EvaluateError, connect
 
     for organisation in plan.organisations[:1]:

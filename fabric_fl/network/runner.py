@@ -1,4 +1,4 @@
-"""What starts, watches and ends the programs of a network: supervisord, or Docker Compose."""
+"""The common interface of the two process managers, supervisord and Docker Compose."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fabric_fl.network.supervision import Supervisor
 
 
 class Runner(Protocol):
-    """Run programs; both kinds of runner do the same."""
+    """Starts, monitors and stops a network's programs."""
 
     def is_running(self) -> bool:
         """Whether anything was started and not ended."""
@@ -24,7 +24,7 @@ class Runner(Protocol):
         """Return a sentence about a program that ends as soon as it is started, "" while there is none."""
 
     def prepare(self, programs: Sequence[Program], tell: Callable[[str], None]) -> None:
-        """Fetch what the programs consist of; `tell` is given lines for people."""
+        """Fetch what the programs need, such as images, and report progress through `tell`."""
 
     def run(self, programs: Sequence[Program]) -> None:
         """Make exactly `programs` run."""
@@ -36,7 +36,7 @@ class Runner(Protocol):
         """End every program."""
 
     def log_command(self, name: str | None, lines: int, *, follow: bool) -> list[str]:
-        """Return the command that prints the last lines of what the programs said."""
+        """Return the command that prints the last lines of the programs' logs."""
 
 
 def runner_of(home: Home, runtime: str | None = None) -> Runner:
@@ -44,7 +44,7 @@ def runner_of(home: Home, runtime: str | None = None) -> Runner:
 
     Args:
         home: The network's directory.
-        runtime: native or docker; None for what its last `up` took.
+        runtime: native or docker; None for that of the last `up`.
     """
     in_docker = Compose.file(home).exists() if runtime is None else runtime == "docker"
     return Compose(home) if in_docker else Supervisor(home)

@@ -24,10 +24,10 @@ STOP_SECONDS = 10  # between SIGTERM and SIGKILL
 LOG_MEGABYTES = 20
 LOG_FILES = 3  # the one that is written and those before it
 _START_SECONDS = 10.0
-# supervisord says that a program cannot start where it ends within two seconds. On a busy machine it may take longer to
-# fail. Then so many processes of it, one after the other, say the same.
+# supervisord reports a failed start only if a program exits within two seconds, and on a busy machine failing may take
+# longer. So a program also counts as failing once it has been started this many times.
 _STARTS = 3
-_ENDED = (OSError, http.client.HTTPException, xmlrpc.client.ProtocolError)
+_CONNECTION_ERRORS = (OSError, http.client.HTTPException, xmlrpc.client.ProtocolError)
 
 
 class Supervisor:
@@ -43,7 +43,7 @@ class Supervisor:
                 rpc.getPID()
         except xmlrpc.client.Fault:  # it is shutting down
             return True
-        except _ENDED:
+        except _CONNECTION_ERRORS:
             return False
         return True
 
@@ -52,7 +52,7 @@ class Supervisor:
         try:
             with self._rpc() as rpc:
                 infos: list[dict[str, Any]] = rpc.getAllProcessInfo()
-        except (*_ENDED, xmlrpc.client.Fault):  # a Fault: it is shutting down
+        except (*_CONNECTION_ERRORS, xmlrpc.client.Fault):  # a Fault: it is shutting down
             return []
         return [
             ProcessStatus(
@@ -75,7 +75,7 @@ class Supervisor:
         return ""
 
     def prepare(self, programs: Sequence[Program], tell: Callable[[str], None]) -> None:
-        """Do nothing: what runs natively is here, or was not found."""
+        """Do nothing: native programs need no preparation."""
 
     def run(self, programs: Sequence[Program]) -> None:
         """Make exactly `programs` run: starts what is missing or was given up, ends what is no longer wanted."""
@@ -85,7 +85,7 @@ class Supervisor:
         if not self.is_running():
             self._start_supervisord()
             return
-        # also when the file says nothing new: an `up` that was interrupted may have written it and got no further
+        # reload even if the file is unchanged: an interrupted `up` may have written it without reloading
         self._reload()
         self._start_given_up()
 
@@ -107,7 +107,7 @@ class Supervisor:
 
     def shutdown(self) -> None:
         """End every program, then supervisord, and return when all are gone."""
-        with suppress(*_ENDED), self._rpc() as rpc:
+        with suppress(*_CONNECTION_ERRORS), self._rpc() as rpc:
             rpc.shutdown()
         deadline = time.monotonic() + STOP_SECONDS + 5
         while self.is_running() and time.monotonic() < deadline:
@@ -116,7 +116,7 @@ class Supervisor:
         orphans.end(self._home, grace_s=STOP_SECONDS)
 
     def log_command(self, name: str | None, lines: int, *, follow: bool) -> list[str]:
-        """Return the command that prints what the programs said.
+        """Return the command that prints the programs' logs.
 
         Raises:
             NoNetworkError: There is no such log.
@@ -166,7 +166,7 @@ class Supervisor:
         idle = [process.name for process in self.processes() if process.state in ("STOPPED", "EXITED", "FATAL")]
         with self._rpc() as rpc:
             for name in idle:
-                with suppress(xmlrpc.client.Fault):  # it has started by itself since
+                with suppress(xmlrpc.client.Fault):  # it has been restarted automatically meanwhile
                     rpc.startProcess(name, False)
 
     @contextmanager
@@ -217,7 +217,7 @@ def render(home: Home, programs: Sequence[Program]) -> str:
 def _program(program: Program) -> str:
     return _section(
         f"program:{program.name}",
-        command=_literal(shlex.join(program.command)),
+        command=_escape_percent(shlex.join(program.command)),
         environment=",".join(f"{name}={_quoted(value)}" for name, value in sorted(program.environment.items())),
         autostart="true",
         autorestart="true",
@@ -241,11 +241,11 @@ def _section(name: str, **options: str) -> str:
     return "\n".join([f"[{name}]", *(f"{option} = {value}" for option, value in options.items()), ""])
 
 
-def _literal(value: str) -> str:
+def _escape_percent(value: str) -> str:
     return value.replace("%", "%%")
 
 
 def _quoted(value: str) -> str:
     if '"' in value:
         raise ValueError(f"supervisord cannot pass on the quotation mark in {value!r}")
-    return f'"{_literal(value)}"'
+    return f'"{_escape_percent(value)}"'

@@ -22,11 +22,11 @@ _MODULE = "fabric_fl.network.systemd"
 
 
 def write_unit(home: str | Path = ".network") -> Path:
-    """Write the unit that starts a network with the machine, and return where it lies.
+    """Write the systemd unit that starts a network at boot, and return its path.
 
     Raises:
         NoNetworkError: No network was started in `home`.
-        NetworkError: It comes back without a unit, or cannot come back.
+        NetworkError: The network runs in Docker, which needs no unit, or keeps its ledger in memory.
     """
     place = Home.at(home)
     plan = load(place)
@@ -54,7 +54,7 @@ def render(home: Home) -> str:
     """Return the unit's text.
 
     Raises:
-        NetworkError: The directory's name cannot stand in a unit.
+        NetworkError: The directory's name cannot be written in a unit.
     """
     service = [
         "# the supervisor ends its programs itself",

@@ -1,4 +1,4 @@
-"""The genesis block, which founds the channel: made by configtxgen from configtx.yaml."""
+"""Generate configtx.yaml, and create the channel's genesis block from it with configtxgen."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from hlf.mspdir import make_private
 
 PROFILE = "Channel"
 IDLE_TIMEOUT_MS = 10
-"""Fabric's orderer cannot see whether the committers are idle: where the consortium asks for that, it waits so long."""
+"""Batch timeout used if `timeout_ms` is 0, because Fabric's orderer cannot detect that the committers are idle."""
 
 
 def write_genesis(tools: Tools, consortium: Consortium, topology: Topology, layout: Layout) -> None:
-    """Make the genesis block with configtxgen, once: another one would be another channel."""
+    """Create the genesis block unless it exists. A second one would define a different channel."""
     if layout.genesis.exists():
         return
     temporary = layout.genesis.with_suffix(".tmp")
@@ -45,10 +45,10 @@ def render(consortium: Consortium, topology: Topology, layout: Layout, fabric_ve
     """Return configtx.yaml.
 
     Args:
-        consortium: Who takes part.
-        topology: With the ports decided.
-        layout: Where the organisations' MSP directories and the orderers' TLS certificates lie.
-        fabric_version: Major and minor: the channel's capability goes by it.
+        consortium: The channel's organisations and settings.
+        topology: The network's nodes, with all ports assigned.
+        layout: Paths of the organisations' MSP directories and the orderers' TLS certificates.
+        fabric_version: Major and minor version, which determine the channel's capabilities.
     """
     return yaml.safe_dump(settings(consortium, topology, layout, fabric_version), sort_keys=False)
 
@@ -56,7 +56,7 @@ def render(consortium: Consortium, topology: Topology, layout: Layout, fabric_ve
 def settings(
     consortium: Consortium, topology: Topology, layout: Layout, fabric_version: tuple[int, int]
 ) -> dict[str, Any]:
-    """Return what configtx.yaml says."""
+    """Return the contents of configtx.yaml as a dictionary."""
     channel_capability = "V3_0" if fabric_version >= (3, 0) else "V2_0"
     application_capability = "V2_5" if fabric_version >= (2, 5) else "V2_0"
     return {
@@ -121,7 +121,7 @@ def _ordering(consortium: Consortium, topology: Topology, layout: Layout) -> dic
 
 def _ordering_member(member: Authority, topology: Topology, layout: Layout) -> dict[str, Any]:
     msp_id = member.msp_id
-    # where an organisation has clients too, blocks are signed by its orderers alone
+    # if an organisation also has clients, only its orderers may sign blocks
     writer = "member" if msp_id == ORDERER_MSP_ID else "orderer"
     return {
         "Name": msp_id,

@@ -71,7 +71,7 @@ class Archive:
 
 @dataclass(frozen=True)
 class Download:
-    """An archive that has arrived.
+    """A downloaded release archive.
 
     Attributes:
         location: Its address or path.
@@ -85,7 +85,7 @@ class Download:
 
     @property
     def assurance(self) -> str:
-        """The sentence that says what vouches for the archive."""
+        """A sentence for the user about how the archive's integrity was checked."""
         if self.checked_against is not None:
             return f"It matches {self.checked_against}."
         voucher = "only TLS" if self.location.startswith("https://") else "nothing"
@@ -140,7 +140,7 @@ def install(
         versions: The releases of Fabric and Fabric CA.
         source: `OFFICIAL`, the address of a mirror, or a folder.
         digests: SHA-256 digests. If there are any, each archive must have one of them.
-        environ: Says where the user's cache is.
+        environ: Environment variables that locate the user's cache.
         progress: Called while an archive arrives.
 
     Raises:

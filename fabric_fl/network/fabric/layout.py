@@ -1,4 +1,4 @@
-"""What lies where below `.network/fabric`, the part of a network's directory that holds Fabric's own files."""
+"""Paths in `.network/fabric`, the part of a network's directory that holds Fabric's own files."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ class Layout:
 
     @classmethod
     def inside(cls) -> Layout:
-        """Return this path from the network's directory, where all programs run: supervisord takes no odd paths."""
+        """Return the layout relative to the network's directory, as supervisord cannot parse all absolute paths."""
         return cls(Path("fabric"))
 
     @property
     def ports(self) -> Path:
-        """The ports that consortium.yaml does not name."""
+        """Path of the file with the ports that consortium.yaml does not name."""
         return self.root / "ports.json"
 
     @property
@@ -48,19 +48,19 @@ class Layout:
         return self.root / name
 
     def ca_certificate(self, authority: str) -> Path:
-        """Return the root of an organisation's certificates, which its CA makes at its first start."""
+        """Return the path of a CA's root certificate, which the CA creates at its first start."""
         return self.node(authority) / "ca-cert.pem"
 
     def secret(self, authority: str, enrollment_id: str) -> Path:
-        """Return what an identity enrols with."""
+        """Return the path of an identity's enrolment secret."""
         return self.node(authority) / "secrets" / enrollment_id
 
     def msp(self, organisation: str) -> Path:
-        """Return the MSP by which the channel knows an organisation; it holds no key."""
+        """Return the path of an organisation's public MSP directory, which holds no key."""
         return self.root / "organisations" / organisation / "msp"
 
     def orderer_admin(self, organisation: str) -> Path:
-        """Return the TLS certificate and key with which an organisation's administrator has its orderers join."""
+        """Return the folder with the TLS certificate and key that osnadmin uses for an organisation's orderers."""
         return self.root / "orderer-admin" / organisation
 
     def chaincode(self, organisation: str) -> Path:

@@ -1,4 +1,4 @@
-"""Opening a network that an `up` has made, to change it or to share its part."""
+"""Open an existing Fabric network: load its plan and topology, and locate Fabric's programs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""orderer.yaml of an orderer."""
+"""Generate an orderer's configuration file, orderer.yaml."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ _MESSAGE_BYTES = 100 * 1024 * 1024
 
 
 def render(orderer: Orderer, directory: str) -> str:
-    """Return orderer.yaml; `directory` is the orderer's own, where its identity and its data lie."""
+    """Return the text of orderer.yaml. `directory` holds the orderer's identity and data."""
     return yaml.safe_dump(settings(orderer, directory), sort_keys=False)
 
 
 def settings(orderer: Orderer, directory: str) -> dict[str, Any]:
-    """Return what orderer.yaml says."""
+    """Return the contents of orderer.yaml as a dictionary."""
     certificate, key = f"{directory}/tls/server.crt", f"{directory}/tls/server.key"
     roots = [f"{directory}/tls/ca.crt"]
     return {

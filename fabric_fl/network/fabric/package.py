@@ -1,4 +1,4 @@
-"""The chaincode's package: equal bytes for everybody who runs the same rules, and no address or key in it."""
+"""Build reproducible chaincode-as-a-service packages: the same source gives the same bytes and package ID."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def package(name: str, source: str | None = None, connection: Mapping[str, objec
 
     Args:
         name: The chaincode's name, by which each peer finds out where it listens.
-        source: Digest of the rules, where they are ours: another digest, another package.
+        source: Digest of the contract's source, so that a new version gets a new package ID. None for other chaincodes.
         connection: Its `connection.json`, for peers that have only Fabric's own builder. Such a package holds an
             address and a key, so it is for one organisation only.
     """
@@ -102,5 +102,5 @@ def _archive(files: Mapping[str, bytes]) -> bytes:
             entry = tarfile.TarInfo(name)
             entry.size, entry.mode = len(content), 0o644
             archive.addfile(entry, io.BytesIO(content))
-    # level 0: what a compressor makes of its input differs from one version of zlib to the next
+    # level 0, because compressed output differs between versions of zlib
     return gzip.compress(packed.getvalue(), compresslevel=0, mtime=0)

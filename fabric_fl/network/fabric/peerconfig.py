@@ -1,4 +1,4 @@
-"""core.yaml of a peer."""
+"""Generate a peer's configuration file, core.yaml."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from fabric_fl.network.fabric.topology import Peer, Topology, listen_host
 
 # Gossip as Fabric ships it makes the first transaction across organisations wait 26 s; with these settings, 0.03 s.
 _GOSSIP = {
-    # tried that often, a line that opens after an hour is still found; Fabric's 120 times would be over in minutes
+    # keep retrying for about a day; Fabric's default of 120 attempts would end within minutes
     "maxConnectionAttempts": 86_400,
     "membershipTrackerInterval": "1s",
     "aliveTimeInterval": "500ms",
@@ -22,8 +22,9 @@ _GOSSIP = {
     "orgLeader": True,
     "state": {"enabled": False},
 }
-# What an organisation approves is private data of its own, which its peers hand on to each other. Fabric's values,
-# because it has no defaults for them; but its peers wait a minute at each block whose private data nobody has any more.
+# Chaincode approvals are private data, which an organisation's peers share. These are the values of Fabric's sample
+# file, as there are no defaults. The exception is pullRetryThreshold: with the sample's value, a peer waits a minute at
+# each block whose private data is lost.
 _PRIVATE_DATA = {
     "pullRetryThreshold": "10s",
     "transientstoreMaxBlockRetention": 20000,
@@ -35,10 +36,10 @@ _PRIVATE_DATA = {
     "skipPullingInvalidTransactionsDuringCommit": False,
     "implicitCollectionDisseminationPolicy": {"requiredPeerCount": 0, "maxPeerCount": 1},
 }
-# Of two connections that two peers open to each other at once, each peer closes its own, and both are gone. All peers
-# begin at the same block, and a connection over a long line takes more than a second: those that wait equally long
-# before they try again would never meet.
-_RECONNECT_MS, _APART_MS = 1000, 700
+# If two peers connect to each other simultaneously, each closes its own connection, and both are lost. All peers start
+# at the same block, and a slow connection takes over a second, so peers with equal retry intervals would collide for
+# ever. Each peer therefore gets a different interval.
+_RECONNECT_MS, _STAGGER_MS = 1000, 700
 _MESSAGE_BYTES = 100 * 1024 * 1024
 
 
@@ -47,16 +48,16 @@ def render(peer: Peer, topology: Topology, directory: str, builder: str, version
 
     Args:
         peer: The peer that reads it.
-        topology: For the other peers of its organisation.
-        directory: The peer's own, where its identity and its data lie.
+        topology: The network's nodes, for the addresses of the organisation's other peers.
+        directory: Directory that holds the peer's identity and data.
         builder: Directory of the external builder.
-        version: Fabric's major and minor version, which the peer is of.
+        version: Major and minor version of the peer.
     """
     return yaml.safe_dump(settings(peer, topology, directory, builder, version), sort_keys=False)
 
 
 def settings(peer: Peer, topology: Topology, directory: str, builder: str, version: tuple[int, int]) -> dict[str, Any]:
-    """Return what core.yaml says."""
+    """Return the contents of core.yaml as a dictionary."""
     filters = ["DefaultAuth", "ExpirationCheck"]
     if version >= (3, 0):  # a peer does not start with a filter that it does not know
         filters.append("TimeWindowCheck")
@@ -91,9 +92,9 @@ def settings(peer: Peer, topology: Topology, directory: str, builder: str, versi
             },
             "gossip": {
                 **_GOSSIP,
-                # a peer alone has nobody to ask
+                # an organisation's only peer cannot pull private data from another
                 "pvtData": _PRIVATE_DATA | ({} if siblings else {"pullRetryThreshold": "0s"}),
-                "reconnectInterval": f"{_RECONNECT_MS + _APART_MS * peer.place}ms",
+                "reconnectInterval": f"{_RECONNECT_MS + _STAGGER_MS * peer.place}ms",
                 "bootstrap": " ".join(siblings) or address,
                 "endpoint": address,
                 "externalEndpoint": address,

@@ -1,4 +1,4 @@
-"""What supervisord runs: CAs, orderers and peers, each in a directory of its own with its configuration file."""
+"""Write the configuration files of CAs, orderers and peers, and define the commands that start them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from hlf.mspdir import make_private, write_private
 SERVERS = ("fabric-ca-server", "orderer", "peer")
 _LOGGING = {
     "FABRIC_LOGGING_SPEC": "gossip=error:comm.grpc.server=warning:grpc=error:info",
-    # Fabric's own colours every line, also in a file
+    # Fabric's default format adds colour codes, even in a file
     "FABRIC_LOGGING_FORMAT": "%{time:2006-01-02 15:04:05.000 MST} %{level} [%{module}] %{message}",
 }
 
@@ -52,7 +52,7 @@ def authorities(binaries: Mapping[str, Path], topology: Topology, consortium: Co
         Program(
             name=authority.name,
             command=(str(binaries["fabric-ca-server"]), "start", "--home", str(layout.node(authority.name))),
-            # several on one machine all take port 9443 for this unless told otherwise
+            # otherwise all CAs on one machine would use port 9443 for operations
             environment={"FABRIC_CA_SERVER_OPERATIONS_LISTENADDRESS": str(authority.operations)},
             listens={
                 fields.get(authority.address, authority.name): authority.address,
@@ -74,7 +74,7 @@ def nodes(binaries: Mapping[str, Path], topology: Topology, consortium: Consorti
             environment={
                 "FABRIC_CFG_PATH": str(layout.node(orderer.name)),
                 **_LOGGING,
-                # Fabric 2.5 asks; Fabric 3 has no other way
+                # required by Fabric 2.5, and the only method in Fabric 3
                 "ORDERER_GENERAL_BOOTSTRAPMETHOD": "none",
             },
             listens={

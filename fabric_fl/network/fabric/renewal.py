@@ -1,9 +1,8 @@
-"""Renewing every certificate that ends soon, while the network serves.
+"""Renew expiring certificates while the network keeps running.
 
-Every identity keeps its key: its certificate alone is replaced, file by file, so that an interrupted renewal leaves
-nothing half done, and orderers, whom the channel's configuration knows by their keys, need no change of the channel.
-A node reads its certificates when it starts. So whatever has started before its certificate was made is restarted, one
-after the other, each when the one before it serves again.
+Every identity keeps its key, and each certificate file is replaced atomically. So an interrupted renewal can be
+repeated, and the channel's configuration, which identifies orderers by their keys, needs no update. Nodes read
+certificates only at start-up, so each node that is older than its certificate is restarted, one at a time.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ _CA_TLS = "tls-cert.pem"  # the CA makes a new one at its start where it is miss
 
 @dataclass(frozen=True)
 class Renewal:
-    """What was done.
+    """The result of a certificate renewal.
 
     Attributes:
         certificates: The files that hold a new certificate, relative to the network's directory.
@@ -63,13 +62,13 @@ def renew(
 
     Args:
         home: The network's directory.
-        within: Certificates that last longer stay.
-        tell: Is given lines for people.
+        within: Period within which a certificate must expire to be renewed.
+        tell: Receives progress messages.
 
     Raises:
         NoNetworkError: There is no network in `home`.
-        EngineError: It is not one of Fabric's, or Fabric's programs are not found.
-        NetworkError: It is down.
+        EngineError: Fabric's programs are not found.
+        NetworkError: The network is down.
         CAError: A CA refused.
         NotReadyError: A node did not come back; what is left is done when the command is repeated.
     """
@@ -136,7 +135,7 @@ class _Renewer:
         described = authority_of(authority, self._layout)
         client: CAClient | None = None
         for each in wanted:
-            for certificate, key, profile in _files(each):
+            for certificate, key, profile in _certificate_files(each):
                 if self._lasts(certificate):
                     continue
                 client = client or CAClient(described, authority.msp_id, timeout=30)
@@ -154,7 +153,7 @@ class _Renewer:
         return x509.load_pem_x509_certificate(path.read_bytes()).not_valid_after_utc > self._until
 
     def _restart_nodes(self) -> None:
-        """Start again whoever runs with an older certificate; also after an earlier renewal that was interrupted."""
+        """Restart each node that started before its certificate was written, even by an interrupted renewal."""
         network, layout = self._network, self._layout
         plan = network.plan
         admission = Admission(
@@ -174,7 +173,7 @@ class _Renewer:
                 self._restart(process, lambda: True)
             for peer in network.topology.peers_of(organisation.name):
                 if self._is_older(peer.name, [layout.node(peer.name), trusted / "client"]):
-                    # what it shows the contract's process; it is made again from the connection's file
+                    # the cached build holds the peer's old client certificate; it is rebuilt automatically
                     shutil.rmtree(layout.node(peer.name) / "data" / "externalbuilder" / "builds", ignore_errors=True)
                     self._restart(peer.name, lambda: True)
                     readiness.wait_until_ready(network.home, plan, _SECONDS, self._supervisor.what_cannot_start)
@@ -213,8 +212,8 @@ class _Renewer:
         return True
 
 
-def _files(enrolment: Enrolment) -> Iterator[tuple[Path, Path, str]]:
-    """Yield certificate, key and the CA's profile of what an identity is enrolled for."""
+def _certificate_files(enrolment: Enrolment) -> Iterator[tuple[Path, Path, str]]:
+    """Yield the certificate path, key path and CA profile of each certificate of an identity."""
     if enrolment.msp is not None:
         yield next((enrolment.msp / "signcerts").glob("*.pem")), next((enrolment.msp / "keystore").iterdir()), ""
     if enrolment.tls is not None:

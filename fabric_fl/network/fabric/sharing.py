@@ -1,4 +1,4 @@
-"""Giving the other organisations' machines what they need of this one's part, and taking theirs."""
+"""Exchange bootstrap bundles with other machines: `fabric-fl network share` and `network import`."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from fabric_fl.network.fabric.open_network import open_network
 
 @dataclass(frozen=True)
 class Received:
-    """What a file held, and what is still missing.
+    """The result of importing a bundle.
 
     Attributes:
-        organisations: Whose parts it held.
-        lacking: Whose parts are not here yet.
-        founded: Whether the channel's first block, which the others wait for, lies here now to be shared.
+        organisations: Organisations whose certificates the bundle held.
+        lacking: Organisations whose certificates are still missing.
+        founded: Whether this machine has now created the genesis block, which the others need.
     """
 
     organisations: tuple[str, ...]
@@ -26,24 +26,24 @@ class Received:
 
 
 def share(home: str | Path = ".network") -> bytes:
-    """Return what the others need of the organisations here; it holds no secret.
+    """Return the bundle with the local organisations' certificates. It holds no secret.
 
     Raises:
         NoNetworkError: There is no network in `home`.
-        EngineError: The network is not one of Fabric's.
-        ExchangeError: Its part is not made yet.
+        EngineError: The network does not run on Fabric.
+        ExchangeError: The certificates do not exist yet.
     """
     network = open_network(home)
     return bootstrap_bundle.pack(network.plan, network.topology, network.layout)
 
 
 def receive(content: bytes, home: str | Path = ".network") -> Received:
-    """Take what another machine's `share` gave; with the last part, the founder's machine makes the first block.
+    """Import another machine's bundle. After the last one, the founder's machine creates the genesis block.
 
     Raises:
         NoNetworkError: There is no network in `home`.
-        ExchangeError: It does not fit.
-        EngineError: The network is not one of Fabric's, or its programs are not found.
+        ExchangeError: The bundle does not fit this network.
+        EngineError: The network does not run on Fabric, or Fabric's programs are not found.
     """
     network = open_network(home, "configtxgen", "peer")
     plan, layout, topology, tools = network.plan, network.layout, network.topology, network.tools

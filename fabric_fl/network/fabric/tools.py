@@ -1,4 +1,4 @@
-"""Fabric's own programs, run with an environment that holds nothing but what they are told."""
+"""Run Fabric's command-line tools with a time limit and without inherited Fabric settings, and retry them."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class ToolError(EngineError):
 
 @dataclass(frozen=True)
 class Tools:
-    """Where the programs lie."""
+    """Runs Fabric's programs, whose paths `programs` holds by name."""
 
     programs: Mapping[str, Path]
 
@@ -75,12 +75,12 @@ class Tools:
         """Return Fabric's version.
 
         Raises:
-            ToolError: The program does not say.
+            ToolError: `peer version` prints no version.
         """
-        said = self.run("peer", "version")
-        match = re.search(r"Version: v?(\d+)\.(\d+)\.(\d+)", said)
+        output = self.run("peer", "version")
+        match = re.search(r"Version: v?(\d+)\.(\d+)\.(\d+)", output)
         if match is None:
-            raise ToolError(f"peer version says {said.strip().splitlines()[:1]}, which is not a version", said)
+            raise ToolError(f"peer version says {output.strip().splitlines()[:1]}, which is not a version", output)
         major, minor, patch = map(int, match.groups())
         return major, minor, patch
 
@@ -93,12 +93,12 @@ def nodes_version(tools: Tools, consortium: Consortium, runtime: str) -> tuple[i
 
 
 def until_it_works(act: Callable[[], str], deadline: float, died: Callable[[], str]) -> str:
-    """Do something again and again until it succeeds, and return its answer.
+    """Retry a call until it succeeds, and return its result.
 
     Args:
-        act: Raises ToolError while it does not succeed.
-        deadline: By `time.monotonic`.
-        died: Says which program cannot start, "" while all can: then nobody needs to wait any longer.
+        act: The call, which raises ToolError on failure.
+        deadline: Time by `time.monotonic` at which to give up.
+        died: Returns a message about a program that cannot start, which ends the retries, or "" if there is none.
 
     Raises:
         NotReadyError: It did not succeed in time.

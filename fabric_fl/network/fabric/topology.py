@@ -14,7 +14,7 @@ from hlf.osutil.atomic_write import write_whole
 from hlf.osutil.ports import free_ports
 
 ORDERER_ORGANISATION = "orderer"
-_ENDS = ("operations", "admin")  # what an orderer serves this machine alone
+_LOCAL_ENDPOINTS = ("operations", "admin")  # an orderer's endpoints that listen only on loopback
 _LOOPBACK = "127.0.0.1"
 _LOCAL = ("localhost", _LOOPBACK)
 
@@ -32,7 +32,7 @@ class Authority:
 
 @dataclass(frozen=True)
 class Peer:
-    """An organisation's peer; `place` counts the consortium's peers before it, on every machine alike."""
+    """An organisation's peer. `place` is its index among all the consortium's peers, the same on every machine."""
 
     name: str
     organisation: str
@@ -62,7 +62,7 @@ class Topology:
 
     @classmethod
     def of(cls, consortium: Consortium, ports: Mapping[str, int]) -> Self:
-        """Lay out a consortium; `ports` gives those of `local_ports`."""
+        """Return a consortium's topology. `ports` has a port for each name in `local_ports`."""
 
         def local(name: str) -> Address:
             return Address(_LOOPBACK, ports[name])
@@ -83,19 +83,25 @@ class Topology:
                 ORDERER_ORGANISATION,
                 ORDERER_MSP_ID,
                 each,
-                *(local(f"orderer{index + 1} {end}") for end in _ENDS),
+                *(local(f"orderer{index + 1} {end}") for end in _LOCAL_ENDPOINTS),
             )
             for index, each in enumerate(consortium.orderers)
         ]
         for organisation in consortium.organisations:
             orderers += [
-                Orderer(name, organisation.name, organisation.msp_id, each, *(local(f"{name} {end}") for end in _ENDS))
+                Orderer(
+                    name,
+                    organisation.name,
+                    organisation.msp_id,
+                    each,
+                    *(local(f"{name} {end}") for end in _LOCAL_ENDPOINTS),
+                )
                 for name, each in (
                     (f"orderer{index}-{organisation.name}", each) for index, each in enumerate(organisation.orderers)
                 )
             ]
         if consortium.orderers:
-            # reached by who runs the orderers alone, to enrol them and to renew their certificates
+            # used only by the orderers' operator, to enrol them and renew their certificates
             members.append(
                 Authority(
                     "orderer-ca",
@@ -119,7 +125,7 @@ class Topology:
         )
 
     def part(self, organisations: Collection[str]) -> Self:
-        """Return what some of the organisations run."""
+        """Return the topology restricted to these organisations' nodes."""
         return type(self)(
             tuple(authority for authority in self.authorities if authority.organisation in organisations),
             tuple(peer for peer in self.peers if peer.organisation in organisations),
@@ -137,13 +143,15 @@ class Topology:
 
 
 def local_ports(consortium: Consortium) -> list[str]:
-    """Name the listeners that consortium.yaml does not: they serve this machine alone."""
+    """Return the names of the loopback listeners, whose ports consortium.yaml does not specify."""
     names = ["orderer-ca", "orderer-ca operations"] if consortium.orderers else []
     for index in range(len(consortium.orderers)):
-        names += [f"orderer{index + 1} {end}" for end in _ENDS]
+        names += [f"orderer{index + 1} {end}" for end in _LOCAL_ENDPOINTS]
     for organisation in consortium.organisations:
         names += [
-            f"orderer{index}-{organisation.name} {end}" for index in range(len(organisation.orderers)) for end in _ENDS
+            f"orderer{index}-{organisation.name} {end}"
+            for index in range(len(organisation.orderers))
+            for end in _LOCAL_ENDPOINTS
         ]
         names.append(f"ca-{organisation.name} operations")
         names += [f"peer{index}-{organisation.name} operations" for index in range(len(organisation.peers))]
@@ -170,7 +178,7 @@ def settle_ports(layout: Layout, consortium: Consortium) -> dict[str, int]:
 
 
 def listen_host(address: Address) -> str:
-    """Return on which interface to listen for what others call `address`: loopback when it names nothing else."""
+    """Return the interface to listen on: loopback for a localhost address, otherwise all interfaces."""
     return _LOOPBACK if address.host in _LOCAL else "0.0.0.0"  # noqa: S104 -- other companies' machines connect here
 
 

@@ -1,4 +1,4 @@
-"""What an organisation that nobody knows yet may choose: each member's programs will call its addresses."""
+"""Guard against server-side request forgery (SSRF): check the addresses that a newcomer asks members to call."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ class Called:
     """An address that the members' programs will call.
 
     Attributes:
-        what: What is there.
+        what: Kind of service: "peer" or "blobs".
         address: As the newcomer has written it.
-        inside: Whether it lies on the caller's own machine, or in its own network.
-        is_unknown: Whether its host name leads nowhere today, so that it could lead inside tomorrow.
+        inside: Whether it is a loopback or private address.
+        is_unknown: Whether its host name does not resolve, so that it could later resolve to a private address.
     """
 
     what: str
@@ -45,17 +45,17 @@ def called(newcomer: Organisation, lookup: Lookup = addresses_of) -> list[Called
     """Return every address of a newcomer's that others call.
 
     Raises:
-        InvitationError: Its blobs lie where no newcomer may send others to.
+        InvitationError: Its blob URL has a scheme that is not allowed, or is plain HTTP on a public host.
     """
-    listed = [_called("peer", str(peer), peer.host, lookup) for peer in newcomer.peers]
+    listed = [_classify("peer", str(peer), peer.host, lookup) for peer in newcomer.peers]
     return listed + list(_store(newcomer.blobs, lookup) if newcomer.blobs else ())
 
 
 def refuse_inside(newcomer: Organisation, lookup: Lookup = addresses_of) -> None:
-    """Refuse addresses of one's own machine and network, which a stranger could so reach through the members.
+    """Reject a newcomer whose addresses are loopback, private or unresolvable.
 
     Raises:
-        InvitationError: It names them.
+        InvitationError: It has such addresses. The message lists them.
     """
     addresses = called(newcomer, lookup)
     if inside := [f"{each.what} {each.address}" for each in addresses if each.inside]:
@@ -73,8 +73,8 @@ def refuse_inside(newcomer: Organisation, lookup: Lookup = addresses_of) -> None
 
 
 def is_private(members: Iterable[Organisation], lookup: Lookup = addresses_of) -> bool:
-    """Return whether any of these members is already called at an address in one's own network."""
-    return any(_called("peer", "", peer.host, lookup).inside for member in members for peer in member.peers)
+    """Return whether any of these members already has a peer at a loopback or private address."""
+    return any(_classify("peer", "", peer.host, lookup).inside for member in members for peer in member.peers)
 
 
 def _store(url: str, lookup: Lookup) -> Iterator[Called]:
@@ -84,7 +84,7 @@ def _store(url: str, lookup: Lookup) -> Iterator[Called]:
             f"its blobs would be read from {url}", remedy="Ask for an address that begins with https://, or a bucket."
         )
     is_web = parts.scheme in ("http", "https")
-    store = _called("blobs", url, parts.hostname or "", lookup) if is_web else Called("blobs", url, inside=False)
+    store = _classify("blobs", url, parts.hostname or "", lookup) if is_web else Called("blobs", url, inside=False)
     if parts.scheme == "http" and not store.inside:
         raise InvitationError(
             f"its blobs would be read from {url}, where anyone on the way can change them",
@@ -93,14 +93,14 @@ def _store(url: str, lookup: Lookup) -> Iterator[Called]:
     yield store
 
 
-def _called(what: str, address: str, host: str, lookup: Lookup) -> Called:
-    numbers = [host] if _is_number(host) else list(lookup(host))
+def _classify(what: str, address: str, host: str, lookup: Lookup) -> Called:
+    ip_addresses = [host] if _is_ip_address(host) else list(lookup(host))
     is_local = host.lower() == "localhost"
-    inside = is_local or any(not ipaddress.ip_address(each.split("%")[0]).is_global for each in numbers)
-    return Called(what, address, inside, is_unknown=not numbers and not is_local)
+    inside = is_local or any(not ipaddress.ip_address(each.split("%")[0]).is_global for each in ip_addresses)
+    return Called(what, address, inside, is_unknown=not ip_addresses and not is_local)
 
 
-def _is_number(host: str) -> bool:
+def _is_ip_address(host: str) -> bool:
     try:
         ipaddress.ip_address(host)
     except ValueError:

@@ -1,4 +1,4 @@
-"""What the members of a network do when it has taken in others."""
+"""The message after organisations are added to a network, with the commands that make them voting members."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from fl_chaincode.records import ADMIT
 def welcome(home: Home, plan: Plan, newcomers: Sequence[Organisation]) -> str:
     """Return what newcomers can do now, and the commands by which the others let them vote.
 
-    Who was admitted by a motion needs no commands: it decides with the others as soon as it has registered.
+    An organisation that was admitted by a motion needs no commands: it can vote as soon as it has registered.
     """
     from hlf.gateway import connect
 

@@ -1,4 +1,4 @@
-"""Writing consortium.yaml: a member more, a member less, and the whole file where there is none."""
+"""Write consortium.yaml, or add or remove a member while preserving the file's comments."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ def with_member(text: str, organisation: Organisation) -> str:
     """
     before = read_consortium(text)
     wanted = dataclasses.replace(before, organisations=(*before.organisations, organisation))
-    items = _items(text)
+    items = _entry_positions(text)
     lines = text.splitlines(keepends=True)
     if items:
         indent, _, end = items[-1]
         lines[end] = lines[end].rstrip("\r\n") + "\n"
         lines[end + 1 : end + 1] = _entry(organisation, indent)
-    return _checked("".join(lines), wanted)
+    return _text_or_regenerated("".join(lines), wanted)
 
 
 def without_member(text: str, name: str) -> str:
@@ -39,16 +39,16 @@ def without_member(text: str, name: str) -> str:
     """
     before = read_consortium(text)
     kept = tuple(organisation for organisation in before.organisations if organisation.name != name)
-    items = _items(text)
+    items = _entry_positions(text)
     lines = text.splitlines(keepends=True)
     for organisation, (_, start, end) in zip(before.organisations, items, strict=False):
         if organisation.name == name:
             del lines[start : end + 1]
-    return _checked("".join(lines), dataclasses.replace(before, organisations=kept))
+    return _text_or_regenerated("".join(lines), dataclasses.replace(before, organisations=kept))
 
 
 def written(consortium: Consortium) -> str:
-    """Return the text of a consortium.yaml that says what a consortium is."""
+    """Return the text of a consortium.yaml for a consortium."""
     lines = [f"schema: {SCHEMA}", f"channel: {_scalar(consortium.channel)}"]
     if consortium.chaincode != "fl":
         lines.append(f"chaincode: {_scalar(consortium.chaincode)}")
@@ -65,8 +65,8 @@ def written(consortium: Consortium) -> str:
     return "\n".join(lines) + "\n" + "".join(entries)
 
 
-def _checked(text: str, wanted: Consortium) -> str:
-    """Return a changed text, or a new one where somebody has written the old one in a way of their own."""
+def _text_or_regenerated(text: str, wanted: Consortium) -> str:
+    """Return `text` if it parses to `wanted`; otherwise, as with unusual formatting, a newly generated text."""
     try:
         if read_consortium(text) == wanted:
             return text
@@ -77,8 +77,8 @@ def _checked(text: str, wanted: Consortium) -> str:
     return text
 
 
-def _items(text: str) -> list[tuple[int, int, int]]:
-    """Return of each organisation the column of its dash, its first line and its last one; none of other styles."""
+def _entry_positions(text: str) -> list[tuple[int, int, int]]:
+    """Return the dash's column, first line and last line of each organisation's entry; nothing for flow style."""
     root: Any = yaml.compose(text, Loader=yaml.SafeLoader)
     sequence = next(value for name, value in root.value if name.value == "organisations")
     if sequence.flow_style:
@@ -120,7 +120,7 @@ def _listed(values: tuple[Any, ...]) -> str:
 
 
 def _scalar(text: str) -> str:
-    """Return text as YAML reads it again; quoted where it would be taken for something else."""
+    """Return text as a YAML scalar, quoted if it would otherwise be parsed differently."""
     try:
         plain = yaml.safe_load(f"[{text}]") == [text]
     except yaml.YAMLError:

@@ -1,8 +1,8 @@
 """The two files by which an organisation joins: a member's invitation, and the newcomer's request.
 
-The request names the invitation by its digest. So the six words, which a slow function makes of the request, are equal
-on two screens only where both people have the same invitation and the same request: whoever changes a file on its way
-would have to find another one with the same 66 bits.
+The request holds the invitation's digest. Both sides compare six words that scrypt derives from the request, and these
+match only if they have the same invitation and the same request. An attacker who changes a file in transit would have
+to find another one with the same 66 bits.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ from hlf.osutil.http_client import is_here
 
 SCHEMA = 1
 LARGEST = 64 * 1024
-"""Bytes of a request's file at most."""
+"""Maximum size of a request file, in bytes."""
 ATTACHMENT = 4096
-"""Characters of a request on the ledger at most."""
+"""Maximum length of a request on the ledger, in characters."""
 _WORDS, _BITS = 6, 11
-_WORK = 2**15  # 32 MiB and a tenth of a second for each attempt
+_SCRYPT_COST = 2**15  # 32 MiB and a tenth of a second for each attempt
 _CHANGED = "this file is incomplete, or has been changed"
 _INVITATION, _REQUEST = "invitation", "request"
 
@@ -42,21 +42,21 @@ class Invitation:
     """What a newcomer needs to know of a network.
 
     Attributes:
-        guest: Who is invited.
-        host: The member who invites, by its name on the ledger.
-        contact: Whom to call there.
-        ends: The last day on which it is good.
+        guest: Name of the invited organisation.
+        host: Name of the inviting member, as registered on the ledger.
+        contact: Contact details of the inviting member.
+        ends: Last day on which the invitation is valid.
         engine: fabric or devnet.
         consortium: The text of a consortium.yaml with all members.
-        parts: What they share of themselves, see `fabric.bootstrap_bundle`; empty on devnet.
+        parts: The members' public certificates, see `fabric.bootstrap_bundle`; empty on devnet.
         genesis: The channel's first block, in base64; "" on devnet.
-        home: The directory of a devnet, which lies on this machine; "" otherwise.
+        home: Directory of the network on devnet, which runs on one machine; "" otherwise.
         model: A model to try, in base64: the content of a `SavedModel`; "" where there is none.
-        page: Where the newcomer's program sends the request; "" where people send the file.
-        nonce: Makes each invitation another one.
-        msp_id: The MSP id of who has signed it.
-        certificate: That of the administrator who has signed it, in PEM.
-        signature: In base64.
+        page: URL of the web interface that receives the request; "" if the file is sent by hand.
+        nonce: Random value that makes each invitation unique.
+        msp_id: MSP ID of the signer.
+        certificate: Certificate of the signing administrator, in PEM.
+        signature: Signature over all other fields, in base64.
     """
 
     guest: str
@@ -84,12 +84,12 @@ class Invitation:
 
     @property
     def digest(self) -> str:
-        """What the request names it by; nobody knows it who has not had the file."""
+        """SHA-256 of the file, by which a request refers to it. Only those who have had the file know it."""
         return hashlib.sha256(self.to_bytes()).hexdigest()
 
     def to_bytes(self) -> bytes:
         record = {"schema": SCHEMA, "kind": _INVITATION, **vars(self), "ends": self.ends.isoformat()}
-        return _packed(record).encode()
+        return _canonical_json(record).encode()
 
     @classmethod
     def from_bytes(cls, content: bytes) -> Self:
@@ -112,10 +112,10 @@ class Invitation:
         return invitation
 
     def check_good(self, today: datetime.date) -> None:
-        """Refuse an invitation that has ended.
+        """Check that the invitation has not expired.
 
         Raises:
-            InvitationError: It has.
+            InvitationError: It has expired.
         """
         if today > self.ends:
             raise InvitationError(
@@ -128,12 +128,12 @@ class Invitation:
 
 @dataclass(frozen=True)
 class Request:
-    """What a newcomer says of itself.
+    """A newcomer's request to join, in reply to an invitation.
 
     Attributes:
         invitation: The digest of the invitation that it answers.
-        name: What people call the organisation.
-        contact: Whom to call there; "" where nobody is named.
+        name: Display name of the organisation.
+        contact: Its contact details; may be empty.
         entry: Its entry for consortium.yaml.
         root: The root of its certificates, in PEM; "" on devnet, which makes them.
     """
@@ -146,7 +146,7 @@ class Request:
 
     @property
     def text(self) -> str:
-        """The content of the file, which also stands on the ledger."""
+        """The content of the request file, which is also stored on the ledger."""
         entry = {
             "name": self.entry.name,
             "msp_id": self.entry.msp_id,
@@ -156,21 +156,21 @@ class Request:
             "blobs": self.entry.blobs,
         }
         texts = {name: getattr(self, name) for name in ("invitation", "name", "contact", "root")}
-        return _packed({"schema": SCHEMA, "kind": _REQUEST, **texts, "entry": entry})
+        return _canonical_json({"schema": SCHEMA, "kind": _REQUEST, **texts, "entry": entry})
 
     @property
     def motion(self) -> str:
-        """The request_id of the motion to admit the newcomer: one for each invitation, which so is good once."""
+        """The request ID of the motion to admit the newcomer. There is one per invitation, which prevents reuse."""
         return f"admit-{self.invitation[:32]}"
 
     @cached_property
     def words(self) -> tuple[str, ...]:
-        """Six words, which two people read to each other."""
+        """Six words derived from the request, which newcomer and member compare by phone."""
         return six_words(self.text)
 
     @classmethod
     def from_text(cls, content: str | bytes) -> Self:
-        """Read a request; what its entry says is judged with the consortium, see `memberlist`.
+        """Parse a request. Its entry is validated later, when it is added to the consortium.
 
         Raises:
             InvitationError: It is another file, or was changed.
@@ -204,17 +204,23 @@ def may_be_sent_to(page: str, engine: str) -> bool:
 
 
 def six_words(text: str) -> tuple[str, ...]:
-    """Return six words of a list of 2,048 that stand for a text; a slow function chooses them."""
+    """Return six words from the BIP-39 list of 2,048 that fingerprint a text, derived with scrypt."""
     from mnemonic import Mnemonic
 
     digest = hashlib.scrypt(
-        text.encode(), salt=b"fabric-fl/join/v1", n=_WORK, r=8, p=1, maxmem=2**26, dklen=(_WORDS * _BITS + 7) // 8
+        text.encode(),
+        salt=b"fabric-fl/join/v1",
+        n=_SCRYPT_COST,
+        r=8,
+        p=1,
+        maxmem=2**26,
+        dklen=(_WORDS * _BITS + 7) // 8,
     )
     number, listed = int.from_bytes(digest), Mnemonic("english").wordlist
     return tuple(listed[(number >> _BITS * place) % 2**_BITS] for place in range(_WORDS))
 
 
-def _packed(record: Mapping[str, Any]) -> str:
+def _canonical_json(record: Mapping[str, Any]) -> str:
     return json.dumps(record, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
 
 

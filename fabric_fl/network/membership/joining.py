@@ -1,4 +1,4 @@
-"""What a newcomer does with an invitation: prepare its own part, ask, and begin as soon as the others have agreed."""
+"""The newcomer's side of joining: create its keys, send a request, and start its nodes once it is admitted."""
 
 from __future__ import annotations
 
@@ -28,19 +28,18 @@ from hlf.osutil import http_client
 from hlf.osutil.atomic_write import write_whole
 from hlf.osutil.ports import free_ports
 
-_PORTS = {"peers": 7051, "ca": 7054, "chaincode": 7052}
-"""Fabric's customary ones."""
-_LONGEST = 40
+_DEFAULT_PORTS = {"peers": 7051, "ca": 7054, "chaincode": 7052}
+_MAX_NAME_LENGTH = 40
 _SEND_S = 20.0
 _LOCAL = "localhost"
 _NO_MEMBER = "FORBIDDEN"
-"""What an orderer says to whom it does not let read."""
+"""Status with which an orderer rejects a reader that is not a member."""
 
 
 def short_name(name: str) -> str:
     """Return a name for files and addresses: st-lukas for "St. Lukas"."""
     plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode().lower()
-    return re.sub("[^a-z0-9]+", "-", plain).strip("-")[:_LONGEST].strip("-")
+    return re.sub("[^a-z0-9]+", "-", plain).strip("-")[:_MAX_NAME_LENGTH].strip("-")
 
 
 def msp_id_of(short: str) -> str:
@@ -54,8 +53,8 @@ class Newcomer:
     Args:
         invitation: What a member has sent.
         home: The directory for the newcomer's own part of the network; devnet needs none.
-        consortium: Where the newcomer's consortium.yaml is to stand.
-        tell: Is given lines for people.
+        consortium: Path at which to write the newcomer's consortium.yaml.
+        tell: Receives progress messages.
     """
 
     def __init__(
@@ -78,18 +77,18 @@ class Newcomer:
         return self._on_fabric and any(member.peers[0].host != _LOCAL for member in members)
 
     def prepare(self, name: str, contact: str = "", host: str = _LOCAL, blobs: str | None = None) -> Request:
-        """Have the newcomer's own keys and certificates made, and return what it asks the members.
+        """Create the newcomer's keys and certificates, and return its request to join.
 
         Args:
-            name: What people call the organisation.
-            contact: Whom the members may call.
+            name: Display name of the organisation.
+            contact: Contact details for the members.
             host: The name of its machine, by which the others reach it.
             blobs: The URL under which they read its blobs; devnet needs none.
 
         Raises:
             ConsortiumError: The name is taken, or something does not fit.
             EngineError: Fabric's programs are not found.
-            InvitationError: Something is missing.
+            InvitationError: The name is unusable, `blobs` is missing, or the folder has another network.
         """
         short = short_name(name)
         if not short:
@@ -100,7 +99,11 @@ class Newcomer:
                 remedy="Add --blobs URL: of a bucket, or of a web server that serves "
                 f"{shown(self._home.organisation(short) / 'blobs')}.",
             )
-        ports = dict(zip(_PORTS, free_ports(len(_PORTS)), strict=True)) if host == _LOCAL else _PORTS
+        ports = (
+            dict(zip(_DEFAULT_PORTS, free_ports(len(_DEFAULT_PORTS)), strict=True))
+            if host == _LOCAL
+            else _DEFAULT_PORTS
+        )
         places = {what: Address(host, port) for what, port in ports.items()}
         entry = Organisation(
             name=short,
@@ -123,7 +126,7 @@ class Newcomer:
             )
         self._file.parent.mkdir(parents=True, exist_ok=True)
         write_whole(self._file, text)
-        with suppress(OthersAwaitedError):  # as it should be: the others have not agreed yet
+        with suppress(OthersAwaitedError):  # expected: the members have not admitted it yet
             lifecycle.up(
                 read_consortium(text), home=self._home.root, engine="fabric", here=(entry.name,), tell=self._tell
             )
@@ -135,7 +138,7 @@ class Newcomer:
         page = self._invitation.page
         if not may_be_sent_to(page, self._invitation.engine):
             return False
-        asked = urllib.request.Request(  # noqa: S310 -- its scheme was looked at
+        asked = urllib.request.Request(  # noqa: S310 -- the scheme was checked above
             f"{page.rstrip('/')}/join/answers", request.text.encode(), {"Content-Type": "text/plain"}, method="POST"
         )
         try:
@@ -165,7 +168,7 @@ class Newcomer:
                 try:
                     network.tools.run("peer", *fetch, *arguments, environment=admin_environment(self._home, peer))
                 except ToolError as error:
-                    if _NO_MEMBER in error.output:  # orderers let members alone read
+                    if _NO_MEMBER in error.output:  # only members may read from orderers
                         return False
                     problem = error
                 else:
@@ -188,7 +191,7 @@ class Newcomer:
         return request.entry.msp_id in known and (self.profile(request) / "connection.json").exists()
 
     def _take_parts(self, network: ExistingNetwork, own: str) -> None:
-        """Keep what the invitation says of the members; the first block only if it agrees with that."""
+        """Import the members' certificates from the invitation, and the genesis block if it matches them."""
         plan, topology, layout = network.plan, network.topology, network.layout
         if not layout.genesis.exists():
             for part in self._invitation.parts:
@@ -223,13 +226,13 @@ class Newcomer:
 
     def wait(self, request: Request, pause_s: float = 2.0) -> None:
         """Return when the newcomer is a member, however long the others take."""
-        said = ""
+        last_message = ""
         while True:
             try:
                 if self.is_admitted(request):
                     return
             except NotReadyError as error:  # they may be switched off for a while
-                if error.message != said:
+                if error.message != last_message:
                     self._tell(f"{error.message}. {error.remedy}")
-                said = error.message
+                last_message = error.message
             time.sleep(pause_s)

@@ -1,7 +1,7 @@
-"""What a member does about who belongs to the network: invite, agree, dismiss, and follow what the others decided.
+"""A member's side of membership changes: invite, admit and dismiss organisations, and apply the decisions locally.
 
-The ledger collects votes and signatures. Who belongs to a channel of Fabric's is decided by the channel's own policy
-alone; on devnet, one process of which holds every key, by the votes.
+The ledger collects votes and signatures. On Fabric, only the channel's own policy decides who is a member. On devnet,
+where one process holds every key, the votes decide.
 """
 
 from __future__ import annotations
@@ -47,13 +47,13 @@ _INVITATIONS = "invitations"
 
 @dataclass(frozen=True)
 class Question:
-    """Whether somebody is to become a member, or to stop being one.
+    """A proposal to admit or dismiss an organisation.
 
     Attributes:
-        motion: As it stands on the ledger; None before the first vote.
-        request: Of who asks to join; None where somebody is to go.
-        subject: The MSP id.
-        needed: So many votes decide.
+        motion: The motion on the ledger; None before the first vote.
+        request: The newcomer's request; None for a dismissal.
+        subject: MSP ID of the organisation concerned.
+        needed: Number of votes needed for a majority.
     """
 
     motion: Motion | None
@@ -68,12 +68,12 @@ class Question:
 
     @property
     def name(self) -> str:
-        """What people call the organisation."""
+        """The organisation's display name."""
         return self.request.name if self.request else self.subject
 
     @cached_property
     def words(self) -> tuple[str, ...]:
-        """The six words that the newcomer reads on its own screen; none where somebody is to go."""
+        """The six words to compare with the newcomer's; empty for a dismissal."""
         return self.request.words if self.request else ()
 
     @cached_property
@@ -83,13 +83,13 @@ class Question:
 
 
 class Members:
-    """The members of the network, for one of them.
+    """Manages the network's membership on behalf of one member.
 
     Args:
-        profile: Its folder.
-        ledger: The contract, in its name.
-        home: The network's directory; None for where the profile lies.
-        tell: Is given lines for people.
+        profile: The member's profile folder.
+        ledger: The ledger, connected as this member.
+        home: The network's directory; by default the parent of the profile folder.
+        tell: Receives progress messages.
 
     Raises:
         NoNetworkError: There is no network in `home`.
@@ -118,11 +118,11 @@ class Members:
         """Return an invitation, good for one newcomer; a copy stays in the profile's folder.
 
         Args:
-            guest: Who is invited.
-            contact: Whom the newcomer may call.
-            days: How long it is good.
-            model: One to try, as `SavedModel.to_bytes` gives it.
-            page: The address of one's own pages, to which the newcomer's program sends its request, if it can.
+            guest: Name of the invited organisation.
+            contact: Contact details for the newcomer to call.
+            days: Number of days for which the invitation is valid.
+            model: A model for the newcomer to try, from `SavedModel.to_bytes`.
+            page: URL of this member's web interface, to which the newcomer's program may send its request.
         """
         plan = load(self._home)
         own = self._ledger.participant(self._profile.msp_id)
@@ -156,14 +156,14 @@ class Members:
         return self._profile.folder / _INVITATIONS / f"{digest}.fl"
 
     def asked(self, content: str | bytes, *, by_stranger: bool = False) -> Question:
-        """Return what a request's file asks, if it answers an invitation of this member's or is on the ledger.
+        """Return the proposal for a request file that answers this member's invitation or is already on the ledger.
 
         Args:
-            content: The file.
-            by_stranger: Whether it came without a log-in. Then the ledger is asked only if the invitation is here.
+            content: Content of the request file.
+            by_stranger: Whether it arrived without a log-in. If so, the ledger is read only for a known invitation.
 
         Raises:
-            InvitationError: It does not, or the invitation has ended.
+            InvitationError: The invitation is unknown, has expired or was already used.
             ConsortiumError: Its entry does not fit into consortium.yaml.
         """
         request = Request.from_text(content)
@@ -171,7 +171,7 @@ class Members:
         for question in () if by_stranger and not kept.exists() else self.questions(decided=True):
             if question.request is not None and question.request.invitation == request.invitation:
                 if question.request != request:
-                    raise _answered(question.name)
+                    raise _already_answered_error(question.name)
                 return question
         if not kept.exists():
             raise InvitationError(
@@ -183,7 +183,7 @@ class Members:
         invitation.check_good(datetime.datetime.now().astimezone().date())
         answer = self._answer(request.invitation)
         if answer.exists() and answer.read_text(encoding="utf-8") != request.text:
-            raise _answered(Request.from_text(answer.read_bytes()).name)
+            raise _already_answered_error(Request.from_text(answer.read_bytes()).name)
         self._check(request)
         write_whole(self._answer(request.invitation), request.text, mode=PRIVATE)
         return self._unasked(request)
@@ -205,7 +205,7 @@ class Members:
             )
 
     def questions(self, *, decided: bool = False) -> list[Question]:
-        """Return who asks to join and who is to go, from the ledger; with `decided` also what was decided.
+        """Return the open proposals to admit or dismiss an organisation, and with `decided` the closed ones too.
 
         A motion that cannot be read is left out, and `question` says why.
         """
@@ -232,7 +232,7 @@ class Members:
         return [self._unasked(request) for request in requests if request.motion not in known]
 
     def question(self, who: str) -> Question:
-        """Return the newest question about somebody, by its MSP id, its name or the motion.
+        """Return the proposal that matches an MSP ID, a name or a motion's ID, preferring one that is not yet carried.
 
         Raises:
             InvitationError: There is none.
@@ -253,14 +253,14 @@ class Members:
         return min(about, key=lambda each: each.motion is not None and each.motion.carried)
 
     def agree(self, question: Question, *, inside: bool = False) -> Motion:
-        """Vote for it, with the administrator's signature under the change of the channel that this machine computes.
+        """Vote for a proposal. On Fabric, also sign the channel update that this machine computes for it.
 
         Args:
-            question: What is asked.
-            inside: Somebody has confirmed addresses of the own network.
+            question: The proposal.
+            inside: Whether the user has confirmed that the newcomer's private addresses are correct.
 
         Raises:
-            InvitationError: The newcomer names such addresses, and nobody has.
+            InvitationError: The newcomer has private or unresolvable addresses, and `inside` is not set.
         """
         request = question.request
         if request is None:
@@ -284,11 +284,11 @@ class Members:
         return self._invitation(request.invitation).with_suffix(".confirmed")
 
     def has_agreed(self, question: Question) -> bool:
-        """Whether this member has voted for it already."""
+        """Return whether this member has already voted for a proposal."""
         return question.motion is not None and self._profile.msp_id in question.motion.votes
 
     def refuse(self, question: Question) -> Motion:
-        """Vote against it, and take back one's signature."""
+        """Vote against a proposal, and withdraw this member's signature."""
         if question.motion is None:
             raise InvitationError(
                 f"nobody has agreed to admit {question.name} yet, so there is nothing to refuse",
@@ -297,10 +297,10 @@ class Members:
         return self._ledger.oppose_motion(question.motion.request_id)
 
     def dismiss(self, msp_id: str) -> Motion:
-        """Vote that somebody is no longer a member; of oneself, that one leaves.
+        """Vote to dismiss a member. A member that passes its own MSP ID votes to leave.
 
         Raises:
-            InvitationError: Nobody is called that.
+            InvitationError: There is no such member.
         """
         known = {participant.msp_id for participant in self._ledger.participants()}
         if msp_id not in {*known, *self._ledger.consortium().organisations}:
@@ -320,7 +320,7 @@ class Members:
             return False
         try:
             return runs_orderers(self._channel.now().config, self._profile.msp_id)
-        except NetworkError:  # the channel cannot be asked now, so that what the file says counts
+        except NetworkError:  # the channel cannot be queried now, so rely on consortium.yaml
             return True
 
     def check_leaving(self) -> None:
@@ -333,7 +333,7 @@ class Members:
             raise still_orders(self._profile.msp_id)
 
     def leave(self) -> None:
-        """Vote that one is no longer a member oneself, before one withdraws: who has withdrawn has no vote.
+        """Vote for this member's own dismissal. Call it before withdrawing, which ends the right to vote.
 
         Raises:
             NetworkError: It runs orderers.
@@ -343,7 +343,7 @@ class Members:
             self.dismiss(self._profile.msp_id)
 
     def waiting(self, motion: Motion) -> str:
-        """Do what a motion needs now; return a sentence about what it still waits for, "" when it is done."""
+        """Apply a motion as far as possible. Return a sentence about what it still waits for, or "" when it is done."""
         missing = self._ledger.consortium().majority - len(motion.votes)
         if not motion.carried:
             against = f" Against it: {', '.join(motion.against)}." if motion.against else ""
@@ -361,11 +361,11 @@ class Members:
             yield
 
     def again(self, motion: Motion) -> Motion:
-        """Return a motion as it stands now."""
+        """Return the current state of a motion from the ledger."""
         return self._ledger.motion(motion.request_id)
 
     def follow(self) -> list[str]:
-        """Do what all that was decided needs now; return a sentence about each that waits."""
+        """Apply all carried motions to the local network, and return a sentence about each that still waits."""
         known = load(self._home).consortium.msp_ids
         gone = {each.msp_id for each in self._ledger.participants() if each.status != ACTIVE}
         decided = [each.motion for each in self.questions(decided=True) if each.motion and each.motion.carried]
@@ -380,14 +380,14 @@ class Members:
     def keep_following(
         self, tell: Callable[[str], None], pause_s: float, *, bears_errors: bool = False
     ) -> Iterator[list[str]]:
-        """Follow again and again; yield each time what still waits.
+        """Call `follow` repeatedly, and yield its result each time.
 
         Args:
-            tell: Is given each sentence about that once, until it changes.
-            pause_s: Seconds between two times.
-            bears_errors: Go on after an error, which is told likewise.
+            tell: Receives each sentence once, when it first appears.
+            pause_s: Seconds between two calls.
+            bears_errors: Whether to report an error through `tell` and continue, instead of raising it.
         """
-        said: list[str] = []
+        reported: list[str] = []
         while True:
             try:
                 waits = self.follow()
@@ -396,14 +396,14 @@ class Members:
                     raise
                 waits = [f"{error.message}. {error.remedy}"]
             for sentence in waits:
-                if sentence not in said:
+                if sentence not in reported:
                     tell(sentence)
-            said = waits
+            reported = waits
             yield waits
             time.sleep(pause_s)
 
     def _changed(self, motion: Motion) -> str:
-        """Have the channel changed as soon as enough administrators have signed; return what that waits for."""
+        """Submit the channel update once enough administrators have signed. Return what it waits for, or "" if done."""
         now = self._channel.now()
         if (motion.subject in now.organizations) == (motion.kind == ADMIT):
             return ""
@@ -421,7 +421,7 @@ class Members:
         return "The channel's policy needs more signatures than there are votes: one more member must agree."
 
     def _take_in(self, motion: Motion) -> str:
-        """Make the own network know a newcomer."""
+        """Add an admitted organisation to the local network. Return what that waits for, or "" if done."""
         request = Request.from_text(motion.attachment or "")
         newcomer = request.entry
         if newcomer.msp_id in load(self._home).consortium.msp_ids:
@@ -453,7 +453,7 @@ class Members:
         return address_check.is_private(each for each in load(self._home).consortium.organisations if each.msp_id != me)
 
     def _let_go(self, msp_id: str) -> str:
-        """Make the own network forget who has left."""
+        """Remove a dismissed organisation from the local network."""
         members = load(self._home).consortium.organisations
         gone = [organisation for organisation in members if organisation.msp_id == msp_id]
         if self._on_fabric and gone and msp_id != self._profile.msp_id:
@@ -461,7 +461,7 @@ class Members:
         return ""
 
     def _up(self, change: Callable[[str], str]) -> None:
-        """Change consortium.yaml, and have the network do what it says."""
+        """Apply a change to consortium.yaml, and run `up` with the result."""
         asked = load_asked(self._home)
         file = self._home.root.parent / "network" / "consortium.yaml"
         if not file.exists():
@@ -501,7 +501,7 @@ def _read(motion: Motion, needed: int) -> Question | str:
     return Question(motion, request, motion.subject, needed)
 
 
-def _answered(name: str) -> InvitationError:
+def _already_answered_error(name: str) -> InvitationError:
     return InvitationError(
         f"{name} has already answered this invitation, which is valid for one newcomer",
         remedy="Make another invitation: `fabric-fl invite NAME`.",
@@ -509,7 +509,7 @@ def _answered(name: str) -> InvitationError:
 
 
 def done(motion: Motion, name: str) -> str:
-    """Return in a sentence what a motion has brought about."""
+    """Return a sentence that reports the effect of a completed motion."""
     if motion.kind == ADMIT:
         return f"{name} is a member, and your part of the network is up to date."
     return f"{name} is no longer a member. What it has done stays, and can be verified as before."

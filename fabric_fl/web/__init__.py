@@ -1,5 +1,5 @@
-"""The coordinator in a browser, and the same for programs.
+"""The web interface and its JSON API.
 
-Needs the extra `fabric-fl[web]`. What a page shows comes from the copy of the ledger alone (`ledger.mirror`), so
-that any number of these may run, and none holds anything that is lost with it.
+Needs the extra `fabric-fl[web]`. Pages read the ledger only through its local copy (`ledger.mirror`), so any number of
+servers may run, and none holds ledger state that would be lost with it.
 """

@@ -63,12 +63,12 @@ _PROBLEMS: dict[int | str, dict[str, Any]] = {
 
 def create_api(service: Service, results: Results) -> FastAPI:
     """Return the API over a running service."""
-    told = Calls(service)
+    calls = Calls(service)
     api = FastAPI(
         title="fabric-fl coordinator",
         version=__version__,
         description="Scores and metrics are in millionths, amounts in tokens, times in milliseconds since 1970.",
-        docs_url=None,  # it would load programs from elsewhere
+        docs_url=None,  # the interactive docs would load scripts from another host
         redoc_url=None,
         responses=_PROBLEMS,
     )
@@ -145,7 +145,7 @@ def create_api(service: Service, results: Results) -> FastAPI:
         None is left out, however slowly they are read; `Last-Event-ID` continues as `after` does.
         """
         since = position(request.headers.get("last-event-id") or after)
-        return event_stream(told.stream(Reader(request), task, since))
+        return event_stream(calls.stream(Reader(request), task, since))
 
     return api
 
@@ -161,11 +161,11 @@ async def _failed(_: Request, error: Exception) -> JSONResponse:
 
 async def _invalid(_: Request, error: Exception) -> JSONResponse:
     assert isinstance(error, RequestValidationError)
-    said = "; ".join(f"{'.'.join(map(str, mistake['loc']))}: {mistake['msg']}" for mistake in error.errors())
-    return _answer(FabricFLError(said, code=_INVALID, remedy="/api/v1/openapi.json describes all requests."), 422)
+    message = "; ".join(f"{'.'.join(map(str, mistake['loc']))}: {mistake['msg']}" for mistake in error.errors())
+    return _answer(FabricFLError(message, code=_INVALID, remedy="/api/v1/openapi.json describes all requests."), 422)
 
 
 async def _unknown(_: Request, error: Exception) -> JSONResponse:
     assert isinstance(error, HTTPException)
-    told = FabricFLError(error.detail, code=_UNKNOWN, remedy="/api/v1/openapi.json lists the paths.")
-    return _answer(told, error.status_code)
+    problem = FabricFLError(error.detail, code=_UNKNOWN, remedy="/api/v1/openapi.json lists the paths.")
+    return _answer(problem, error.status_code)

@@ -1,4 +1,4 @@
-"""The application: pages, API and events behind one door."""
+"""Assemble the ASGI application: pages, JSON API and event streams, wrapped in the security middleware."""
 
 from __future__ import annotations
 
@@ -53,15 +53,15 @@ def create_app(
     desk: Desk | None = None,
     taking: Participating | None = None,
 ) -> ASGIApp:
-    """Return the application over a running service, behind its door.
+    """Return the ASGI application for a running service.
 
     Args:
-        service: What the pages show.
-        people: Who may log in.
-        rules: Who may come in.
-        organisation: Its own connection.
-        desk: Where its people keep what they bring and decide; None where nobody may bring anything.
-        taking: What lets the organisation take part from here; None where it cannot.
+        service: Shared state, with the copy of the ledger.
+        people: Authenticates users and manages their sessions.
+        rules: Access rules, such as the allowed host names.
+        organisation: The organisation's connection to the network.
+        desk: The workspace with the organisation's tables and approvals; None disables those pages.
+        taking: Starts the organisation's training jobs; None if they cannot be started from the web interface.
     """
     profile = desk.profile if desk is not None and (desk.profile / "participant.json").exists() else None
     pages = Pages(service, organisation)
@@ -70,17 +70,19 @@ def create_app(
     async def failed(request: Request, error: Exception) -> Response:
         assert isinstance(error, FabricFLError)
         if request.method == "PUT":  # a script reads the answer
-            told = {"code": error.code, "message": error.message, "remedy": error.remedy}
-            return JSONResponse(told, status_of(error))
+            problem = {"code": error.code, "message": error.message, "remedy": error.remedy}
+            return JSONResponse(problem, status_of(error))
         return pages.failure(request, error, status_of(error))
 
     async def unknown(request: Request, error: Exception) -> Response:
         assert isinstance(error, HTTPException)
         message = "there is no such page" if error.status_code == 404 else error.detail
-        told = FabricFLError(message, code="FL-PAGE", remedy="Use the links above.")
+        problem = FabricFLError(message, code="FL-PAGE", remedy="Use the links above.")
         if request.url.path.startswith("/api/"):  # An address with a line break does not reach the API's own handler.
-            return JSONResponse({"code": told.code, "message": told.message, "remedy": told.remedy}, error.status_code)
-        return pages.failure(request, told, error.status_code)
+            return JSONResponse(
+                {"code": problem.code, "message": problem.message, "remedy": problem.remedy}, error.status_code
+            )
+        return pages.failure(request, problem, error.status_code)
 
     parts = None if taking is None else taking.parts
     routes = [

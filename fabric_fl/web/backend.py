@@ -1,4 +1,4 @@
-"""What the page's own organisation does with its connection; the command that serves the page hands it in."""
+"""Protocols through which the web interface acts for its organisation. The `serve` command implements them."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from fl_chaincode.records import Motion, Task
 
 @dataclass(frozen=True)
 class Recomputed:
-    """One round, computed again.
+    """The result of recomputing one round.
 
     Attributes:
         committed: The model's digest on the ledger; "" where the round committed none.
-        recomputed: The digest that came out; "" where there is none.
-        outcome: identical, differs, or not recomputed; of an uncommitted round its state.
-        said: What does not hold, and who dissented.
+        recomputed: Digest of the recomputed model; "" if there is none.
+        outcome: identical, differs, or not recomputed; for an uncommitted round, its status.
+        said: Sentences about failed checks and dissenting validators.
     """
 
     number: int
@@ -38,8 +38,8 @@ class Devices:
     """An organisation's own machines.
 
     Attributes:
-        all: By name.
-        last: The last round that they had a part in; None before the first.
+        all: The devices, ordered by name.
+        last: The last round in which they took part; None before the first.
     """
 
     all: Sequence[Device] = ()
@@ -56,7 +56,7 @@ class Invitation(Protocol):
 
 
 class Called(Protocol):
-    """An address that the own programs will call."""
+    """A newcomer's address, to which this organisation's programs will connect."""
 
     @property
     def what(self) -> str: ...
@@ -72,7 +72,7 @@ class Called(Protocol):
 
 
 class MemberQuestion(Protocol):
-    """Whether an organisation is to join, or to go."""
+    """A proposal to admit or dismiss an organisation."""
 
     @property
     def motion(self) -> Motion | None: ...
@@ -97,14 +97,14 @@ class MemberQuestion(Protocol):
 
 
 class Members(Protocol):
-    """What `fabric_fl.network` does for the organisation about who belongs to the network."""
+    """The membership operations that `fabric_fl.network` implements."""
 
     def invite(self, guest: str, contact: str = "", *, model: bytes = b"", page: str = "") -> Invitation:
         """Return an invitation, with a model to try, and the page to which the newcomer's program answers."""
         ...
 
     def asked(self, content: str | bytes, *, by_stranger: bool = False) -> MemberQuestion:
-        """Return what a newcomer's file asks."""
+        """Return the proposal for a newcomer's request file."""
         ...
 
     def unanswered(self, motions: Iterable[Motion]) -> Sequence[MemberQuestion]:
@@ -112,15 +112,15 @@ class Members(Protocol):
         ...
 
     def question(self, who: str) -> MemberQuestion:
-        """Return the newest question about somebody."""
+        """Return the proposal that matches an MSP ID, a name or a motion's ID."""
         ...
 
     def agree(self, question: Any, *, inside: bool = False) -> Motion:
-        """Vote for it, with the administrator's signature."""
+        """Vote for a proposal, with the administrator's signature."""
         ...
 
     def dismiss(self, msp_id: str) -> Motion:
-        """Vote that somebody is no longer a member."""
+        """Vote to dismiss a member."""
         ...
 
     def runs_orderers(self) -> bool:
@@ -128,12 +128,12 @@ class Members(Protocol):
         ...
 
     def leave(self) -> None:
-        """Vote that one is no longer a member oneself."""
+        """Vote for this organisation's own dismissal."""
         ...
 
 
 class Organisation(Protocol):
-    """The organisation's own connection."""
+    """The organisation's connection to the network, as the pages use it."""
 
     signs: bool
     """Whether people who are logged in may have it sign: create tasks, vote, declare."""
@@ -146,11 +146,11 @@ class Organisation(Protocol):
 
     @property
     def connected(self) -> Connected:
-        """Return its connection, for what people decide."""
+        """The connection with which users' decisions are submitted."""
         ...
 
     def recompute(self, task: str, number: int | None) -> Iterator[Recomputed]:
-        """Compute one round again, or all of them, and say of each what came out."""
+        """Recompute one round, or all if `number` is None, and yield each result."""
         ...
 
     def export(self, task: str, file: Path, *, blobs: bool) -> None:
@@ -179,11 +179,11 @@ class Organisation(Protocol):
         ...
 
     def devices(self) -> Devices:
-        """Return these machines."""
+        """Return the organisation's devices."""
         ...
 
     def decline(self, task: str) -> str:
-        """Tell the others that the organisation does not take part in a task. Return what they know now."""
+        """Record that the organisation does not take part in a task, and return a confirmation for the user."""
         ...
 
     def create(self, draft: TaskDraft) -> Task:

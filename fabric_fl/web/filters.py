@@ -1,4 +1,4 @@
-"""How the pages say what the ledger says in codes and numbers."""
+"""Jinja filters that format the ledger's codes, numbers and times for display."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from fabric_fl.reporting.task_text import thousands
 from fabric_fl.web.queries import Wait
 
 NOTHING = "\N{EN DASH}"
-"""Stands where there is no value."""
+"""Placeholder for a missing value."""
 _TONES = {
     "good": ("finished", "committed", "active", "identical", "settled", "included", "confirmed"),
     "busy": ("running", "open", "sealed", "created", "waiting", "placed", "taken"),
@@ -42,7 +42,7 @@ _ROUND = {
 
 
 def tone(state: str) -> str:
-    """Return good, busy, bad or plain: how a state is shown."""
+    """Return the style in which a status is shown: good, busy, bad or plain."""
     return _TONE.get(state.partition(":")[0], "plain")
 
 
@@ -55,7 +55,7 @@ def round_state(status: str) -> str:
 
 
 def pay_rule(scoring: Mapping[str, Any]) -> str:
-    """Return for what a task pays."""
+    """Return a sentence that describes how a task's scoring rule pays."""
     if scoring["rule"] == "none":
         return "Its scoring rule is none, so it pays for nothing."
     if scoring["rule"] == "leave-one-out":
@@ -66,7 +66,7 @@ def pay_rule(scoring: Mapping[str, Any]) -> str:
 
 
 def coded(text: str) -> Markup:
-    """Return a sentence whose commands, which it has between backticks, are set as code."""
+    """Escape a text, and mark up its spans in backticks as code."""
     return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))  # noqa: S704 -- it is escaped
 
 
@@ -99,18 +99,18 @@ def between(ends: tuple[int, int] | None, write: Callable[[int], str] = thousand
 
 
 def marks_between(ends: tuple[int, int] | None) -> str:
-    """Return the lowest and the highest mark."""
+    """Return a range of scores as text, with signs."""
     return between(ends, signed)
 
 
 def moment(time_ms: int | None) -> str:
-    """Return a time of day in UTC."""
+    """Format milliseconds since 1970 as date and time in UTC."""
     if time_ms is None:
         return NOTHING
     try:
         then = datetime.datetime.fromtimestamp(time_ms / 1000, datetime.UTC)
     except (OverflowError, ValueError, OSError):
-        return NOTHING  # a client may say anything
+        return NOTHING  # timestamps come from clients, and may be out of range
     return then.strftime("%Y-%m-%d %H:%M:%S UTC")
 
 
@@ -141,5 +141,5 @@ def duration(seconds: float | None) -> str:
 
 
 def pretty(value: Any) -> str:
-    """Return a record as the ledger has it, for people."""
+    """Return a record as indented JSON."""
     return json.dumps(value, indent=2, sort_keys=True, ensure_ascii=False)

@@ -1,4 +1,4 @@
-"""What all pages share: the frame around them, their addresses, and who is reading."""
+"""Render pages in their shared layout, with caching, and read the user and paging position from a request."""
 
 from __future__ import annotations
 
@@ -57,9 +57,9 @@ class Frame:
     may_decide: Callable[[str], bool]
     """Returns whether the reader can make a decision here, given its name."""
     done: Done[Any] | None
-    """The outcome of the button that the reader has just pressed."""
+    """The outcome of the action that the user has just submitted."""
     following: Following
-    """How far the copy of the ledger is."""
+    """How up to date the copy of the ledger is."""
     news: int
     """The number of the last change that the page includes."""
     counts_for: Callable[[str], str | None]
@@ -82,8 +82,8 @@ class Pages:
     """Renders pages inside their frame.
 
     Args:
-        service: Where the reports come from.
-        organisation: Fetches models, for the kinds that show more of them than metrics; None where nobody can.
+        service: Shared state, with the copy of the ledger.
+        organisation: Fetches models for pages that show more than metrics; None without a connection.
     """
 
     def __init__(self, service: Service, organisation: Organisation | None = None) -> None:
@@ -135,7 +135,7 @@ class Pages:
             return queries.counts_for(reading, task)
 
     def _names(self) -> dict[str, str]:
-        """Return what organisations are called; nobody has a name while the copy is being made."""
+        """Return organisations' names by MSP ID; empty while the copy of the ledger is being built."""
         with suppress(CopyMissing), self._service.reading() as reading:
             return queries.names(reading)
         return {}
@@ -153,12 +153,12 @@ class Pages:
         make: Callable[[Snapshot, Request], Page],
         beside: Callable[[Request], Hashable] = lambda _: None,
     ) -> Route:
-        """Return the address of a page that is made again only when something has changed.
+        """Return a route whose rendered page is cached until the ledger or its other inputs change.
 
         Args:
-            path: The address.
-            make: Returns what the page shows.
-            beside: Returns all that the page shows which is not on the ledger.
+            path: The route's path.
+            make: Builds the page from a snapshot and the request.
+            beside: Returns a cache key for everything on the page that does not come from the ledger.
         """
 
         def text(request: Request) -> str:
@@ -185,18 +185,18 @@ def person(request: Request) -> Person | None:
 
 
 def logged_in(request: Request) -> Person:
-    """Return who is logged in, where `for_role` has let nobody else through."""
+    """Return the logged-in user, in an endpoint that `for_role` protects."""
     who = person(request)
     assert who is not None
     return who
 
 
 def form_token(request: Request) -> str:
-    """Return what the forms of this session carry; "" where nobody is logged in."""
+    """Return the session's CSRF token; "" without a log-in."""
     return str(getattr(request.state, "form_token", ""))
 
 
 def before(request: Request) -> int | None:
-    """Return where a page of a long list begins, as its link says; anything else is the first page."""
+    """Return the paging position from the query parameter `before`; None, for the first page, if it is not valid."""
     text = request.query_params.get("before", "")
     return min(int(text), _MAX_NUMBER) if text.isascii() and text.isdigit() and len(text) <= 9 else None

@@ -1,4 +1,4 @@
-"""What Prometheus collects: heights, rounds, how long they took, what is the matter."""
+"""The Prometheus endpoint: ledger height, numbers and durations of rounds, and detected problems."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from fl_chaincode.state import span
 
 
 class LedgerCollector(Collector):
-    """Read the numbers from the copy when they are asked for."""
+    """A Prometheus collector that reads the copy of the ledger at each scrape."""
 
     def __init__(self, service: Service) -> None:
         self._service = service
@@ -39,7 +39,7 @@ class LedgerCollector(Collector):
 
 
 def metrics(service: Service) -> Route:
-    """Return the address that Prometheus reads."""
+    """Return the route /metrics."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(LedgerCollector(service))
     remembered = AsyncLRUCache(1)

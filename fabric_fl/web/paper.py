@@ -1,4 +1,4 @@
-"""All that a journal asks for of a study, from committed models and the ledger: tables, figures and how it was done."""
+"""Assemble a manuscript for an analysis from the ledger and its committed models: tables, figures and methods."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ from fl_chaincode.records import Head, Model, Reveal, Task
 
 @dataclass(frozen=True)
 class Paper:
-    """What is written into the folder.
+    """The contents of a manuscript.
 
     Attributes:
         title: The question, or the task's name.
-        answer: In a sentence; None where the study has none.
-        tables: In their order.
-        figures: Likewise.
-        methods: How it was done: headings and paragraphs.
-        limits: What may be wrong with it.
-        open: What only the authors know.
+        answer: The result in words; None if there is none.
+        tables: The tables, in order.
+        figures: The figures, in order.
+        methods: Headings and paragraphs of the methods section.
+        limits: Limitations of the analysis.
+        open: Items that the authors must fill in.
         trial: Whether groups were randomised.
-        covariance: Of the coefficients.
+        covariance: Covariance matrix of the coefficients.
         warning: That the result was withdrawn or replaced; "" if it is valid.
     """
 
@@ -76,11 +76,11 @@ class Paper:
 
 
 def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedModels]) -> Paper:
-    """Write the paper of a study. No data are needed: whoever may read the models can do so.
+    """Return the manuscript of an analysis. It needs only the committed models, and no patient data.
 
     Args:
-        ledger: The contract.
-        name: The study's id.
+        ledger: The ledger.
+        name: ID of the analysis's task.
         models: Returns the committed models of a task.
 
     Raises:
@@ -139,7 +139,7 @@ def _baseline(table: Table, plan: Plan) -> Table:
 
 
 def _report(ledger: FLLedger, task: Task, models: Callable[[Task], CommittedModels]) -> Report | None:
-    """Return what a study has found; None before its first model."""
+    """Return an analysis's results from its latest model; None before the first."""
     newest = ledger.latest_model(task.id).j
     shows = part_of(task.model.kind, "results", task.model.architecture)
     if not newest:
@@ -149,7 +149,7 @@ def _report(ledger: FLLedger, task: Task, models: Callable[[Task], CommittedMode
 
 
 class _Studies:
-    """What the ledger knows of a study and of others over the same tables.
+    """Looks up an analysis, and related ones on the same data, on the ledger.
 
     Args:
         ledger: The contract.
@@ -225,7 +225,7 @@ def _columns(task: Task) -> list[Any]:
 
 
 def _others(studies: _Studies, task: Task, beside: Sequence[Task], tables: Sequence[Table]) -> Iterator[str]:
-    """Yield of which studies tables beside the own ones are, and how many have read these organisations' tables."""
+    """Yield sentences about the sources of companion tables, and about earlier analyses of the same data."""
     numbers = {table.name: number for number, table in enumerate(tables, 1)}
     for other in beside:
         number = numbers[f"{other.model.kind}-{other.id}"]
@@ -238,10 +238,10 @@ def _others(studies: _Studies, task: Task, beside: Sequence[Task], tables: Seque
     target = DataSpec.from_text(task.data or "").schema.target
     same = [other.id for other in earlier if DataSpec.from_text(other.data or "").schema.target == target]
     have = "study has" if len(earlier) == 1 else "studies have"
-    told = f"{capitalised(in_words(len(earlier)))} earlier {have} read these organisations' tables"
+    opening = f"{capitalised(in_words(len(earlier)))} earlier {have} read these organisations' tables"
     if len(same) == len(earlier):
-        yield f"{told}, with the same outcome: {listed(same)}."
+        yield f"{opening}, with the same outcome: {listed(same)}."
     elif same:
-        yield f"{told}, {in_words(len(same))} with the same outcome: {listed(same)}."
+        yield f"{opening}, {in_words(len(same))} with the same outcome: {listed(same)}."
     else:
-        yield f"{told}, none with the same outcome."
+        yield f"{opening}, none with the same outcome."

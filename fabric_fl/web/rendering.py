@@ -1,4 +1,4 @@
-"""Templates, and pages that are made once for everybody who looks at the same thing."""
+"""Jinja templates, the base class of pages, and an LRU cache for rendered responses."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ STATIC = _FOLDER / "static"
 
 @dataclass(frozen=True)
 class Page:
-    """What one page shows. Its template can use these fields and those of `site.Frame`, and nothing else.
+    """The data of one page. Its template can use these fields and those of `frame.Frame`, and nothing else.
 
     Each page is a frozen dataclass that names its template and has a docstring below each field. A test compares
     the fields with the names that the template uses.
@@ -56,8 +56,8 @@ class StillPage(Page):
 
 
 def environment() -> jinja2.Environment:
-    """Return the templates. All that they are given is text: none of it becomes markup."""
-    made = jinja2.Environment(
+    """Return the Jinja environment, with auto-escaping and this project's filters."""
+    templates = jinja2.Environment(
         loader=jinja2.FileSystemLoader(_FOLDER / "templates"),
         autoescape=True,
         undefined=jinja2.StrictUndefined,
@@ -77,28 +77,31 @@ def environment() -> jinja2.Environment:
         *(all_of, in_words, listed, money, role_name, spoken),
         *(date_in_words, organisations, sentences, filters.signed, thousands, filters.tone, filters.wait_for),
     )
-    made.globals |= {"not_proven": NOT_PROVEN, "not_recorded": NOT_RECORDED, "rounding": ROUNDING}
-    made.filters |= {function.__name__: function for function in functions} | {"python": repr, "sentence": capitalised}
-    made.filters |= {
+    templates.globals |= {"not_proven": NOT_PROVEN, "not_recorded": NOT_RECORDED, "rounding": ROUNDING}
+    templates.filters |= {function.__name__: function for function in functions} | {
+        "python": repr,
+        "sentence": capitalised,
+    }
+    templates.filters |= {
         "file_size": table_store.spoken,
         "local_time": filters.local_time,
         "on_days": on_days,
         "revoke": revoke,
     }
-    return made
+    return templates
 
 
 def styles(*sheets: str) -> Markup:
-    """Return style sheets for a page that stands alone; that of all pages unless others are named."""
+    """Return the text of style sheets, for embedding in a standalone page; by default page.css."""
     texts = [(STATIC / name).read_text(encoding="utf-8") for name in sheets or ("page.css",)]
     return Markup("\n".join(texts))  # noqa: S704 -- our own files
 
 
 class AsyncLRUCache:
-    """Answers by what they depend on. Of many who ask for the same at once, one has it made.
+    """An LRU cache of computed responses. Concurrent requests for one key share one computation.
 
     Args:
-        size: How many are kept.
+        size: Maximum number of entries.
     """
 
     def __init__(self, size: int = 128) -> None:
@@ -106,7 +109,7 @@ class AsyncLRUCache:
         self._answers: OrderedDict[Hashable, asyncio.Future[Any]] = OrderedDict()
 
     async def get(self, key: Hashable, make: Callable[[], Any]) -> Any:
-        """Return what `make` gives for this key; it runs in a thread."""
+        """Return the cached value for a key, or compute it with `make` in a thread."""
         pending = self._answers.get(key)
         if pending is None:
             pending = asyncio.ensure_future(run_in_threadpool(make))

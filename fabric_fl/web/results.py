@@ -29,8 +29,8 @@ from fabric_fl.web.queries import task_outcome
 from fabric_fl.web.views.downloads import file_name
 from fl_chaincode.records import Task
 
-_KEPT = 128
-"""Models whose results are remembered: a committed model never changes."""
+_CACHE_SIZE = 128
+"""Number of models whose results are cached. A committed model never changes."""
 
 
 @dataclass(frozen=True)
@@ -38,10 +38,10 @@ class Result:
     """What a question has found so far.
 
     Attributes:
-        headline: In words; None if there is nothing to say yet.
+        headline: The result in words; None if there is none yet.
         report: The results table of an analysis.
-        curves: That of the survival curves which an earlier version computed in a second task.
-        benefit: That of the comparison of the common model with each organisation's own.
+        curves: The table of survival curves that an earlier version computed in a second task.
+        benefit: The table that compares the common model with each organisation's own.
         problem: Why a model cannot be fetched or read; "" if all were.
         is_unreachable: Whether fetching has failed, so that other models may fail, too.
     """
@@ -63,13 +63,13 @@ class Results:
 
     def __init__(self, organisation: Organisation | None) -> None:
         self.organisation = organisation
-        self._remembered = lru_cache(_KEPT)(self._read)
+        self._remembered = lru_cache(_CACHE_SIZE)(self._read)
 
     def of(self, reading: Snapshot, question: Question, *, is_brief: bool = False) -> Result:
         """Return what a question has found so far.
 
         Args:
-            reading: One moment of the copy.
+            reading: A snapshot of the copy of the ledger.
             question: The question.
             is_brief: Leaves out the cautions that depend on earlier questions, which are slow to find.
         """
@@ -84,17 +84,17 @@ class Results:
         except FabricFLError as error:
             problem = f"The newest model cannot be shown: {error.message}. {error.remedy}"
             is_unreachable = not isinstance(error, StudyError | AddedKindError)
-        said: Headline | None
+        summary: Headline | None
         if report is not None:
             context = Context(curves, look=look_of(ledger, task)) if is_brief else context_of(ledger, task, curves)
-            said = headline(task, report, context) or Headline(f"{report.title.rstrip('.')}.")
+            summary = headline(task, report, context) or Headline(f"{report.title.rstrip('.')}.")
         elif (measured := task_outcome(reading, task.to_json())) is None:
-            said = None
+            summary = None
         elif (terms := terms_of(task.data)) is None or terms.policy is not None:
-            said = Headline(measured.outcome.sentence)
+            summary = Headline(measured.outcome.sentence)
         else:
-            said = prediction_headline(terms, measured.outcome, benefit)
-        return Result(said, report, curves, benefit, problem, is_unreachable)
+            summary = prediction_headline(terms, measured.outcome, benefit)
+        return Result(summary, report, curves, benefit, problem, is_unreachable)
 
     def compared(self, task: str) -> str:
         """Return what this organisation found when it compared a task's model with its own; "" if it has not."""
@@ -150,7 +150,7 @@ def usage(ledger: FLLedger, task: Task) -> Usage | None:
 
 
 def use_command(task: Mapping[str, Any]) -> str:
-    """Return the command that uses a model, or take it out for other programs or as a spreadsheet's formula."""
+    """Return the command that predicts with a task's model, or that exports it."""
     name, kind = task["id"], kind_of(task["model"]["kind"])
     if predicts(task) and not kind.results:
         return f"fabric-fl models predict {name} --data FILE.csv --out predictions.csv"

@@ -1,4 +1,4 @@
-"""Where the page listens, and serving it until the process is told to end."""
+"""Bind the web interface's socket, set up TLS, and serve it with uvicorn."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class ListeningError(FabricFLError):
 
 @dataclass(frozen=True)
 class Listening:
-    """A socket that listens, and the rules that hold there."""
+    """A listening socket, with its URL, access rules and TLS settings."""
 
     socket: socket.socket
     url: str
@@ -61,18 +61,18 @@ def settle(
     public_host: str = "",
     folder: Path | None = None,
 ) -> Listening:
-    """Listen where it was asked for.
+    """Bind a socket, and derive the access rules for its address.
 
     Args:
         host: The address to listen on.
         port: The port; 0 takes any free one.
         certificate: The page's own TLS certificate, in PEM.
-        key: Its key.
+        key: The certificate's private key.
         public_host: The name by which browsers call a proxy that serves TLS and forwards to the page.
-        folder: The organisation's. Its owner reads the page on this machine, whoever runs it.
+        folder: The organisation's folder. Its owner may read locally without a log-in.
 
     Raises:
-        ListeningError: Others could reach it, and there is no TLS certificate; or the address cannot be had.
+        ListeningError: The address is not loopback and there is no TLS certificate, or it cannot be bound.
     """
     public = _public(public_host)
     if (certificate is None) != (key is None):
@@ -81,7 +81,7 @@ def settle(
     if not local and certificate is None:
         message = f"{host} can be reached by others, who could read everything and take over sessions"
         raise ListeningError(message, remedy="Give --certificate and --key, or leave --host out.")
-    hosts = (LOOPBACK if local else frozenset({_bracketed(host)})) | _names(certificate)
+    hosts = (LOOPBACK if local else frozenset({_bracketed(host)})) | _certificate_names(certificate)
     if public:
         hosts |= {host_name(public)}
     tls = None if certificate is None or key is None else load_tls(certificate, key)
@@ -89,7 +89,7 @@ def settle(
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind((host, port))
-        listener.listen()  # whoever is quicker than the server waits
+        listener.listen()  # early connections queue until the server has started
     except OSError as error:
         listener.close()
         message = f"cannot listen on {host}:{port}: {error.strerror or error}"
@@ -107,7 +107,7 @@ def settle(
 
 
 def load_tls(certificate: Path, key: Path, password: str | None = None) -> ssl.SSLContext:
-    """Return what serves a TLS certificate. Without `password`, an encrypted key asks for one at the terminal.
+    """Return a server's TLS context. Without `password`, an encrypted key asks for one at the terminal.
 
     Raises:
         ListeningError: A file cannot be read, or the key does not belong to the certificate.
@@ -132,22 +132,22 @@ def load_tls(certificate: Path, key: Path, password: str | None = None) -> ssl.S
 
 
 def serve(app: ASGIApp, listening: Listening) -> None:
-    """Answer until the process gets SIGINT or SIGTERM. It lets whatever trains on the same machine go first."""
+    """Serve until SIGINT or SIGTERM, at a lower priority than training jobs on the same machine."""
     if hasattr(os, "nice"):  # not on Windows
         os.nice(_NICE)
-    allow_most_files()  # each open page is one
+    allow_most_files()  # each open page holds a file descriptor
     server(app, listening).run([listening.socket])
 
 
 def server(app: ASGIApp, listening: Listening) -> uvicorn.Server:
-    """Return the server. Events would keep it from ending for ever, so that answers which run get a second."""
+    """Return the uvicorn server. On shutdown, open responses get one second, because event streams never end."""
     configuration = webserver.configuration(app, limit_concurrency=_MAX_CONNECTIONS)
     configuration.load()
     configuration.ssl = listening.tls
-    return _Renewing(configuration, listening)
+    return _TLSReloadingServer(configuration, listening)
 
 
-class _Renewing(uvicorn.Server):
+class _TLSReloadingServer(uvicorn.Server):
     """A server that uses a renewed TLS certificate without a restart."""
 
     def __init__(self, configuration: uvicorn.Config, listening: Listening) -> None:
@@ -199,8 +199,8 @@ def _bracketed(host: str) -> str:
     return f"[{host}]" if ":" in host else host.lower()
 
 
-def _names(certificate: Path | None) -> frozenset[str]:
-    """Return the names that a TLS certificate vouches for: under these the page may be called."""
+def _certificate_names(certificate: Path | None) -> frozenset[str]:
+    """Return the host names and IP addresses that a TLS certificate is valid for."""
     if certificate is None:
         return frozenset()
     try:

@@ -1,4 +1,4 @@
-"""Server-sent events: a nudge for pages that are open, and the contract's events for programs."""
+"""Server-sent events (SSE): change notifications for open pages, and the contract's calls for programs."""
 
 from __future__ import annotations
 
@@ -18,24 +18,24 @@ from fabric_fl.web.state import CopyMissing, Service
 _QUIET_SECONDS = 15.0
 """After so long without an event, an empty line keeps the connection open."""
 _PAUSE_SECONDS = 1.0
-"""The time between two messages that something has changed: nobody reads faster."""
-_NUDGES = 10.0
-"""How many such messages all open pages get in a second: after each one a page is made and sent."""
-_NO_MORE = ": \n\n"
-"""A line that means nothing: that was all for now, and the connection stays."""
+"""Minimum average time between two change notifications to one page."""
+_NOTIFICATIONS_PER_SECOND = 10.0
+"""Rate limit over all open pages. Each notification makes a page reload."""
+_KEEP_ALIVE = ": \n\n"
+"""An SSE comment, which clients ignore. It marks the end of a batch, and keeps the connection open."""
 _BATCH = 200
 """Events that are read from the copy at once."""
-_KEPT = 32
+_CACHED_BATCHES = 32
 """How many of these batches are kept for other readers who need the same events."""
 _GATHER_SECONDS = 0.2
 """How long events are gathered before a reader gets them."""
-_TELLINGS = 50.0
-"""How many batches all programs get in a second: each costs the same, however many events it has."""
+_BATCHES_PER_SECOND = 50.0
+"""Rate limit over all API clients. A batch costs about the same, however many events it has."""
 _WELCOME_SECONDS = 10.0
 """How often to check whether a reader's session is still valid."""
 EVENT_STREAM = "text/event-stream"
-_AT_ONCE = {"Cache-Control": "no-store, no-transform", "X-Accel-Buffering": "no"}
-"""Tell proxies to hand on each event as it comes."""
+_NO_BUFFERING_HEADERS = {"Cache-Control": "no-store, no-transform", "X-Accel-Buffering": "no"}
+"""Headers that make proxies forward each event immediately."""
 Position = tuple[int, int]
 """A block and a transaction in it."""
 _LAST = 999_999_999
@@ -43,12 +43,12 @@ _LAST = 999_999_999
 
 
 def event_stream(events: AsyncIterator[str]) -> StreamingResponse:
-    """Return the answer that brings events as long as there are any."""
-    return StreamingResponse(events, media_type=EVENT_STREAM, headers=_AT_ONCE)
+    """Return a streaming response for server-sent events."""
+    return StreamingResponse(events, media_type=EVENT_STREAM, headers=_NO_BUFFERING_HEADERS)
 
 
 class Reader:
-    """A reader of a stream, and until when the session lasts."""
+    """A client of an event stream, whose session is checked periodically."""
 
     def __init__(self, request: Request) -> None:
         self._welcome: Callable[[], bool] = request.state.welcome
@@ -63,11 +63,11 @@ class Reader:
 
 
 class Crowd:
-    """The readers of one kind of stream. The more there are, the longer each waits, so that training goes on.
+    """A rate limiter for the clients of one stream. The more there are, the longer each waits, which spares the CPU.
 
     Args:
-        least: Seconds that a reader waits after he was told something.
-        together: How often all of them together are told something in a second.
+        least: Minimum average pause between two messages to one client, in seconds.
+        together: Maximum number of messages per second to all clients together.
     """
 
     def __init__(self, least: float, together: float) -> None:
@@ -82,21 +82,21 @@ class Crowd:
         self._count -= 1
 
     async def pause(self) -> None:
-        """Wait, each reader a little longer or shorter, or all of them would come back at once."""
+        """Wait before the next message, with random jitter so that clients do not all return at once."""
         seconds = max(self._least, self._count / self._together)
-        await asyncio.sleep(seconds * random.uniform(0.5, 1.5))  # noqa: S311 -- spreads readers, guards nothing
+        await asyncio.sleep(seconds * random.uniform(0.5, 1.5))  # noqa: S311 -- jitter, not security
 
 
 def changes(service: Service) -> Route:
-    """Tell open pages that something is new; they ask for themselves what it is."""
-    crowd = Crowd(_PAUSE_SECONDS, _NUDGES)
+    """Return the route /changes, which notifies open pages that they should reload."""
+    crowd = Crowd(_PAUSE_SECONDS, _NOTIFICATIONS_PER_SECOND)
 
     async def told(seen: int, reader: Reader) -> AsyncIterator[str]:
         with crowd:
             while reader.stays():
                 number = await service.news.after(seen, _QUIET_SECONDS)
                 if number == seen:
-                    yield _NO_MORE
+                    yield _KEEP_ALIVE
                     continue
                 seen = number
                 yield f"event: changed\nid: {number}\ndata: {json.dumps({'height': service.following.height})}\n\n"
@@ -119,16 +119,16 @@ def position(identifier: str | None) -> Position | None:
 
 
 class Calls:
-    """Every call of the contract as an event.
+    """Streams the contract's calls as events.
 
-    They are read from the copy when their reader is ready for them, so that a slow one costs no memory and misses none.
-    Readers who need the same events share what is read from the copy.
+    Events are read from the copy of the ledger on demand, so a slow client costs no memory and misses none. Clients
+    that need the same events share one read.
     """
 
     def __init__(self, service: Service) -> None:
         self._service = service
-        self._read = AsyncLRUCache(_KEPT)
-        self._crowd = Crowd(_GATHER_SECONDS, _TELLINGS)
+        self._read = AsyncLRUCache(_CACHED_BATCHES)
+        self._crowd = Crowd(_GATHER_SECONDS, _BATCHES_PER_SECOND)
 
     async def stream(self, reader: Reader, task: str | None, after: Position | None) -> AsyncIterator[str]:
         """Yield the events after a position, or from now on, for ever."""
@@ -142,7 +142,7 @@ class Calls:
                         seen, more, news = await self._after(number, task, seen)
                     except CopyMissing:
                         await asyncio.sleep(_PAUSE_SECONDS)
-                        more, news = False, _NO_MORE
+                        more, news = False, _KEEP_ALIVE
                     yield news
                 await self._crowd.pause()
 
@@ -154,9 +154,9 @@ class Calls:
 
 
 def _calls_after(service: Service, task: str | None, after: Position | None) -> tuple[Position, bool, str]:
-    """Return where the next events end, whether there are more, and them; without a beginning, the ledger's end.
+    """Return the next batch's last position, whether more events follow, and the batch as text.
 
-    The ledger's end is told as an id without an event: a reader who comes back before the first event has it to show.
+    If `after` is None, return the ledger's end as an event ID without data, from which a client can resume.
     """
     with service.reading() as reading:
         if after is None:
@@ -171,4 +171,4 @@ def _calls_after(service: Service, task: str | None, after: Position | None) -> 
     events = [f"id: {row[0]}-{row[1]}\ndata: {json.dumps(dict(zip(names, row, strict=True)))}\n\n" for row in rows]
     if len(events) == _BATCH:
         return rows[-1][:2], True, "".join(events)
-    return (rows[-1][:2] if rows else after), False, "".join([*events, _NO_MORE])  # one answer costs less than two
+    return (rows[-1][:2] if rows else after), False, "".join([*events, _KEEP_ALIVE])  # one answer costs less than two

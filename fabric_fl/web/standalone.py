@@ -1,4 +1,4 @@
-"""Pages as single files, which need nothing else: they work without a network, and send nothing."""
+"""Render a page as one self-contained HTML file, which works offline and sends nothing."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from fabric_fl.web.rendering import STATIC, environment, styles
 
 
 def alone(template: str, script: str, data: Any, values: Mapping[str, Any]) -> str:
-    """Return a page with its style, one of our scripts, and the data that this reads.
+    """Return an HTML page with its styles, one script and the script's data embedded.
 
-    Its own content policy lets a browser run this script and nothing else, and load nothing.
+    Its Content Security Policy allows only that script and those styles, and no network access.
 
     Args:
-        template: Extends `alone.html`.
+        template: Name of a template that extends `alone.html`.
         script: The name of a file in `static`.
-        data: Is read by the script as JSON.
-        values: For the template.
+        data: Data for the script, embedded as JSON.
+        values: Variables for the template.
     """
     code, style = (STATIC / script).read_text(encoding="utf-8"), styles("page.css", "more.css")
     policy = (
@@ -34,7 +34,7 @@ def alone(template: str, script: str, data: Any, values: Mapping[str, Any]) -> s
 
 
 def embedded(data: Any) -> Markup:
-    """Return data as JSON that can stand in a page whatever it holds."""
+    """Return data as JSON that is safe to embed in HTML."""
     text = json.dumps(data, ensure_ascii=False, separators=(",", ":"))
     return Markup(text.replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e"))  # noqa: S704 -- no markup is left
 

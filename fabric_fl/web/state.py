@@ -1,4 +1,4 @@
-"""What pages and API share: the copy, the one subscription, and what was found out about the network."""
+"""The server's shared state: the copy of the ledger, its block subscription, health checks and change notifications."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ _NEWS_SECONDS = 1.0
 _COPY_SECONDS = 5.0
 
 Health = Callable[[], Sequence[Finding]]
-"""Looks after the network; may take seconds."""
+"""Runs the network's health checks; may take seconds."""
 
 
-class CopyMissing(FabricFLError):  # noqa: N818 -- what it is
+class CopyMissing(FabricFLError):  # noqa: N818 -- it names the condition
     """The copy of the ledger is being made."""
 
     code = "FL-COORDINATOR-COPY"
@@ -39,15 +39,15 @@ class CopyMissing(FabricFLError):  # noqa: N818 -- what it is
 
 
 class Service:
-    """One coordinator process.
+    """The state that all pages and API routes of one server process share.
 
     Args:
         network: The channel that is followed.
         chaincode: The contract's name.
         caller: The organisation's own identity, in whose name the contract is asked.
-        mirror: Where the copy lies.
-        health: Looks after the network every half a minute; None where nobody does.
-        profile: The organisation's folder, for the commands that pages show; "" where readers sit at other machines.
+        mirror: The local copy of the ledger.
+        health: Runs the network's health checks, every 30 seconds; None for no checks.
+        profile: The organisation's folder, for the commands that pages show; "" if readers use other machines.
     """
 
     def __init__(
@@ -85,10 +85,10 @@ class Service:
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[Snapshot]:
-        """Lend one moment of the copy.
+        """Yield a consistent snapshot of the copy of the ledger.
 
         Raises:
-            CopyMissing: It is being made.
+            CopyMissing: The copy is still being built.
         """
         try:
             with self.mirror.reading() as reading:
@@ -114,7 +114,7 @@ class Service:
             time.sleep(0.05)
 
     def msps(self) -> MSPManager:
-        """Return who vouches for certificates, by the channel's newest configuration.
+        """Return the MSPs of the channel's latest configuration, which validate certificates.
 
         Raises:
             CopyMissing: It has not been copied yet, or is still from before this organisation joined.
@@ -136,7 +136,7 @@ class Service:
         while health is not None and not self._closed.is_set():
             try:
                 findings = tuple(health())
-            except Exception as error:  # noqa: BLE001 -- the page goes on and says so
+            except Exception as error:  # noqa: BLE001 -- shown on the page as a finding
                 _log.warning("the network cannot be examined: %s", error)
                 findings = (Finding("network", str(error), "`fabric-fl doctor` says more."),)
             if findings != self.findings:
@@ -146,12 +146,12 @@ class Service:
 
 
 class News:
-    """Wake everybody who waits for something new. Nothing is stored for them, however many wait.
+    """Notifies waiting coroutines of changes, by a counter. Nothing is queued per waiter.
 
-    Changes that come soon after one another are one piece of news, so that each page is made once for all of them.
+    Changes in quick succession are coalesced into one notification, so that each page is rendered once for them all.
 
     Args:
-        seconds: Between two pieces of news, at least.
+        seconds: Minimum time between two notifications.
     """
 
     def __init__(self, seconds: float = 0.0) -> None:
@@ -165,7 +165,7 @@ class News:
         self.number = 0
 
     def tell(self, *, at_once: bool = False) -> None:
-        """Say, from any thread, that something has changed; at once where somebody waits for what he asked for."""
+        """Notify waiters of a change, from any thread. `at_once` skips the delay, for a user's own action."""
         with self._lock:
             wait = 0.0 if at_once else self._told + self._seconds - time.monotonic()
             if wait <= 0:
@@ -201,7 +201,7 @@ class News:
 
 
 def status_of(error: FabricFLError) -> int:
-    """Return the HTTP status that says the same as an error."""
+    """Return the HTTP status code for an error."""
     if isinstance(error, CopyMissing):
         return 503
     if error.code == "FL-PAGE-ROLE":

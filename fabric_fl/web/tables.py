@@ -1,4 +1,4 @@
-"""A study's tables as journals print them, and with all digits for spreadsheets and programs."""
+"""Format an analysis's tables for a journal, and export them at full precision as CSV."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ class Table:
     """One table of the paper.
 
     Attributes:
-        name: Of its file.
-        caption: What it shows.
-        header: Of its columns.
-        rows: Its cells.
-        notes: Below it.
-        records: The same with all digits, for the file.
+        name: File name, without extension.
+        caption: The table's caption.
+        header: Column headings.
+        rows: Formatted cells.
+        notes: Footnotes.
+        records: The same data at full precision, for export.
     """
 
     name: str
@@ -63,7 +63,7 @@ def typeset(text: str) -> str:
 
 
 def people(report: Report) -> Iterator[Table]:
-    """Yield who was left out of a regression, and who took part."""
+    """Yield the table of the participant flow, and the table that describes the people analysed."""
     flow, title = report.flow, "People available, excluded and analysed"
     if isinstance(flow, Flow):
         note = ROUNDING if flow.is_recorded and flow.exclusions else flow.sentence
@@ -88,8 +88,10 @@ def compared(analysis: Analysis, report: Report) -> Iterator[Table]:
         notes.append(f"Planned interaction with {spoken(subgroups.column)}: {p_text(subgroups.interaction_p)}.")
     scale, rows = measure.scale(*comparisons.values(), difference=numbers.comparison.difference), []
     for name, comparison in comparisons.items():
-        apart = comparison.difference
-        difference = f"{scale.gap(comparison)} ({scale.span(apart)})" if apart and apart.low is not None else _NOTHING
+        estimate = comparison.difference
+        difference = (
+            f"{scale.gap(comparison)} ({scale.span(estimate)})" if estimate and estimate.low is not None else _NOTHING
+        )
         rows.append((name, *(scale.value(group.estimate.value) for group in comparison.groups), difference))
     groups = (who(schema.column(numbers.about), group) for group in numbers.comparison.groups)
     caption = capitalised(measure.subject(numbers.comparison))
@@ -97,21 +99,21 @@ def compared(analysis: Analysis, report: Report) -> Iterator[Table]:
 
 
 def findings(report: Report, target: str, *, name: str) -> Table:
-    """Return what a study has found: for a regression, each estimate without and with the other columns.
+    """Return the main results table. For a regression, it has each estimate both crude and adjusted.
 
     Args:
-        report: Of the study.
-        target: The name of its outcome.
-        name: Of the table's file.
+        report: The analysis's results.
+        target: Name of the outcome column.
+        name: File name of the table.
     """
     if not report.lines or all(record.get("crude") is None for record in report.records):
         lines, reasons = _without_reasons([(row, "") for row in report.lines])
         notes = [*reasons, *(note.replace("--format csv", f"{name}.csv") for note in report.notes)]
         return Table(name, report.title, report.header, lines, notes, report.records)
     effect, rows = report.header[1], []
-    told = {cells[0] for cells in report.lines}
+    shown_labels = {cells[0] for cells in report.lines}
     for record in report.records:
-        if record["label"] in told:
+        if record["label"] in shown_labels:
             crude = _interval(record, "crude", "crude_low", "crude_high")
             value = "coefficient" if record["ratio"] is None else "ratio"
             adjusted = record["answers"] or _interval(record, value, "low", "high")
@@ -122,18 +124,18 @@ def findings(report: Report, target: str, *, name: str) -> Table:
                 ((record["label"], *("" if withheld else cell for cell in cells)), record["why"] or withheld or "")
             )
     lines, reasons = _without_reasons(rows)
-    alone = f"{effect} adjusted for the organisation only (95% interval)"
-    header = ("", alone, "p", f"{effect} also adjusted for the other columns (95% interval)", "p")
+    crude_heading = f"{effect} adjusted for the organisation only (95% interval)"
+    header = ("", crude_heading, "p", f"{effect} also adjusted for the other columns (95% interval)", "p")
     caption = f"{capitalised(effect)}s of {spoken(target)}: {report.title.partition(': ')[2].partition('. ')[0]}"
     last = "p, between organisations"
     return Table(name, caption, (*header, last), lines, (*reasons, *report.notes), report.records)
 
 
 def _without_reasons(rows: Sequence[tuple[Sequence[str], str]]) -> tuple[list[tuple[str, ...]], list[str]]:
-    """Return rows with a dash where there is no number, and for below the table why there is none.
+    """Return the rows with a dash for each missing number, and footnotes that give the reasons.
 
     Args:
-        rows: Each with its reason; "" where that stands in its cells, if anywhere.
+        rows: Each row with its reason; "" if there is none, or a cell holds it.
     """
     reasons: dict[str, list[str]] = {}
     lines = []

@@ -1,4 +1,4 @@
-"""A task before it is created: a form's fields as a specification, and whether the contract would accept it."""
+"""Turn the fields of the new-task form into a task specification, and check it with a dry run of the contract."""
 
 from __future__ import annotations
 
@@ -49,13 +49,13 @@ _LARGEST_BLOB = 64 << 20  # bytes of a model that is drawn while somebody types
 
 @dataclass(frozen=True)
 class Verdict:
-    """What the contract would say to a task now.
+    """The result of a dry run of `tasks:Create`.
 
     Attributes:
         accepted: Whether it would create it.
         exists: Whether it is on the ledger already, as it is.
-        code: Of the refusal; "" where it is accepted.
-        notices: What Python and the command line would say on creating it.
+        code: The error code; "" if the task is accepted.
+        notices: The notices that the SDK and the command line would print on creating it.
     """
 
     accepted: bool
@@ -76,8 +76,8 @@ def proposal(
 
     Args:
         values: The other fields, by name; see the page's form.
-        trainers: MSP ids.
-        validators: MSP ids.
+        trainers: MSP IDs of the trainers.
+        validators: MSP IDs of the validators.
         blob: Returns the initial model of the task whose record is in the field `like`; None where its digest will do.
 
     Raises:
@@ -154,13 +154,13 @@ def _training(values: Mapping[str, str], original: Mapping[str, Any]) -> dict[st
 
 
 def _heaviest(rule: str, like: Mapping[str, Any]) -> dict[str, int]:
-    """Return by how many times an update may outweigh the median: as in the original, or as usual."""
+    """Return the cap on an update's weight, as a multiple of the median: the original's, or the default."""
     heaviest = like["aggregation"].get("heaviest") if like else HEAVIEST
     return {} if heaviest is None or rule not in ROBUST or not ROBUST[rule].weighted else {"heaviest": heaviest}
 
 
 def judge(reading: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verdict:
-    """Return what the contract would say if the caller created this task now."""
+    """Run `tasks:Create` on the copy of the ledger without submitting it, and return the verdict."""
     existing = reading.get(Task.key_of(str(spec.get("id", ""))))
     budget = spec.get("budget")
     ledger = mirrored_ledger(reading, caller)
@@ -187,7 +187,7 @@ def packed(draft: TaskDraft) -> bytes:
     """Return a ZIP archive with the task's file, its architecture and its first weights, for `task create`."""
     folder = draft.spec["id"]
     model = draft.spec["model"]
-    written = _given(draft.spec)
+    written = _without_none(draft.spec)
     written["model"] = {"kind": model["kind"], "architecture": "model.json", "loss": model["loss"]}
     written["model"]["initial"] = "initial.safetensors"
     written.setdefault("start", "at once")
@@ -207,10 +207,9 @@ def packed(draft: TaskDraft) -> bytes:
     return packed_.getvalue()
 
 
-def _given(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields that say something, for a file, which leaves out the others."""
+def _without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
     return {
-        name: _given(value) if isinstance(value, Mapping) else value
+        name: _without_none(value) if isinstance(value, Mapping) else value
         for name, value in fields.items()
         if value is not None
     }
@@ -225,11 +224,11 @@ def _model(values: Mapping[str, str]) -> ModelDescription:
 
     answer, classes = values.get("answer", "yes-no"), size("classes")
     if values.get("template") == IMAGES:
-        _limit(size("channels") * 9 * 16, classes * 32)
+        _check_model_size(size("channels") * 9 * 16, classes * 32)
         return describe_image_model(
             size("height"), size("width"), channels=size("channels"), answer=answer, classes=classes, seed=seed
         )
-    _limit(size("inputs") * max(size("hidden"), 1), max(size("hidden"), 1) * classes)
+    _check_model_size(size("inputs") * max(size("hidden"), 1), max(size("hidden"), 1) * classes)
     return describe_table_model(size("inputs"), answer=answer, classes=classes, hidden=size("hidden"), seed=seed)
 
 
@@ -238,7 +237,7 @@ def _size(values: Mapping[str, str], name: str) -> int:
     return number if isinstance(number, int) else -1
 
 
-def _limit(*weights: int) -> None:
+def _check_model_size(*weights: int) -> None:
     if sum(weights) * 4 > _LARGEST_BLOB:
         message = "that model is too large for a form"
         raise FabricFLError(message, code="FL-TASK-FORM", remedy="Write a task file: `fabric-fl docs tasks` shows one.")

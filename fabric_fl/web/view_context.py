@@ -1,4 +1,4 @@
-"""What the pages about questions are made from: the ledger, the results, and work inside the organisation."""
+"""The context from which pages about questions are built: ledger snapshot, results and the organisation's own work."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class OwnWork:
 
 
 def own_work(desk: Desk | None, parts: Parts | None) -> OwnWork:
-    """Return what the organisation's desk knows about open questions."""
+    """Return the state of the organisation's own work on open questions, from its workspace."""
     if desk is None:
         return OwnWork()
     approvals = Approvals(desk)
@@ -53,11 +53,11 @@ class View:
     """The consortium as one reader sees it.
 
     Attributes:
-        reading: One moment of the copy of the ledger.
+        reading: A snapshot of the copy of the ledger.
         caller: The reader's organisation.
         results: Reads committed models.
-        roles: The reader's.
-        own: What is going on inside the organisation.
+        roles: The reader's roles.
+        own: State of the organisation's own work on open questions.
     """
 
     reading: Snapshot

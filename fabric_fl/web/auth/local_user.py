@@ -1,4 +1,4 @@
-"""Which user's process asks, where it runs on this machine. Linux says so of each TCP connection."""
+"""Identify the operating-system user behind a local TCP connection, from Linux's /proc/net/tcp."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ Address = tuple[str, int]
 """A host's IP address, and a port."""
 _TABLES = {4: Path("/proc/net/tcp"), 6: Path("/proc/net/tcp6")}
 _USER_ID = 4
-"""Which column after the two addresses has the user's number."""
+"""Index of the UID column, counted from after the two addresses."""
 _FORWARDING = frozenset({"forwarded", "via", "true-client-ip", "x-client-ip", "x-cluster-client-ip", "x-real-ip"})
 
 
 def is_own(client: Address | None, server: Address | None, owner: int | None = None) -> bool:
-    """Return whether a process of this process's own user, or of another user who owns what it shows, asks.
+    """Return whether a connection was opened by this process's user, or by `owner`.
 
-    Other systems than Linux do not say whose it is; there every process of the machine counts.
+    Other systems than Linux do not reveal the user, so there every local process is accepted.
 
     Args:
-        client: The end that opened the connection.
-        server: The end that was called.
-        owner: The other user's number.
+        client: The client's address and port.
+        server: The server's address and port.
+        owner: UID of a second user who is accepted.
     """
     if sys.platform != "linux":
         return True
@@ -35,31 +35,31 @@ def is_own(client: Address | None, server: Address | None, owner: int | None = N
 
 
 def is_forwarded(headers: Mapping[str, str]) -> bool:
-    """Return whether a proxy says in the headers that it hands a request on."""
+    """Return whether the headers show that a proxy forwarded the request."""
     return any(name.lower() in _FORWARDING or name.lower().startswith("x-forwarded-") for name in headers)
 
 
 def user_of(client: Address, server: Address) -> int | None:
-    """Return the number of the user whose process opened a connection on this machine, or None if it is not known.
+    """Return the UID of the process that opened a local connection, or None if it is unknown.
 
     Args:
-        client: The end that opened it.
-        server: The end that was called.
+        client: The client's address and port.
+        server: The server's address and port.
     """
     for version, table in _TABLES.items():
         try:
-            # A program that calls IPv4 through a socket of IPv6 stands in the other table.
-            ends = f" {_written(client, version)} {_written(server, version)} "
+            # An IPv4 connection made through an IPv6 socket is listed in the IPv6 table.
+            ends = f" {_kernel_format(client, version)} {_kernel_format(server, version)} "
             _, connection, rest = table.read_text().partition(ends)
-        except (OSError, ValueError):  # no IPv6 here, or its address in the table of IPv4
+        except (OSError, ValueError):  # IPv6 is disabled, or an IPv6 address cannot be in the IPv4 table
             continue
         if connection:
             return int(rest.split(maxsplit=_USER_ID + 1)[_USER_ID])
     return None
 
 
-def _written(address: Address, version: int) -> str:
-    """Return an address as the kernel's table writes it: numbers of 32 bits as they lie in memory."""
+def _kernel_format(address: Address, version: int) -> str:
+    """Format an address as in /proc/net/tcp: hexadecimal 32-bit words in native byte order, and the port."""
     host = ipaddress.ip_address(address[0])
     if version == 6 and host.version == 4:
         host = ipaddress.ip_address(f"::ffff:{host}")

@@ -1,4 +1,4 @@
-"""Logging in and out."""
+"""Routes for logging in and out, with a certificate or a passkey."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def invitation_path(word: str) -> str:
 
 
 def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
-    """Return the addresses with which somebody logs in: by program, then by browser."""
+    """Return the log-in routes: a signed challenge for programs, and tickets and passkeys for browsers."""
     cookie = cookie_name(people.organisation, rules)
 
     def origin(request: Request) -> str:

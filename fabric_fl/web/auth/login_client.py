@@ -1,4 +1,4 @@
-"""Logging in to a coordinator's page with one's Fabric identity. The key signs a challenge and goes nowhere."""
+"""Client for logging in to the web interface: it signs a challenge with a Fabric identity, whose key stays local."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from hlf.osutil import http_client
 
 _SECONDS = 15.0
 _COPYING_SECONDS = 120.0  # A server that has just started may still be copying the ledger.
-_LARGEST = 1 << 20  # bytes of an answer
+_MAX_RESPONSE_BYTES = 1 << 20
 
 
 class LoginError(FabricFLError):
-    """Somebody could not log in to a coordinator's page."""
+    """A log-in to the web interface failed."""
 
     code = "FL-LOGIN-REFUSED"
     remedy = "Log in with a valid certificate of the organisation whose page it is."
@@ -45,9 +45,9 @@ class Login:
 
 
 def signed_bytes(origin: str, challenge: str) -> bytes:
-    """Return what is signed: it names the page, so that no other page can pass the signature on.
+    """Return the bytes to sign. They include the origin, so that another site cannot relay the signature.
 
-    A transaction's bytes never begin like this, so the signature is good for nothing else.
+    No Fabric transaction begins with this prefix, so the signature cannot be used for anything else.
     """
     return f"fabric-fl coordinator log-in\n{origin}\n{challenge}".encode()
 
@@ -56,9 +56,9 @@ def log_in(url: str, identity: SigningIdentity, authority: Path | None = None) -
     """Log in to the page at `url`.
 
     Args:
-        url: As the browser is to call it, such as https://fl.hospital.example:8686.
-        identity: The person's.
-        authority: PEM file of who issued the page's TLS certificate; None for those that this machine trusts.
+        url: Address of the web interface, such as https://fl.hospital.example:8686.
+        identity: The user's Fabric identity.
+        authority: PEM file with the CA of the server's TLS certificate; None for this machine's trusted CAs.
 
     Raises:
         LoginError: The page cannot be reached, or refuses.
@@ -100,7 +100,7 @@ def _ask(address: str, context: ssl.SSLContext | None, body: dict[str, str]) -> 
     )
     try:
         with http_client.open_url(request, _SECONDS, context) as answer:
-            return dict(json.loads(answer.read(_LARGEST)))
+            return dict(json.loads(answer.read(_MAX_RESPONSE_BYTES)))
     except urllib.error.HTTPError as error:
         raise _refusal(error) from error
     except OSError as error:
@@ -113,7 +113,7 @@ def _ask(address: str, context: ssl.SSLContext | None, body: dict[str, str]) -> 
 
 def _refusal(error: urllib.error.HTTPError) -> LoginError:
     try:
-        said = json.loads(error.read(_LARGEST))
-        return LoginError(str(said["message"]), code=str(said["code"]), remedy=str(said["remedy"]))
+        problem = json.loads(error.read(_MAX_RESPONSE_BYTES))
+        return LoginError(str(problem["message"]), code=str(problem["code"]), remedy=str(problem["remedy"]))
     except (ValueError, KeyError, TypeError, OSError):
         return LoginError(f"the page answers {error.code}")

@@ -1,4 +1,4 @@
-"""The door that every request comes through: which hosts, who, and whether another site sent it."""
+"""Security middleware: checks each request's host, origin, session, CSRF token and size, and sets security headers."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from fabric_fl.web.auth.local_user import is_forwarded, is_own, user_of
 from fabric_fl.web.auth.sessions import People, Person
 
-_SAFE = ("GET", "HEAD")
+_SAFE_METHODS = ("GET", "HEAD")
 _STATIC = "/static/"
 _LARGEST_BODY = 1 << 20
 TABLES = "/files"
-"""Where tables are sent, which may be of any size: what they are, the address itself judges while it reads them."""
+"""Path to which tables are sent. It is exempt from the size limit, and its endpoint validates the stream."""
 ANSWERS = "/join/answers"
-"""Where a newcomer's program sends its request, which names an invitation that nobody else knows."""
+"""Path to which a newcomer sends its request to join. It needs no session, because it names a secret invitation."""
 _WITHOUT_SESSION = (ANSWERS, "/login", "/login/challenge", "/login/answer", "/login/passkey", "/login/invited")
 _METRICS = "/metrics"
 LOOPBACK = frozenset({"localhost", "127.0.0.1", "[::1]"})
-"""How somebody at this machine calls the page."""
+"""Host names that refer to this machine."""
 _STRANGERS = "`fabric-fl login URL` opens the page. Behind a proxy, start it with `--public-host NAME`."
 _HOST_REMEDY = (
     "Use a name from its TLS certificate. For any other name, start it with `--public-host NAME`, "
@@ -39,12 +39,12 @@ _REMEDIES = {
     "FL-PAGE-ORIGIN": "Open the web interface at its own address, and send the form from there.",
     "FL-PAGE-SIZE": "Shorten what you entered, and send it again.",
 }
-_CONTENT = (
+_CONTENT_SECURITY_POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self';"
     " base-uri 'none'; frame-ancestors 'none'"
 )
 HEADERS = {
-    "Content-Security-Policy": _CONTENT,
+    "Content-Security-Policy": _CONTENT_SECURITY_POLICY,
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
     "Permissions-Policy": "camera=(), geolocation=(), microphone=()",
@@ -56,14 +56,14 @@ HEADERS = {
 
 @dataclass(frozen=True)
 class Rules:
-    """Who may come in.
+    """Access rules of the web interface.
 
     Attributes:
-        hosts: Names under which the page is called, without port; another one in a request is another site's trick.
+        hosts: Allowed host names, without port. Other names are rejected, which prevents DNS rebinding.
         secure: Whether browsers reach it over TLS.
-        open: Whether the user who runs the page may read it without a log-in: on one's own machine alone.
-        public: The address that browsers know, where a proxy forwards to the page, such as https://fl.hospital.example.
-        owner: The number of the user who owns the organisation's folder, and may do the same.
+        open: Whether the user who runs the server may read without a log-in. Only for a server on loopback.
+        public: Public origin if a proxy forwards to the server, such as https://fl.hospital.example.
+        owner: UID of the owner of the organisation's folder, who may also read without a log-in.
     """
 
     hosts: frozenset[str]
@@ -84,11 +84,11 @@ class Rules:
 
 
 class SecurityMiddleware:
-    """Middleware that refuses what must not come in, and says to browsers what they must not do.
+    """ASGI middleware that rejects unauthorised requests, and adds security headers to responses.
 
-    It leaves in the scope's state `person`, or None; the text of the `session`; `form_token` for the forms of a page;
-    `reads`, whether no log-in is needed to read; and `welcome`, which answers that have no end ask from time to time
-    whether their reader may still read.
+    It stores in the request's state: `person`, the logged-in user or None; `session`, the session token; `form_token`,
+    the CSRF token; `reads`, whether reading needs no log-in; and `welcome`, a function that event streams call
+    periodically to check that the reader still has access.
     """
 
     def __init__(self, app: ASGIApp, people: People, rules: Rules) -> None:
@@ -120,13 +120,13 @@ class SecurityMiddleware:
             refusal = _problem(403, "FL-PAGE-STRANGER", "another user of this computer began this session")
         if refusal is None and scope["path"] == TABLES and scope["method"] == "PUT":
             refusal = self._without_table(headers, person, session, by_header=by_header)
-        elif refusal is None and scope["method"] not in _SAFE:
+        elif refusal is None and scope["method"] not in _SAFE_METHODS:
             body = await _body(receive)
             if body is None:
                 refusal = _problem(413, "FL-PAGE-SIZE", "the request is too long")
             else:
-                receive = _again(body, receive)
-                # a header that another site cannot set, or a token that it cannot know
+                receive = _replay_body(body, receive)
+                # CSRF protection: another site can neither set the Authorization header nor know the form token
                 if person is not None and not by_header and not self._is_own_form(headers, body, session):
                     refusal = _problem(403, "FL-PAGE-FORM", "the form belongs to another session")
         await (refusal or self._app)(scope, receive, self._guarded(send))
@@ -139,7 +139,7 @@ class SecurityMiddleware:
         return cookie_parser("; ".join(headers.getlist("cookie"))).get(self._cookie, ""), False
 
     async def _is_of_another_user(self, scope: Scope, session: str) -> bool:
-        """Return whether another user of this computer shows the session: browsers send cookies to every port."""
+        """Return whether another local user presents the session, as browsers send cookies to every port of a host."""
         user = self._people.bound_user(session) if session else None
         return user is not None and user != await run_in_threadpool(local_user, scope, self._rules)
 
@@ -147,7 +147,7 @@ class SecurityMiddleware:
         return path in _WITHOUT_SESSION or path.startswith(_STATIC)
 
     async def _reads(self, scope: Scope, headers: Headers, token: str) -> bool:
-        """Return whether a request may read without a session: from this machine, where nobody has passed it on."""
+        """Return whether a request may read without a session: with the metrics token, or directly from the owner."""
         if scope["path"] == _METRICS and self._people.is_metrics_token(token):
             return True
         if not self._rules.open or is_forwarded(headers) or host_name(headers.get("host", "")) not in LOOPBACK:
@@ -158,14 +158,14 @@ class SecurityMiddleware:
         host = headers.get("host", "")
         if not self._rules.accepts(host):
             return _problem(421, "FL-PAGE-HOST", "this page does not answer to that host name", _HOST_REMEDY)
-        if scope["method"] not in _SAFE:
+        if scope["method"] not in _SAFE_METHODS:
             origin = headers.get("origin")
             own = self._rules.origin(host)
             if headers.get("sec-fetch-site", "same-origin") != "same-origin" or (origin or own).lower() != own:
                 return _problem(403, "FL-PAGE-ORIGIN", "another site sent this request")
         if is_welcome:
-            return None  # what writes asks for a person itself
-        if "text/html" in headers.get("accept", "") and scope["method"] in _SAFE:
+            return None  # endpoints that write check the user's role themselves
+        if "text/html" in headers.get("accept", "") and scope["method"] in _SAFE_METHODS:
             return RedirectResponse("/login", 303)
         if self._rules.open:
             message = "without a log-in, only the user who runs this page reads it, and not through a proxy"
@@ -175,7 +175,7 @@ class SecurityMiddleware:
     def _without_table(
         self, headers: Headers, person: Person | None, session: str, *, by_header: bool
     ) -> Response | None:
-        """Refuse a table before its first byte, unless somebody of this session sends it."""
+        """Reject a table before reading its body, unless it comes with a valid session and CSRF token."""
         if person is None:
             return _problem(401, "FL-PAGE-LOGIN", "nobody is logged in")
         if not by_header and not self._is_own_form(headers, b"", session):
@@ -203,7 +203,7 @@ class SecurityMiddleware:
 def cookie_name(organisation: str, rules: Rules) -> str:
     """Return the session cookie's name: pages of several organisations may share a host.
 
-    Browsers take one that begins with __Host- from this host alone, and over TLS.
+    Browsers accept a cookie with the prefix __Host- only from this exact host, and only over TLS.
     """
     return f"{'__Host-' if rules.secure else ''}fabric-fl-{organisation}"
 
@@ -215,7 +215,7 @@ def local_user(scope: Scope, rules: Rules) -> int | None:
 
 
 def host_name(host: str) -> str:
-    """Return a Host header's name without its port, in small letters."""
+    """Return a Host header's name without its port, in lower case."""
     name, colon, port = host.rpartition(":")
     return (name if colon and port.isdigit() else host).lower().rstrip(".")
 
@@ -226,7 +226,7 @@ def form(body: bytes) -> Mapping[str, str]:
 
 
 async def posted(request: Request) -> Mapping[str, str]:
-    """Return the fields of the form that a request brings."""
+    """Return the form fields in a request's body."""
     return form(await request.body())
 
 
@@ -245,7 +245,7 @@ async def _body(receive: Receive) -> bytes | None:
     return b"".join(parts)
 
 
-def _again(body: bytes, receive: Receive) -> Receive:
+def _replay_body(body: bytes, receive: Receive) -> Receive:
     given = False
 
     async def again() -> Message:

@@ -1,7 +1,7 @@
-"""Passkeys: what a colleague's device signs, and whether the signature holds.
+"""Verify WebAuthn passkeys: registrations and signed assertions.
 
-A browser gives the public key itself when a passkey is made, so that nothing here reads CBOR. Which device made it is
-nobody's business: no attestation is asked for.
+The browser supplies the public key directly at registration, so no CBOR is parsed. The make of the device is
+irrelevant, so no attestation is requested.
 
 References:
     Web Authentication, Level 3, sections 7.1 and 7.2. https://www.w3.org/TR/webauthn-3/
@@ -28,12 +28,12 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.workspace.users import Passkey
 
 _PRESENT, _VERIFIED = 0x01, 0x04
-_HEAD = 37  # bytes before what only a new passkey brings: the page's hash, a byte of flags, the count
-_MOST = 20_000  # letters of an answer
+_AUTH_DATA_BYTES = 37  # fixed part of the authenticator data: hash of the host, flags and signature counter
+_MAX_RESPONSE_LENGTH = 20_000
 
 
 class PasskeyError(FabricFLError):
-    """A passkey's answer does not hold."""
+    """A passkey's response is not valid."""
 
     code = "FL-PASSKEY"
     remedy = "Load the page again, and use the passkey that you made for it."
@@ -51,31 +51,31 @@ def works_at(origin: str) -> bool:
 
 
 def verify_registration(answer: str, origin: str, challenge: bytes) -> Passkey:
-    """Return the passkey that a device has just made.
+    """Verify a WebAuthn registration response, and return the new passkey.
 
     Args:
-        answer: What the page's script sends, in JSON.
-        origin: The page's address, as its browser calls it.
-        challenge: What was asked.
+        answer: The response, as JSON from the page's script.
+        origin: The page's origin, as the browser sees it.
+        challenge: The challenge that was issued.
 
     Raises:
-        PasskeyError: It was made for another page, for another question, or without a look at who it was.
+        PasskeyError: The origin or challenge is wrong, or the device did not verify the user.
     """
-    said = _read(answer)
-    _judge(said, origin, challenge, "webauthn.create")
-    key = _bytes(said, "publicKey")
+    response = _read(answer)
+    _check_response(response, origin, challenge, "webauthn.create")
+    key = _bytes(response, "publicKey")
     _public_key(key)
     today = datetime.datetime.now(datetime.UTC).date().isoformat()
-    return Passkey(_id(said), base64.b64encode(key).decode(), _count(said), today)
+    return Passkey(_id(response), base64.b64encode(key).decode(), _count(response), today)
 
 
 def used(answer: str) -> str:
-    """Return the id of the passkey that an answer says it comes from."""
+    """Return the ID of the passkey that a response names, without verifying the response."""
     return _id(_read(answer))
 
 
 def challenge_of(answer: str) -> str:
-    """Return the question that an answer says it answers, where it was a text."""
+    """Return the challenge that a response names, as text, without verifying the response."""
     try:
         return _decoded(json.loads(_bytes(_read(answer), "clientDataJSON"))["challenge"]).decode()
     except (ValueError, KeyError, TypeError, AttributeError) as error:
@@ -83,15 +83,15 @@ def challenge_of(answer: str) -> str:
 
 
 def signed(answer: str, passkey: Passkey, origin: str, challenge: bytes) -> int:
-    """Judge a signature. Return how often the device says it has signed.
+    """Verify a WebAuthn assertion, and return the device's signature counter.
 
     Raises:
-        PasskeyError: The signature does not hold for this page, question and key.
+        PasskeyError: The signature is not valid for this origin, challenge and key.
     """
-    said = _read(answer)
-    _judge(said, origin, challenge, "webauthn.get")
-    text = _bytes(said, "authenticatorData") + hashlib.sha256(_bytes(said, "clientDataJSON")).digest()
-    key, signature = _public_key(base64.b64decode(passkey.public_key)), _bytes(said, "signature")
+    response = _read(answer)
+    _check_response(response, origin, challenge, "webauthn.get")
+    text = _bytes(response, "authenticatorData") + hashlib.sha256(_bytes(response, "clientDataJSON")).digest()
+    key, signature = _public_key(base64.b64decode(passkey.public_key)), _bytes(response, "signature")
     try:
         if isinstance(key, ec.EllipticCurvePublicKey):
             key.verify(signature, text, ec.ECDSA(hashes.SHA256()))
@@ -101,21 +101,21 @@ def signed(answer: str, passkey: Passkey, origin: str, challenge: bytes) -> int:
             key.verify(signature, text)
     except InvalidSignature as error:
         raise PasskeyError("the passkey's signature is not valid") from error
-    return _count(said)
+    return _count(response)
 
 
 def _read(answer: str) -> dict[str, Any]:
     try:
-        said = json.loads(answer[:_MOST])
+        response = json.loads(answer[:_MAX_RESPONSE_LENGTH])
     except ValueError as error:
         raise PasskeyError("the browser sent no valid passkey response") from error
-    if not isinstance(said, dict):
+    if not isinstance(response, dict):
         raise PasskeyError("the browser sent no valid passkey response")
-    return said
+    return response
 
 
-def _judge(said: dict[str, Any], origin: str, challenge: bytes, kind: str) -> None:
-    """Refuse an answer that was given to another page or question, or without asking who is there."""
+def _check_response(said: dict[str, Any], origin: str, challenge: bytes, kind: str) -> None:
+    """Reject a response with the wrong type, origin or challenge, or without user verification."""
     try:
         client = json.loads(_bytes(said, "clientDataJSON"))
         given = client["type"], client["origin"].lower(), _decoded(client["challenge"]), client.get("crossOrigin")
@@ -127,7 +127,7 @@ def _judge(said: dict[str, Any], origin: str, challenge: bytes, kind: str) -> No
         raise PasskeyError("the passkey signed another challenge: the page has changed")
     data = _bytes(said, "authenticatorData")
     host = (urlsplit(origin).hostname or "").encode()
-    if len(data) < _HEAD or data[:32] != hashlib.sha256(host).digest():
+    if len(data) < _AUTH_DATA_BYTES or data[:32] != hashlib.sha256(host).digest():
         raise PasskeyError(f"the passkey was made for another page than {origin}")
     if data[32] & (_PRESENT | _VERIFIED) != _PRESENT | _VERIFIED:
         remedy = "Set up a PIN or a fingerprint on it, and try again."
@@ -135,7 +135,7 @@ def _judge(said: dict[str, Any], origin: str, challenge: bytes, kind: str) -> No
 
 
 def _count(said: dict[str, Any]) -> int:
-    return int.from_bytes(_bytes(said, "authenticatorData")[33:_HEAD], "big")
+    return int.from_bytes(_bytes(said, "authenticatorData")[33:_AUTH_DATA_BYTES], "big")
 
 
 def _id(said: dict[str, Any]) -> str:

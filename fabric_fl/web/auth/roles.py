@@ -1,4 +1,4 @@
-"""What each role opens: an address that needs one says so where it is listed among the routes."""
+"""Role-based access control for routes: `for_role` wraps an endpoint that needs a role."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from fabric_fl.workspace.users import READER, ROLES, role_name
 Endpoint = Callable[[Request], Any]
 
 
-class RoleMissing(FabricFLError):  # noqa: N818 -- what it is
-    """Somebody may not do on a page what he asked for."""
+class RoleMissing(FabricFLError):  # noqa: N818 -- it names the condition
+    """The user lacks the role that a page or action needs."""
 
     code = "FL-PAGE-ROLE"
     remedy = "Ask an administrator of your organisation for the role. Administrators assign roles under More, People."
 
 
 def held(request: Request) -> frozenset[str]:
-    """Return the roles of who asks. Whom the door lets in without a log-in reads, and no more."""
+    """Return the roles of a request's user. A user who is not logged in is only a reader."""
     who: Person | None = getattr(request.state, "person", None)
     return who.may if who is not None else frozenset({READER})
 
@@ -35,12 +35,12 @@ def held(request: Request) -> frozenset[str]:
 def for_role(
     role: str | tuple[str, ...], endpoint: Endpoint, *, local: bool = False
 ) -> Callable[[Request], Awaitable[Response]]:
-    """Return the endpoint for people with a role, or with one of several. All others are told what they lack.
+    """Wrap an endpoint so that it raises `RoleMissing` unless the user has one of the given roles.
 
     Args:
-        role: Of `fabric_fl.workspace.users.ROLES`.
-        endpoint: What answers.
-        local: Whether it answers also whom the door lets in without a log-in: the user who runs the page.
+        role: One or more of `fabric_fl.workspace.users.ROLES`.
+        endpoint: The endpoint to protect.
+        local: Whether to also admit the local user who runs the server, without a log-in.
 
     Raises:
         ValueError: There is no such role.
@@ -63,7 +63,7 @@ def for_role(
 
 
 def require_signing(organisation: Organisation, code: str = "FL-PAGE-SIGN") -> None:
-    """Refuse to sign on a page that only shows.
+    """Check that this web interface may sign transactions for the organisation.
 
     Raises:
         FabricFLError: The page was not started with `--sign`.

@@ -1,8 +1,8 @@
-"""Who somebody is: a log-in by a signed challenge, and the session that follows from it.
+"""Authentication and sessions: log-in by a signed challenge or a passkey, and signed session tokens.
 
-A session is a signed text that its owner keeps. The server keeps none, so it survives a restart and holds for a second
-page of the same organisation; and its certificate is judged anew with each request. Of those that were ended by logging
-out, it keeps a hash beside the key.
+Sessions are stateless signed tokens, so they survive a restart and are valid for another server of the same
+organisation. The user's certificate is validated again with each request. The server stores only the hashes of sessions
+that were ended by logging out, next to the signing key.
 """
 
 from __future__ import annotations
@@ -38,18 +38,18 @@ _PASSKEY_SECONDS = 600
 """Browsers allow five minutes to find and unlock a device, and some take that as a hint only."""
 _TICKET_SECONDS = 60
 _KEY_BYTES = 32
-_COLLEAGUE = "colleague:"  # what no certificate in base64 begins with
+_COLLEAGUE = "colleague:"  # a prefix that no base64 certificate has
 _USER = "@"  # in a session, before the ID of the user to whom it is bound
 
 
 @dataclass(frozen=True)
 class Person:
-    """Somebody who is logged in.
+    """A logged-in user.
 
     Attributes:
-        roles: On the ledger, as the certificate says.
-        may: On the pages, of `fabric_fl.workspace.users.ROLES`.
-        id: Of a colleague whom an administrator has let in; "" of whoever has a certificate.
+        roles: Roles on the ledger, from the certificate.
+        may: Roles in the web interface, from `fabric_fl.workspace.users.ROLES`.
+        id: ID of an invited colleague; "" for a user who logged in with a certificate.
         linked_by: See `Actor`.
     """
 
@@ -67,14 +67,14 @@ class Person:
 
 
 class People:
-    """Judge log-ins and sessions.
+    """Authenticates users, and issues and validates their sessions.
 
     Args:
-        organisation: MSP id of the organisation whose page it is: only its own people log in.
-        key: File with the key that signs sessions; made where there is none. The folder `ended` beside it has
-            those that were ended early, and the file `metrics.token` what a monitor shows to read the metrics.
-        msps: Returns who vouches for certificates on the channel now.
-        house: The colleagues who log in with a passkey; None where nobody does.
+        organisation: MSP ID of the organisation. Only its own users can log in.
+        key: File with the key that signs sessions, created if missing. Next to it, the folder `ended` records
+            logged-out sessions, and the file `metrics.token` holds the token for reading the metrics.
+        msps: Returns the channel's current MSPs, which validate certificates.
+        house: The colleagues who log in with a passkey; None if there are none.
     """
 
     def __init__(
@@ -89,17 +89,17 @@ class People:
         self._ended = EndedSessions(key.with_name("ended"), SESSION_SECONDS)
         self._forms = Signer(secret, salt="form")
         self._approvals = URLSafeTimedSerializer(secret, salt="approval")
-        # with a key of this process's own, so that no challenge is good for two of them
+        # a key for this process only, so that an answered challenge cannot be replayed to another process
         self._challenges = URLSafeTimedSerializer(secrets.token_bytes(_KEY_BYTES), salt="challenge")
         self._answered = ExpiringStore()
         self._tickets = ExpiringStore()
 
     def challenge(self) -> str:
-        """Return what is to be signed; it costs no memory until somebody has."""
+        """Return a new challenge to sign. Nothing is stored until it is answered."""
         return str(self._challenges.dumps(secrets.token_hex(16)))
 
     def answer(self, origin: str, answer: Any) -> dict[str, Any]:
-        """Return a session, and a ticket with which a browser gets it.
+        """Verify a signed challenge, and return a session token and a one-time ticket that a browser can redeem.
 
         Raises:
             LoginError: The answer is not valid, or its identity is not one that may log in.
@@ -122,7 +122,7 @@ class People:
         return {"token": token, "ticket": ticket, "until": int(time.time()) + SESSION_SECONDS}
 
     def come_in(self, word: str, answer: str, origin: str) -> str:
-        """Return a session for a colleague who has a link of the administrator's, and has just made a passkey.
+        """Register an invited colleague's new passkey, and return a session token.
 
         Raises:
             FabricFLError: The link was used, or is too old; or the passkey is not one for this page.
@@ -138,7 +138,7 @@ class People:
         """Return a session for a colleague whose passkey has signed a challenge.
 
         Raises:
-            FabricFLError: Nobody who is let in has this passkey, or its signature does not hold.
+            FabricFLError: No colleague has this passkey, or its signature is not valid.
         """
         used, challenge = passkeys.used(answer), passkeys.challenge_of(answer)
         self._require_fresh(challenge)
@@ -153,7 +153,7 @@ class People:
         raise LoginError("no colleague has this passkey", remedy=remedy)
 
     def number(self) -> str:
-        """Return a random number for one approval: another page of the organisation knows it, too."""
+        """Return a signed nonce for one approval, which the organisation's other servers also accept."""
         return str(self._approvals.dumps(secrets.token_hex(8)))
 
     def keys(self, who: Person) -> list[str]:
@@ -162,10 +162,10 @@ class People:
         return [] if colleague is None else [passkey.id for passkey in colleague.passkeys]
 
     def signed(self, who: Person, answer: str, origin: str, challenge: bytes, number: str) -> str:
-        """Return the public key with which a colleague has signed an approval, in base64 of its DER.
+        """Verify a colleague's passkey signature on an approval, and return the public key as base64 DER.
 
         Raises:
-            FabricFLError: The signature does not hold, or the page was loaded too long ago.
+            FabricFLError: The signature is not valid, or the page was loaded too long ago.
         """
         try:
             self._approvals.loads(number, max_age=SESSION_SECONDS)
@@ -180,10 +180,10 @@ class People:
 
     @property
     def house(self) -> UserStore:
-        """Return the colleagues who are let in.
+        """The store of invited colleagues.
 
         Raises:
-            LoginError: Nobody is let in at this page but with a certificate.
+            LoginError: This server accepts only log-ins with a certificate.
         """
         if self._house is None:
             raise LoginError("no colleagues have been invited here")
@@ -202,7 +202,7 @@ class People:
             raise passkeys.PasskeyError(message, remedy="Open the page or your link again, and press the button.")
 
     def _use_up(self, challenge: str) -> None:
-        """Remember that a challenge was answered, and rightly: what strangers send costs no memory."""
+        """Record a correctly answered challenge against replay. Failed attempts use no memory."""
         if not self._answered.put(challenge, "", _PASSKEY_SECONDS + 1):
             raise LoginError("the challenge was answered before")
 
@@ -214,7 +214,7 @@ class People:
         return str(self._sessions.dumps(f"{secrets.token_hex(8)}.{who}"))
 
     def _colleague(self, id_: str, passkey: str) -> Person | None:
-        """Return a colleague as he is let in now; None for one who is not any more, or has another passkey."""
+        """Return a colleague with their current roles; None if they were removed, or this passkey was."""
         colleague = None if self._house is None else self._house.colleague(id_)
         if colleague is None or passkey not in (key.id for key in colleague.passkeys):
             return None
@@ -246,16 +246,16 @@ class People:
 
     def _opened(self, token: str) -> tuple[str, int | None]:
         """Return a session's text and the user to whom it is bound."""
-        said, _, user = self._sessions.loads(token, max_age=SESSION_SECONDS).partition(_USER)
-        return said, int(user) if user else None
+        payload, _, user = self._sessions.loads(token, max_age=SESSION_SECONDS).partition(_USER)
+        return payload, int(user) if user else None
 
     def person(self, token: str) -> Person | None:
-        """Return whose session it is; None for one that does not hold (any more)."""
+        """Return the user of a session token; None if it is invalid, expired or ended."""
         try:
-            said, _ = self._opened(token)
-            if said in self._ended:
+            payload, _ = self._opened(token)
+            if payload in self._ended:
                 return None
-            who = said.rpartition(".")[2]
+            who = payload.rpartition(".")[2]
             if who.startswith(_COLLEAGUE):
                 return self._colleague(*who.removeprefix(_COLLEAGUE).split(":"))
             serialized = base64.b64decode(who)
@@ -267,19 +267,19 @@ class People:
         return Person(identity.msp_id, identity.common_name, caller.roles, roles_of(caller.roles))
 
     def end(self, token: str) -> None:
-        """End a session, also for whoever has copied it.
+        """Revoke a session, including all copies of its token.
 
         Raises:
-            FabricFLError: It cannot be written down.
+            FabricFLError: The revocation cannot be stored.
         """
         try:
-            # what it says, not the token: the last letter of a signature can be written in several ways
+            # store the payload, not the token: the signature's last base64 character has several encodings
             self._ended.add(self._opened(token)[0])
         except BadData:
-            return  # it holds no longer
+            return  # already invalid
 
     def form_token(self, session: str) -> str:
-        """Return what the forms of a session carry, which no other site can know."""
+        """Return a session's CSRF token."""
         return self._forms.get_signature(session).decode()
 
     def is_form_token(self, token: str, session: str) -> bool:
@@ -302,14 +302,14 @@ class People:
 
 
 class ExpiringStore:
-    """Texts that are kept for some seconds. Only somebody who has logged in can add one."""
+    """A thread-safe store of strings that expire. Only a successful log-in adds one."""
 
     def __init__(self) -> None:
         self._kept: dict[str, tuple[str, float]] = {}
         self._lock = threading.Lock()
 
     def put(self, name: str, text: str, seconds: float) -> bool:
-        """Keep a text; return False where there is one of this name."""
+        """Store a string for some seconds. Return False if the name is already in use."""
         now = time.monotonic()
         with self._lock:
             self._kept = {token: kept for token, kept in self._kept.items() if kept[1] > now}
@@ -319,7 +319,7 @@ class ExpiringStore:
             return True
 
     def take(self, name: str) -> str | None:
-        """Return a text and forget it; None where there is none (any more)."""
+        """Remove and return a string; None if it is missing or has expired."""
         with self._lock:
             text, until = self._kept.pop(name, ("", 0.0))
         return text if until > time.monotonic() else None
@@ -328,26 +328,26 @@ class ExpiringStore:
 def _kept(path: Path, make: Callable[[], bytes]) -> bytes:
     """Read a secret, or make it; of two processes that make it at once, both take the first one's."""
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    made = path.with_name(f".{secrets.token_hex(8)}-{path.name}")
+    temporary = path.with_name(f".{secrets.token_hex(8)}-{path.name}")
     if not path.exists():
-        descriptor = os.open(made, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with os.fdopen(descriptor, "wb") as file:
             file.write(make())
         try:
-            os.link(made, path)
+            os.link(temporary, path)
         except FileExistsError:
             pass
         finally:
-            made.unlink()
+            temporary.unlink()
     return path.read_bytes()
 
 
 class EndedSessions:
-    """Remember in a folder which sessions have ended, for every process that signs sessions with the key beside it.
+    """A revocation list of logged-out sessions, kept in a folder that all the organisation's servers share.
 
     Args:
-        folder: An empty file for each session, by the hash of what it says; made when the first one ends.
-        seconds: How long a session would have held: after that nobody needs to remember it.
+        folder: Holds an empty file for each session, named by the hash of its payload. Created on first use.
+        seconds: Lifetime of a session, after which its file is deleted.
     """
 
     def __init__(self, folder: Path, seconds: int) -> None:
@@ -367,7 +367,7 @@ class EndedSessions:
                 if path.stat().st_mtime < time.time() - self._seconds:
                     path.unlink(missing_ok=True)
         except FileNotFoundError:
-            return  # another process has just forgotten an old one
+            return  # another process has just deleted an expired entry
         except OSError as error:
             message = f"the session cannot be ended: {self._folder}: {error.strerror}"
             remedy = "Free some space there, or delete session.key beside it, which ends all sessions."

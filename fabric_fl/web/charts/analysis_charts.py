@@ -1,4 +1,7 @@
-"""The pictures of an analysis. Places are in percent of the width, so that letters keep their size on any screen."""
+"""Lay out an analysis's charts: risk curves, icon arrays, forest plots and bars.
+
+Positions are percentages, so that text keeps its size on any screen.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ _STYLES = ("line-0", "line-1", "line-2", "line-5", "line-4", "line-6")
 
 @dataclass(frozen=True)
 class Mark:
-    """A place on an axis, in percent, with its text."""
+    """A labelled position on an axis, in percent."""
 
     at: float
     text: str
@@ -47,9 +50,9 @@ class RiskLine:
     """One group's risk over time.
 
     Attributes:
-        name: Who is in the group.
-        style: The class of its colour.
-        points: Its corners in percent, from the left and from the top.
+        name: Name of the group.
+        style: CSS class of its colour.
+        points: Points of its SVG polyline, in percent from the left and from the top.
         at_risk: About how many people were still observed at each mark of the time axis; "" after its end.
         horizon: Its height and its risk at the time horizon; None without one.
     """
@@ -63,16 +66,16 @@ class RiskLine:
 
 @dataclass(frozen=True)
 class RiskCurves:
-    """The risk of an event up to each time.
+    """A chart of cumulative risk over time, by group.
 
     Attributes:
-        title: What is drawn.
-        aloud: The picture in a sentence, for screen readers.
-        lines: The highest first.
-        across: The marks of the time axis.
-        up: Those of the risks, from the top.
-        horizon: The place of the time at which the groups are compared; None without one.
-        numbers: The same as a table.
+        title: The chart's title.
+        aloud: Alternative text for screen readers.
+        lines: The curves, with the highest final risk first.
+        across: Ticks of the time axis.
+        up: Ticks of the risk axis, from the top.
+        horizon: Position of the time at which the groups are compared; None without one.
+        numbers: The same data as a table.
         note: Why the curves have few points; "" if they have many.
     """
 
@@ -98,7 +101,7 @@ class DotGroup:
 
 @dataclass(frozen=True)
 class Dots:
-    """Risks side by side."""
+    """An icon array: the risks of several groups, side by side."""
 
     title: str
     groups: tuple[DotGroup, ...]
@@ -106,14 +109,14 @@ class Dots:
 
 @dataclass(frozen=True)
 class ForestRow:
-    """One estimate.
+    """One row of a forest plot.
 
     Attributes:
         name: The column, or its level.
         detail: What it is compared with, or the amount that it is for.
-        estimate: As text, or why there is none.
-        interval: As text; "" if there is none.
-        places: Of the interval's lower end, the estimate and the upper end; None if it is not drawn.
+        estimate: The estimate as text, or the reason why there is none.
+        interval: The confidence interval as text; "" if there is none.
+        places: Positions of the lower limit, the estimate and the upper limit; None if the row is not drawn.
         is_clear: Whether the result names this column.
     """
 
@@ -132,7 +135,7 @@ class Forest:
     Attributes:
         effect: What the estimates are called.
         groups: Rows below their headings; the heading is "" for columns with one row.
-        nothing: The place of no difference.
+        nothing: Position of the line of no effect.
         ticks: The marks of the axis.
     """
 
@@ -144,7 +147,7 @@ class Forest:
 
 @dataclass(frozen=True)
 class Pictures:
-    """All that can be drawn of a result.
+    """All charts and tables of a result.
 
     Attributes:
         main: Which picture comes first: curves, dots, forest, calculator, bars or table.
@@ -169,9 +172,9 @@ def pictures(analysis: Analysis | None, report: Report, headline: Headline, besi
     """Return the pictures of a result.
 
     Args:
-        analysis: What was computed; None for a task that is no analysis, but has a results table.
-        report: Its results.
-        headline: The same in words, which decide what may be shown and what is emphasised.
+        analysis: The analysis; None for a task that is not one, but has a results table.
+        report: The task's results.
+        headline: The result in words, which decides what may be shown and what is emphasised.
         beside: The survival curves that an earlier version computed in a second task.
     """
     table = Table(report.header, tuple(report.lines), report.notes)
@@ -182,24 +185,26 @@ def pictures(analysis: Analysis | None, report: Report, headline: Headline, besi
     column = None if findings is None or headline.shows_ratio else findings.column
     hidden = {effect.label for effect in column.effects if effect.estimate is not None} if column else set()
     rows = [row for row in drawn.rows if row.cells[0] not in hidden]
-    made = Pictures(main, table, bars=tuple(_percent(row.high) for row in rows) if main == Picture.BARS else ())
+    charts = Pictures(main, table, bars=tuple(_percent(row.high) for row in rows) if main == Picture.BARS else ())
     if drawn.nothing is not None:
         groups = _forest_groups(rows, findings, headline)
         ticks = tuple(Mark(_percent(tick.at), tick.text) for tick in drawn.ticks)
         forest = Forest(capitalised(report.header[1]), groups, _percent(drawn.nothing), ticks)
-        made = replace(made, forest=forest if groups else None)
+        charts = replace(charts, forest=forest if groups else None)
     if isinstance(analysis, Comparing) and findings is not None:
         curves = findings.curves or _pooled(report) or _pooled(beside)
         groups_of = _Groups(analysis, findings, headline)
-        made = replace(made, calibration=_calibration(findings), curves=groups_of.curves(curves) if curves else None)
+        charts = replace(
+            charts, calibration=_calibration(findings), curves=groups_of.curves(curves) if curves else None
+        )
         if main == Picture.DOTS and findings.comparison is not None:
-            made = replace(made, dots=groups_of.dots(findings.comparison))
+            charts = replace(charts, dots=groups_of.dots(findings.comparison))
         if analysis.is_timed:  # One hazard ratio would mislead, so no table has it.
-            made = replace(made, table=replace(table, rows=tuple(row.cells for row in rows)))
-    if made.curves is not None:
-        return replace(made, main=Picture.CURVES)
-    is_missing = main == Picture.CURVES or (main == Picture.FOREST and made.forest is None)
-    return replace(made, main=Picture.TABLE) if is_missing else made
+            charts = replace(charts, table=replace(table, rows=tuple(row.cells for row in rows)))
+    if charts.curves is not None:
+        return replace(charts, main=Picture.CURVES)
+    is_missing = main == Picture.CURVES or (main == Picture.FOREST and charts.forest is None)
+    return replace(charts, main=Picture.TABLE) if is_missing else charts
 
 
 @dataclass(frozen=True)
@@ -251,7 +256,7 @@ class _Groups:
             lines.append(line)
         title = f"{capitalised(self.analysis.measure.subject())} up to each time, in {scale.base:,}"
         compared = [f"{line.horizon.text} {line.name.lower()}" for line in lines if line.horizon]
-        said = f" Within {duration(horizon)}: {', '.join(compared)}." if horizon and compared else ""
+        horizon_text = f" Within {duration(horizon)}: {', '.join(compared)}." if horizon and compared else ""
         rows = tuple(
             (
                 capitalised(duration(time)),
@@ -265,7 +270,7 @@ class _Groups:
         )
         return RiskCurves(
             title=title,
-            aloud=f"{title}.{said} A table below has the numbers.",
+            aloud=f"{title}.{horizon_text} A table below has the numbers.",
             lines=tuple(lines),
             across=tuple(Mark(x(times[place]), label) for place, label in marked.items()),
             up=tuple(Mark(y(level), f"{round(level * scale.base, 6):,g}") for level in reversed(levels)),

@@ -1,4 +1,4 @@
-"""A study's pictures as journals print them: each a file of its own, with all that is needed to read it."""
+"""Render an analysis's figures for a journal, each as a self-contained SVG file."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.web.queries.results import Row, shown
 from fabric_fl.web.rendering import environment
 
-_LABEL = 42  # letters in a line beside a forest plot
+_LABEL_WIDTH = 42  # letters in a line beside a forest plot
 _LINE, _GAP = 15, 11
 _TOP = 34
 
@@ -33,19 +33,19 @@ class Figure:
 
     @property
     def height(self) -> int:
-        """Return how high it is at that width."""
+        """The figure's height in pixels, at that width."""
         root = ElementTree.fromstring(self.svg)  # noqa: S314 -- our own template
         return round(self.width * float(root.attrib["height"]) / float(root.attrib["width"]))
 
     @property
     def data(self) -> str:
-        """Return it as an address that holds the picture: a link would be lost when a word processor saves the page."""
+        """The figure as a data URI. A link would be lost when a word processor saves the page."""
         return "data:image/svg+xml;base64," + base64.b64encode(self.svg.encode()).decode()
 
 
 @dataclass(frozen=True)
 class _Effect:
-    """A row of a forest plot: its label in lines, where it stands, and its numbers."""
+    """A row of a forest plot: its wrapped label, vertical position and numbers."""
 
     label: tuple[str, ...]
     y: int
@@ -54,11 +54,11 @@ class _Effect:
 
 
 def figures(report: Report, target: str) -> Iterator[tuple[str, str]]:
-    """Yield caption and SVG of each picture: a forest plot or curves, and how well risks agree with what came.
+    """Yield the caption and SVG of each figure: forest plot, survival curves and calibration plot, as applicable.
 
     Args:
-        report: What a study has found.
-        target: The name of its outcome.
+        report: The analysis's results.
+        target: Name of the outcome column.
     """
     drawn, templates, name = shown(report), environment(), spoken(target)
     if drawn.nothing is not None:
@@ -80,6 +80,6 @@ def figures(report: Report, target: str) -> Iterator[tuple[str, str]]:
 def _effects(rows: list[Row]) -> Iterator[_Effect]:
     y = _TOP
     for row in rows:
-        label = tuple(textwrap.wrap(row.cells[0].replace("_", " "), _LABEL)) or ("",)
+        label = tuple(textwrap.wrap(row.cells[0].replace("_", " "), _LABEL_WIDTH)) or ("",)
         yield _Effect(label, y, row, f"{row.cells[1]} ({row.cells[2]})")
         y += _LINE * len(label) + _GAP

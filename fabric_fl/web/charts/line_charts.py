@@ -1,4 +1,4 @@
-"""Curves as pictures that need no program: page.js adds the values under the pointer."""
+"""Lay out SVG line charts of metrics by round. They work without scripts; page.js adds the values on hover."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ class Plot:
     """A metric over the rounds.
 
     Attributes:
-        better: more or less: which values are good.
-        guess: What the simplest guess reaches; None where nobody knows.
+        better: "more" or "less": the direction in which the metric improves.
+        guess: The baseline that the simplest guess reaches; None if it is unknown.
         guess_name: What the legend calls that line.
         overall: What the legend calls the line of all organisations together.
     """
@@ -104,7 +104,9 @@ def plots(
     (overall, label), digits = _overall(measured), _decimals(measured)
     return [
         replace(
-            _plot(metric, {"": overall[metric], **_own(measured, metric)}, guesses.get(metric), digits, order),
+            _plot(
+                metric, {"": overall[metric], **_validator_curves(measured, metric)}, guesses.get(metric), digits, order
+            ),
             overall=label,
         )
         for metric in _ordered(overall, told)
@@ -154,7 +156,7 @@ def _overall(measured: Mapping[int, RoundMetrics], *, is_mean: bool = True) -> t
     return {**curves}, _MEAN if is_mean else _MEDIAN
 
 
-def _own(measured: Mapping[int, RoundMetrics], metric: str) -> dict[str, _Points]:
+def _validator_curves(measured: Mapping[int, RoundMetrics], metric: str) -> dict[str, _Points]:
     """Return each validator's curve; of many validators, those with the lowest and the highest newest values."""
     curves: dict[str, list[tuple[int, float]]] = {}
     for number, metrics in measured.items():

@@ -1,6 +1,6 @@
-"""What people ask about a consortium, answered from the copy of the ledger: a question a module.
+"""Read-only queries on the copy of the ledger, one subject per module.
 
-The answers are plain data, which the pages show and the JSON API returns.
+They return plain data, which the pages show and the JSON API returns.
 """
 
 from fabric_fl.ledger.waiting import Wait

@@ -1,4 +1,4 @@
-"""What is in everybody's tables, in words and in the totals that they counted together."""
+"""Summarise each column's combined initial counts, as a histogram and in words."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from fabric_fl.data.schema import CELLS, Category, Column, Number
 from fabric_fl.tasks.taskgroup import has_rounded_counts
 
 _BARS = 32
-"""As many bars as a number's counts are drawn in, at most."""
+"""Maximum number of bars in the histogram of a numeric column."""
 
 
 @dataclass(frozen=True)
 class Bar:
-    """A part of a column's values: `count` records, `share` of them all, `height` beside the highest bar."""
+    """A histogram bar: its `count` of records, its `share` of all, and its `height` relative to the highest bar."""
 
     label: str
     count: int
@@ -25,13 +25,13 @@ class Bar:
 
 @dataclass(frozen=True)
 class CountedColumn:
-    """One column.
+    """The summary of one column.
 
     Attributes:
-        about: What it holds, in words.
-        said: What the totals say; "" where nobody has counted.
-        missing: How many lack a value, in words.
-        number: Whether its bars lie on a scale from `low` to `high`.
+        about: Description of its type and allowed values.
+        said: Sentence about its interquartile range; "" if it is not numeric or was not counted.
+        missing: Sentence about its missing values.
+        number: Whether it is numeric, with bars on a scale from `low` to `high`.
     """
 
     name: str
@@ -54,7 +54,7 @@ def counted_columns(terms: DataSpec) -> tuple[CountedColumn, ...]:
 
 
 def question(terms: DataSpec) -> str:
-    """Return what a task's models answer, from which columns."""
+    """Return a task's question: that of its plan, or a sentence about what its model predicts from which columns."""
     if terms.plan is not None:
         return terms.plan.question
     if terms.policy is not None:
@@ -70,26 +70,28 @@ def question(terms: DataSpec) -> str:
 def _column(terms: DataSpec, column: Column) -> CountedColumn:
     counts = terms.counts[column.name] if terms.counts is not None else ()
     target = column.name == terms.schema.target and terms.policy is None
-    told = bool(counts) and terms.policy is None  # a log says of each step what was done
+    shows_missing = bool(counts) and terms.policy is None  # in a log of decisions, every step has its values
     threes = has_rounded_counts(terms.counted)
-    missing = _missing(column, counts[0], terms.schema.least, target=target, threes=threes) if told else ""
+    missing = _missing(column, counts[0], terms.schema.least, target=target, threes=threes) if shows_missing else ""
     if isinstance(column, Number):
         unit = f" {column.unit}" if column.unit else ""
         usual = ", usually {} to {}".format(*column.usual) if column.usual else ""
         dates = f", counted {column.between}" if column.between else ""
         about = f"A number from {column.low} to {column.high}{unit}{usual}{dates}"
-        bars, low, high = _scale(column, counts[1:])
-        return CountedColumn(column.name, target, about, _spread(column, counts[1:]), missing, True, bars, low, high)
+        bars, low, high = _histogram(column, counts[1:])
+        return CountedColumn(
+            column.name, target, about, _interquartile_sentence(column, counts[1:]), missing, True, bars, low, high
+        )
     if isinstance(column, Category):
         about = f"One of {len(column.levels)} kinds" + ("" if counts else f": {', '.join(column.answers)}")
     else:
         about = "Yes or no"
     names = [*["others, counted together"] * column.joins_rare, *column.answers]
-    return CountedColumn(column.name, target, about, "", missing, False, _levels(names, counts[1:], fewest(terms)))
+    return CountedColumn(column.name, target, about, "", missing, False, _level_bars(names, counts[1:], fewest(terms)))
 
 
 def fewest(terms: DataSpec) -> int:
-    """Return of how many records the smallest count is that people read."""
+    """Return the smallest count that pages may show."""
     return terms.schema.least * (1 + has_rounded_counts(terms.counted))
 
 
@@ -102,7 +104,7 @@ def _missing(column: Column, count: int, least: int, *, target: bool, threes: bo
     return f"{count:,} missing" if count else few.capitalize()
 
 
-def _levels(names: list[str], counts: tuple[int, ...], fewest: int) -> tuple[Bar, ...]:
+def _level_bars(names: list[str], counts: tuple[int, ...], fewest: int) -> tuple[Bar, ...]:
     total, highest = sum(counts), max(counts, default=0)
     counts = tuple(count if count >= fewest else 0 for count in counts)
     return tuple(
@@ -112,18 +114,18 @@ def _levels(names: list[str], counts: tuple[int, ...], fewest: int) -> tuple[Bar
     )
 
 
-def _scale(column: Number, cells: tuple[int, ...]) -> tuple[tuple[Bar, ...], str, str]:
+def _histogram(column: Number, cells: tuple[int, ...]) -> tuple[tuple[Bar, ...], str, str]:
     """Return the counts in fewer bars, without the empty ends of the plausible range, and where they begin and end."""
     filled = [index for index, count in enumerate(cells) if count]
     each = 1 if filled and filled[-1] - filled[0] < _BARS else CELLS // _BARS
     joined = [sum(cells[index : index + each]) for index in range(0, len(cells), each)]
-    told = [index for index, count in enumerate(joined) if count]
-    if not told:
+    non_empty = [index for index, count in enumerate(joined) if count]
+    if not non_empty:
         return (), "", ""
-    total, highest, first, last = sum(joined), max(joined), told[0], told[-1]
+    total, highest, first, last = sum(joined), max(joined), non_empty[0], non_empty[-1]
 
     def at(bar: int) -> str:
-        return _plain(column, (bar * each) / CELLS)
+        return _format_value(column, (bar * each) / CELLS)
 
     bars = tuple(
         Bar(f"{at(bar)} to {at(bar + 1)}", joined[bar], joined[bar] / total, joined[bar] / highest)
@@ -132,8 +134,7 @@ def _scale(column: Number, cells: tuple[int, ...]) -> tuple[tuple[Bar, ...], str
     return bars, at(first), at(last + 1)
 
 
-def _spread(column: Number, cells: tuple[int, ...]) -> str:
-    """Return between which values the middle half lies."""
+def _interquartile_sentence(column: Number, cells: tuple[int, ...]) -> str:
     total = sum(cells)
     if not total:
         return ""
@@ -142,7 +143,7 @@ def _spread(column: Number, cells: tuple[int, ...]) -> str:
         seen = 0
         for index, count in enumerate(cells):
             if count and seen + count >= share * total:
-                return _plain(column, (index + (share * total - seen) / count) / CELLS)
+                return _format_value(column, (index + (share * total - seen) / count) / CELLS)
             seen += count
         return column.high
 
@@ -150,7 +151,7 @@ def _spread(column: Number, cells: tuple[int, ...]) -> str:
     return f"Half of them are between about {quantile(0.25)} and {quantile(0.75)}{unit}"
 
 
-def _plain(column: Number, share: float) -> str:
+def _format_value(column: Number, share: float) -> str:
     """Return the value at a share of the plausible range, with as many digits as a cell is wide."""
     low, high = float(column.low), float(column.high)
     value, cell = low + share * (high - low), (high - low) / CELLS

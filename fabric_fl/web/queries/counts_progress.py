@@ -1,4 +1,4 @@
-"""Questions on pages: one line for all their tasks, and how far their initial counts are."""
+"""Show a question's tasks as one line, and report the progress of its initial counts."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from fl_chaincode.records import Task
 
 @dataclass(frozen=True)
 class BeingCounted:
-    """A task that is not on the ledger yet, because its data is counted first.
+    """A question whose own task does not exist yet, because its initial counts are still being collected.
 
     Attributes:
-        task: The counting task, as it stands on the ledger.
-        missing: Whose participant is not there yet.
-        counted: Whether the totals are there.
-        declined: Who of them has said that it does not take part.
-        has_ended: Whether it was ended before the totals were there.
+        task: The ledger's record of the counting task.
+        missing: Organisations that have not joined yet.
+        counted: Whether the combined counts are available.
+        declined: Organisations that have declined to take part.
+        has_ended: Whether it ended before the counts were available.
     """
 
     task: dict[str, Any]

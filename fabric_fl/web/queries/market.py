@@ -1,4 +1,4 @@
-"""Tokens, and what they are traded for."""
+"""Query the token market: supply, balances, prices, orders and offers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from fl_chaincode.records import Entry, Escrow, Issue, Lock, Offer, Order, Parti
 from fl_chaincode.state import span
 
 _SHOWN = 100
-"""Orders and offers that are shown: those that are open, then others."""
+"""Maximum number of orders, and of offers, to return. Open ones come first."""
 
 
 @dataclass(frozen=True)
@@ -36,7 +36,7 @@ class Market:
 
 
 def market(reading: Snapshot) -> Market:
-    """Return who holds what, and what is traded."""
+    """Return the token balances, prices, orders and offers."""
     balances = {participant.msp_id: 0 for participant in records_under(reading, Participant)}
     balances |= dict(
         reading.rows(

@@ -1,4 +1,4 @@
-"""Who takes part?"""
+"""Query the consortium's organisations, their data declarations and the open motions."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ class Member:
 
     Attributes:
         member: Whether it votes in the consortium.
-        declarations: Of the data that it trains on, as they stand on the ledger.
-        tasks: Its part in each task it was selected for, the newest task first.
-        contact: Whom to call; "" where it has not said so.
-        suspended_by: organisation or consortium, while it is suspended.
+        declarations: The ledger's records of the data that it has declared.
+        tasks: Its contribution to each task that it was selected for.
+        contact: Its contact details; may be empty.
+        suspended_by: Who suspended it: "organisation" or "consortium"; None unless it is suspended.
     """
 
     msp_id: str
@@ -37,11 +37,11 @@ class Member:
 
 @dataclass(frozen=True)
 class MemberList:
-    """All that are registered, and what the consortium is voting on.
+    """The registered organisations, and the motions that the consortium is voting on.
 
     Attributes:
         unregistered: Members of the consortium that have not registered yet.
-        majority: So many votes carry a motion.
+        majority: Number of votes that carry a motion.
     """
 
     participants: tuple[Member, ...]
@@ -56,7 +56,7 @@ def names(reading: Snapshot) -> dict[str, str]:
 
 
 def members(reading: Snapshot) -> MemberList:
-    """Return who takes part."""
+    """Return the registered organisations and the open motions."""
     voting = voters(reading)
     declared: dict[str, list[dict[str, Any]]] = {}
     for declaration in under(reading, Declaration):
@@ -90,7 +90,7 @@ def member(reading: Snapshot, msp_id: str) -> Member:
 
 
 def voters(reading: Snapshot) -> tuple[str, ...]:
-    """Return who votes in the consortium."""
+    """Return the MSP IDs of the consortium's voting members."""
     consortium = find_record(reading, Consortium)
     return consortium.organisations if consortium else ()
 

@@ -1,4 +1,4 @@
-"""Was it worth it? What a task's models are worth, from the copy of the ledger."""
+"""Query the quality of a task's models: which is best, and for which organisations the loss has risen."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class TaskOutcome:
     """How good a task's models are.
 
     Attributes:
-        outcome: By the median of what everybody measured.
+        outcome: Assessment based on the median of the validators' metrics.
         best: The number of the best model.
         later: How many models came after it, none of which was better.
         worse: Organisations on whose own records the newest model is worse than the first one.
@@ -34,7 +34,7 @@ class TaskOutcome:
 
 
 def task_outcome(reading: Snapshot, task: dict[str, Any]) -> TaskOutcome | None:
-    """Return how good the models of a task are, whose record is given; None before the first, and of a study."""
+    """Return the quality of a task's models; None for an analysis, or before any was measured."""
     spec = typed(Task, task)
     return None if kind_of(spec.model.kind).answers else _outcome(reading, spec.id)
 

@@ -1,4 +1,4 @@
-"""Is everything all right?"""
+"""Query the overall status: health checks, running tasks and pending actions."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ _TASKS = 20
 
 @dataclass(frozen=True)
 class Finding:
-    """One thing that was looked at outside of the ledger: a process, a certificate, a gateway.
+    """The result of one health check outside the ledger, such as of a process, a certificate or a gateway.
 
     Attributes:
-        what: What was looked at.
-        problem: "" where it is as it should be.
+        what: Name of the check.
+        problem: The problem found; "" if there is none.
         remedy: What to do about the problem.
     """
 
@@ -33,7 +33,7 @@ class Finding:
 
 @dataclass(frozen=True)
 class RunningTask:
-    """A task that goes on, what it waits for, and who has said that it does not take part."""
+    """A running task, what it waits for, and which organisations have declined it."""
 
     id: str
     round: int
@@ -46,11 +46,11 @@ class RunningTask:
 
 @dataclass(frozen=True)
 class Overview:
-    """Whether everything is all right.
+    """The overall status of the ledger, the network and the running tasks.
 
     Attributes:
-        right: Whether nothing below says otherwise.
-        findings: What was found out about the network; empty where nobody looks after one here.
+        right: Whether the ledger is reachable, all checks pass, and no round is disputed.
+        findings: Results of the network's health checks; empty if this server runs none.
     """
 
     right: bool
@@ -63,7 +63,7 @@ class Overview:
 
 
 def overview(reading: Snapshot, caller: Caller, following: Following, findings: Sequence[Finding] = ()) -> Overview:
-    """Return what there is to know at a glance."""
+    """Return the overall status, as the caller's organisation sees it."""
     ledger = mirrored_ledger(reading, caller)
     tasks = []
     for task in running(reading, _TASKS):

@@ -1,4 +1,4 @@
-"""Who contributed what, and was paid what for it?"""
+"""Query each organisation's scores and payments in a task, in total and by round."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Share:
     """An organisation's part in a task, in numbers of rounds.
 
     Attributes:
-        score: The sum of its marks, in millionths; None where it has none.
+        score: The sum of its scores, in millionths; None if it has none.
         paid: In tokens.
         training: The part of `paid` that is for training.
         checking: The part that is for checking.
@@ -55,7 +55,7 @@ class Share:
 
 @dataclass(frozen=True)
 class PaidRound:
-    """What a round paid, as it stands on the ledger, and what the work of each was worth."""
+    """A settled round: its settlement record, and each organisation's score and payment."""
 
     number: int
     worth: dict[str, RoundScore]
@@ -68,7 +68,7 @@ class Pay:
     """What a task has paid so far.
 
     Attributes:
-        scoring: The task's rule, as it stands on the ledger.
+        scoring: The task's scoring rule, as recorded on the ledger.
         unpaid: What is left of the budget.
         older: The number below which the next page of rounds begins; None on the last.
     """
@@ -84,7 +84,7 @@ class Pay:
 
 @dataclass(frozen=True)
 class SpanPart:
-    """What one organisation got in each of some rounds: the lowest and the highest number; marks in millionths."""
+    """The ranges (lowest, highest) of one organisation's payments and scores in a span. Scores are in millionths."""
 
     msp_id: str
     paid: tuple[int, int]
@@ -96,7 +96,7 @@ class SpanPart:
 
 @dataclass(frozen=True)
 class PaidSpan:
-    """Rounds one after the other that paid everybody the same, but for a token that division leaves over."""
+    """Consecutive rounds in which each organisation's payment was the same, apart from one token of rounding."""
 
     first: int
     last: int
@@ -110,7 +110,7 @@ class PaidSpan:
 
 
 def paid_spans(rounds: Sequence[PaidRound]) -> tuple[PaidSpan, ...]:
-    """Return rounds, the newest first, with those that paid the same as one."""
+    """Group consecutive rounds with the same payments into spans, the newest first."""
     spans: list[list[PaidRound]] = []
     for round_ in rounds:
         if spans and _alike(spans[-1][0], round_):
@@ -126,7 +126,7 @@ def _alike(before: PaidRound, after: PaidRound) -> bool:
 
 
 def _span(rounds: Sequence[PaidRound]) -> PaidSpan:
-    everybody = dict.fromkeys(msp_id for round_ in rounds for msp_id in (*round_.worth, *round_.settlement["payments"]))
+    msp_ids = dict.fromkeys(msp_id for round_ in rounds for msp_id in (*round_.worth, *round_.settlement["payments"]))
 
     def ends(values: Iterable[int | None]) -> tuple[int, int] | None:
         known = [value for value in values if value is not None]
@@ -141,14 +141,14 @@ def _span(rounds: Sequence[PaidRound]) -> PaidSpan:
             ends(round_.payments.get(msp_id, _UNPAID).training for round_ in rounds) or (0, 0),
             ends(round_.payments.get(msp_id, _UNPAID).checking for round_ in rounds) or (0, 0),
         )
-        for msp_id in everybody
+        for msp_id in msp_ids
     )
     newest = rounds[0].settlement
     return PaidSpan(rounds[-1].number, rounds[0].number, newest["share"], parts, tuple(newest["scorers"]))
 
 
 def explained(reading: Snapshot, caller: Caller, task: str, msp_id: str) -> tuple[str, ...] | None:
-    """Return the calculation of an organisation's pay in sentences; None where they would fill a book.
+    """Return sentences that explain an organisation's payments; None without scoring, or beyond 30 rounds.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -174,13 +174,13 @@ def recent_contributions(reading: Snapshot, task: str) -> Contributions:
 
 
 def unpaid(reading: Snapshot, task: str) -> int:
-    """Return what is left of a task's budget."""
+    """Return what is left of a task's reward budget."""
     escrow = find_record(reading, Escrow, task)
     return escrow.amount if escrow else 0
 
 
 def pay(reading: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> Pay:
-    """Return who earned what, and the newest rounds that were paid, or the newest before one of them.
+    """Return each organisation's totals, and one page of settled rounds: the newest, or those before `before`.
 
     Raises:
         LedgerRefused: There is no such task.

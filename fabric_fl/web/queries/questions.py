@@ -1,4 +1,4 @@
-"""Which questions have been asked, and where does each one stand?"""
+"""List the questions on the ledger, and determine the stage of each."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ WAITING, STOPPED, RUNNING, ANSWERED, LAPSED, ENDED = "waiting", "stopped", "runn
 
 @dataclass(frozen=True)
 class Progress:
-    """Where a question stands.
+    """The progress of a question.
 
     Attributes:
         stage: One of waiting, stopped, running, answered, lapsed and ended (without a result).
@@ -54,7 +54,7 @@ class QuestionLine:
         patients: Who the patients are; "" if its plan does not say.
         message: What its creator wrote to the others.
         until: The last day on which an organisation can join, as 2026-01-31; "" for any day.
-        progress: Where it stands.
+        progress: Its stage, and which organisations it waits for.
         validity: Who asked it, and whether it was withdrawn or replaced.
         asked_ms: When it was asked, as its creator's computer said: milliseconds since 1970.
         answered_ms: When its newest model was committed; None before the first.

@@ -1,6 +1,6 @@
-"""Reading the contract's records out of the copy: typed for whoever uses their fields, as JSON for whoever shows them.
+"""Read the contract's records from the copy of the ledger, as typed objects or as JSON.
 
-The JSON stays as the ledger has it, whichever version wrote it: the API hands it on whole.
+The JSON is returned unchanged, whichever version wrote it, because the API passes it on in full.
 """
 
 from __future__ import annotations

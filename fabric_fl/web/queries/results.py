@@ -1,4 +1,4 @@
-"""What a study has found, as pictures: ratios with their intervals, curves with numbers at risk, importance of columns.
+"""Compute the geometry of an analysis's charts: forest plots, survival curves and bars of feature importance.
 
 Positions are in the pictures' own units, so that a template draws them without computing.
 """
@@ -19,8 +19,8 @@ CURVES_WIDTH, CURVES_HEIGHT = 640, 260
 _LEFT, _RIGHT, _TOP, _BOTTOM = 52, 28, 10, 26
 _PAD = 6
 _MOST_RATIOS = 4
-_FURTHEST = math.log(50)
-"""Ratios beyond it would leave no room for the others; their intervals end at the edge."""
+_MAX_LOG_RATIO = math.log(50)
+"""Limit of a forest plot's log axis. Larger ratios would squeeze the others, so their intervals end at the edge."""
 
 
 @dataclass(frozen=True)
@@ -36,10 +36,10 @@ class Row:
     """One row of the table.
 
     Attributes:
-        cells: As in the table for people.
-        at: Where the estimate stands in the picture; None where there is none.
-        low: Where its interval begins, within the picture.
-        high: Where it ends.
+        cells: The row's formatted cells.
+        at: Horizontal position of the estimate; None if it is not drawn.
+        low: Position of the interval's lower limit, clipped to the plot.
+        high: Position of its upper limit.
     """
 
     cells: tuple[str, ...]
@@ -50,7 +50,7 @@ class Row:
 
 @dataclass(frozen=True)
 class Line:
-    """A group's curve; `at_risk` has as many numbers as there are marks below the picture, None behind its end."""
+    """A group's survival curve. `at_risk` has a number for each tick of the time axis; None after the curve's end."""
 
     name: str
     style: str
@@ -61,13 +61,13 @@ class Line:
 
 @dataclass(frozen=True)
 class Shown:
-    """A study's results for the page.
+    """An analysis's results with the geometry of their chart.
 
     Attributes:
-        report: The table for people, with title and notes.
-        rows: Of the table; with a picture each where `nothing` says where no effect stands.
-        nothing: That place; None where there is no such picture.
-        ticks: Of the axis below the table, or below the curves.
+        report: The formatted results table, with title and notes.
+        rows: The table's rows, with their positions in a forest plot or bar chart.
+        nothing: Position of the line of no effect; None unless it is a forest plot.
+        ticks: Ticks of the horizontal axis.
         lines: Curves of a survival analysis.
     """
 
@@ -79,7 +79,7 @@ class Shown:
 
 
 def shown(report: Report) -> Shown:
-    """Return a study's results with their pictures."""
+    """Return an analysis's results with the geometry of their chart."""
     if report.picture in ("ratios", "differences"):
         return _forest(report, ratios=report.picture == "ratios")
     if report.picture == "curves":
@@ -104,7 +104,7 @@ def _forest(report: Report, *, ratios: bool) -> Shown:
     ends = [along(record[end]) for record in drawn for end in ("low", "high")]
     low, high = min([0.0, *ends]), max([0.0, *ends])
     if ratios:
-        low, high = max(low, -_FURTHEST), min(high, _FURTHEST)
+        low, high = max(low, -_MAX_LOG_RATIO), min(high, _MAX_LOG_RATIO)
     scale = (WIDTH - 2 * _PAD) / ((high - low) or 1.0)
 
     def place(value: float) -> float:
@@ -118,12 +118,12 @@ def _forest(report: Report, *, ratios: bool) -> Shown:
         else:
             value = record["ratio"] if ratios else record["coefficient"]
             rows.append(Row(cells, place(value), place(record["low"]), place(record["high"])))
-    marks = _ratios(low, high) if ratios else _round(low, high, 3)
+    marks = _ratio_ticks(low, high) if ratios else _round(low, high, 3)
     ticks = tuple(Tick(place(mark), f"{mark:g}") for mark in marks)
     return Shown(report, tuple(rows), place(1.0 if ratios else 0.0), ticks)
 
 
-def _ratios(low: float, high: float) -> list[float]:
+def _ratio_ticks(low: float, high: float) -> list[float]:
     """Return some ratios between two logarithms, 1 among them: as many as have room side by side."""
     coarse, fine = (0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 50), (0.5, 0.7, 0.8, 0.9, 1, 1.1, 1.2, 1.5, 2)
     for known in (coarse, fine):
@@ -178,7 +178,7 @@ def _curves(report: Report) -> Shown:
 
 
 def height(share: float) -> float:
-    """Return how far below the top of the picture a share of survivors stands."""
+    """Return the vertical position of a survival probability, from the top of the chart."""
     return round(_TOP + (CURVES_HEIGHT - _TOP - _BOTTOM) * (1 - share), 1)
 
 
@@ -193,18 +193,18 @@ def _steps(records: Sequence[dict[str, Any]], name: str, x: Any) -> Iterator[str
 
 
 def _ends(records: Sequence[dict[str, Any]], name: str, x: Any) -> Iterator[str]:
-    """Yield the corners of a curve that is told at the ends of steps."""
+    """Yield the points of a life-table curve, which has values only at the ends of its intervals."""
     yield f"{x(0.0)} {height(1.0)}"
     yield from (f"{x(record['time'])} {height(record[name])}" for record in records)
 
 
 def _watched(records: Sequence[dict[str, Any]], time: float) -> int | None:
-    """Return how many were watched until the end of a step."""
+    """Return the number still under observation at the end of a life-table interval."""
     if not time:
         return int(records[0]["at_risk"])
     return next((record["watched"] for record in records if record["time"] == time), None)
 
 
 def _at_risk(records: Sequence[dict[str, Any]], time: float) -> int:
-    """Return how many were watched when a time began."""
+    """Return the number at risk at a given time."""
     return next((record["at_risk"] for record in records if record["time"] >= time), 0)

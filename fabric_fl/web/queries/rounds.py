@@ -1,4 +1,4 @@
-"""What happened in a round?"""
+"""Query a task's rounds: a summary line for each, or the full report of one."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ _CALLS = 500
 
 @dataclass(frozen=True)
 class RoundLine:
-    """A round among others.
+    """The summary of a round, for lists.
 
     Attributes:
-        model: The number of the model that it is to make.
-        included: Whose updates went into it; empty before.
-        metrics: In millionths, the median of what the validators found; empty before they are opened.
+        model: Number of the model that the round produces.
+        included: Organisations whose updates were aggregated; empty until the round is committed.
+        metrics: Medians of the validators' metrics, in millionths; empty until the round is settled.
         ended_ms: When its last transaction was made, as its client says: milliseconds since 1970.
-        seconds: From its first transaction to the last.
+        seconds: Time from its first transaction to its commit or abort.
         checks: For each validator, and any other organisation that recomputed the round: whether it got the
             committed result; None if it gave none. Empty unless the round made a model.
     """
@@ -64,12 +64,12 @@ class Part:
 
     Attributes:
         update: Its update's commitment; None where it sent none.
-        digest: Of the update's blob, once it was revealed.
-        examples: How many it says that it trained on.
+        digest: Digest of the update's blob, once it was revealed.
+        examples: Number of examples that it reports having trained on.
         outcome: included, refused with a code, missed, or "" before that is decided.
-        result: What it got when it recomputed the round; None where it did not.
-        agrees: Whether that is what was committed; None before.
-        score: What the others found its update to be worth, in millionths; None where it has no mark.
+        result: Digest of the result that it attested; None if it attested none.
+        agrees: Whether that is the committed result; None before the commit.
+        score: Score of its update, in millionths; None if it has none.
         paid: In tokens.
         training: The part of `paid` that is for training.
         checking: The part that is for checking.
@@ -103,13 +103,13 @@ class Transaction:
 
 @dataclass(frozen=True)
 class RoundReport:
-    """All about a round.
+    """The full report of a round.
 
     Attributes:
-        record: The round as it stands on the ledger.
-        model: The model that it committed, as it stands there.
-        settlement: What it paid, as it stands there.
-        votes: Who voted to go on without waiting, or to give up.
+        record: The ledger's record of the round.
+        model: The ledger's record of the model that it committed.
+        settlement: The ledger's record of its payments.
+        votes: Votes to continue without waiting, or to abort.
         results: Which organisations got which result.
         refusals: Whose updates were refused, and why, in sentences.
     """
@@ -133,24 +133,24 @@ def round_lines(reading: Snapshot, task: str, before: int | None = None, limit: 
     """Return a task's newest rounds, or the newest before one of them."""
     start, end = span(Round, task)
     lines = reading.newest(start, Round.key_of(task, before) if before else end, limit)
-    return tuple(_line(reading, task, _as_it_stands(reading, line)) for line in lines)
+    return tuple(_line(reading, task, _current_round(reading, line)) for line in lines)
 
 
-def _as_it_stands(reading: Snapshot, record: dict[str, Any]) -> Round:
+def _current_round(reading: Snapshot, record: dict[str, Any]) -> Round:
     """Return a round as the contract reports it: a record that says open is sealed once all updates are in."""
     round_ = typed(Round, record)
     return mirrored_ledger(reading).status(round_.task).round if round_.status == OPEN else round_
 
 
 def round_report(reading: Snapshot, task: str, number: int) -> RoundReport:
-    """Return all about a round.
+    """Return the full report of a round.
 
     Raises:
         LedgerRefused: There is no such task or round.
     """
     specification = typed(Task, needed(reading, Task, task))
     record = needed(reading, Round, task, number)
-    round_ = _as_it_stands(reading, record)
+    round_ = _current_round(reading, record)
     model = find(reading, Model, task, round_.j) if round_.status == COMMITTED else None
     committed = typed(Model, model) if model else None
     settlement = find(reading, Settlement, task, number)

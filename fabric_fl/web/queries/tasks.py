@@ -1,4 +1,4 @@
-"""Which tasks are there, and how is one doing?"""
+"""Query the list of tasks, and one task's progress and metrics."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ from fl_chaincode.records import RUNNING, Head, Settlement, Task
 
 PAGE = 50
 """Tasks on a page."""
-_POINTS = 400
+_MAX_POINTS = 400
 """Points of a curve, at most: a screen shows no more."""
 _LINES = 16
 """Organisations whose own curves are shown."""
-_PACE = 20
+_PACE_ROUNDS = 20
 """Rounds by which the time that is left is estimated."""
 
 
 @dataclass(frozen=True)
 class TaskLine:
-    """A task among others.
+    """The summary of a task, for lists.
 
     Attributes:
-        models: How many are committed.
-        rounds: How many there will be at most.
-        metrics: Of the newest settled round, in millionths; none of a study.
+        models: Number of committed models.
+        rounds: Maximum number of models.
+        metrics: Metrics of the newest settled round, in millionths; empty for an analysis.
     """
 
     id: str
@@ -60,7 +60,7 @@ class Curve:
     """A metric over the rounds.
 
     Attributes:
-        msp_id: Whose; "" for the median of all that opened one.
+        msp_id: The organisation that measured it; "" for the median over all validators.
         points: (round, value in millionths).
     """
 
@@ -71,16 +71,16 @@ class Curve:
 
 @dataclass(frozen=True)
 class TaskReport:
-    """How a task is doing.
+    """The progress of a task.
 
     Attributes:
-        task: The specification as it stands on the ledger.
-        head: Where it stands, as the ledger says it.
-        waits: What its present round waits for.
-        seconds_left: By the pace so far, until it has all its models; None where nothing tells.
+        task: The ledger's record of its specification.
+        head: The ledger's record of its current status.
+        waits: What its current round waits for.
+        seconds_left: Estimated time until its last model, at the recent pace; None if it is unknown.
         unpaid: What is left of the budget.
         older: The number below which the next page of rounds begins; None on the last.
-        declined: Who has said that it does not take part.
+        declined: Organisations that have declined to take part.
     """
 
     task: dict[str, Any]
@@ -153,13 +153,13 @@ def task_report(
 
 def curves(reading: Snapshot, task: str) -> tuple[Curve, ...]:
     """Return each metric over the rounds: the median, then the organisations' own, of those who shared most."""
-    found_ = reading.rows(
+    series = reading.rows(
         "SELECT name, msp_id, count(*), max(round) FROM metric WHERE task = ? GROUP BY name, msp_id"
         " ORDER BY name, msp_id != '', count(*) DESC, msp_id",
         task,
     )
     chosen: dict[str, list[tuple[str, int]]] = {}
-    for name, msp_id, count, _ in found_:
+    for name, msp_id, count, _ in series:
         of_metric = chosen.setdefault(name, [])
         if len(of_metric) <= _LINES:
             of_metric.append((msp_id, count))
@@ -171,7 +171,7 @@ def curves(reading: Snapshot, task: str) -> tuple[Curve, ...]:
 
 
 def _points(reading: Snapshot, task: str, name: str, msp_id: str, count: int) -> tuple[tuple[int, int], ...]:
-    every = -(-count // _POINTS)
+    every = -(-count // _MAX_POINTS)
     rows = reading.rows(
         "SELECT round, value FROM metric WHERE task = ? AND name = ? AND msp_id = ? ORDER BY round", task, name, msp_id
     )
@@ -212,7 +212,7 @@ def _seconds_left(reading: Snapshot, task: str, models: int) -> float | None:
         for (time_ms,) in reading.rows(
             "SELECT max(time_ms) FROM call WHERE task = ? AND function = 'rounds:Commit' GROUP BY round"
             " ORDER BY round DESC LIMIT ?",
-            *(task, _PACE + 1),
+            *(task, _PACE_ROUNDS + 1),
         )
     ]
     if len(times) < 2:

@@ -1,4 +1,4 @@
-"""What is mine to do?"""
+"""Query an organisation's pending actions and recommended next steps."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ __all__ = ["Duty", "Step", "command_line", "duties", "steps"]
 
 
 def steps(reading: Snapshot, caller: Caller) -> tuple[Step, ...]:
-    """Return what is to be done next, by whom, why and with which command: see `coordinator.nextstep`."""
+    """Return the recommended next steps, each with its actor, reason and command."""
 
     def quiet_s(task: str) -> float | None:
         ((last,),) = reading.rows(  # of the newest round: a task may have thousands

@@ -1,4 +1,4 @@
-"""The buttons with which people decide in their organisation's name.
+"""The POST routes behind the buttons with which users act for their organisation, such as voting or paying.
 
 Each calls a function of `fabric_fl.workspace.actions`, as its command does. The outcome is shown on the page
 that has the button.
@@ -33,19 +33,18 @@ from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, ASKER, DATA_MANAG
 from fl_chaincode.records import Motion, Participant, Task
 
 _PART = "part"
-"""Taking part has a page of its own."""
-_KEPT = 1000
-"""Outcomes that are remembered, of everybody who has pressed something."""
+"""The decision to take part, which has a separate page instead of an entry in `DECISIONS`."""
+_MAX_OUTCOMES = 1000
 OWN_STORE = "its own store"
-"""Whoever reads the pages is not told paths of this machine."""
+"""Shown in place of the blob store's path, which pages do not reveal."""
 
 
 class Given:
-    """The fields that a form has sent, as a decision needs them.
+    """The fields of a submitted form, with typed and validated access.
 
     Args:
-        fields: By name; what was ticked several times stands with spaces between.
-        person: Who has sent it.
+        fields: Values by field name. Several values of one field are joined with spaces.
+        person: The user who submitted the form.
     """
 
     def __init__(self, fields: Mapping[str, str], person: Person | None = None) -> None:
@@ -56,7 +55,7 @@ class Given:
         """Return a field that must be filled in.
 
         Raises:
-            FabricFLError: It is not.
+            FabricFLError: The field is empty.
         """
         text = self._fields.get(name, "").strip()
         if not text:
@@ -69,14 +68,14 @@ class Given:
         return self._fields.get(name, "")
 
     def optional(self, name: str) -> str | None:
-        """Return a field; None where nothing stands in it."""
+        """Return a field, or None if it is empty."""
         return self._fields.get(name, "").strip() or None
 
     def number(self, name: str) -> int:
         """Return a field that holds a whole number.
 
         Raises:
-            FabricFLError: It does not.
+            FabricFLError: The field is empty or not a whole number.
         """
         text = self.text(name)
         if not (text.isascii() and text.isdigit() and len(text) < 16):
@@ -90,7 +89,7 @@ class Given:
         """Return a field that holds a currency's code, in capitals.
 
         Raises:
-            FabricFLError: It does not.
+            FabricFLError: The field is not three letters.
         """
         text = self.text(name)
         if not (text.isascii() and text.isalpha() and len(text) == 3):
@@ -112,8 +111,8 @@ class Decision:
     """What a button does.
 
     Attributes:
-        role: Of whoever may press it.
-        carry_out: Does it in the organisation's name.
+        role: The role that a user needs to press it.
+        carry_out: Performs the action for the organisation.
     """
 
     role: str
@@ -121,7 +120,7 @@ class Decision:
 
 
 def _go_on(own: Organisation, given: Given) -> Done[Task]:
-    """Go on without somebody, as a button says, or with those who are ticked."""
+    """Continue a task as a new one, with the trainers that the form adds, removes or ticks."""
     task, without, including = given.text("task"), given.several("without"), given.several("including")
     if ticked := frozenset(given.several("trainers")):
         before = frozenset(own.connected.ledger.task(task).trainers)
@@ -131,10 +130,10 @@ def _go_on(own: Organisation, given: Given) -> Done[Task]:
 
 
 def members_of(organisation: Organisation, *, signs: bool = True) -> Members:
-    """Return who changes the members here.
+    """Return the object that manages the network's membership.
 
     Raises:
-        FabricFLError: The network was not started from here, or the page does not sign where it is to.
+        FabricFLError: The network was not started from here, or `signs` is set and the server cannot sign.
     """
     if signs:
         require_signing(organisation)
@@ -151,10 +150,10 @@ def _admit(members: Members, who: str, words: str, *, inside: bool) -> Done[Moti
     """Agree that a newcomer joins.
 
     Args:
-        members: Who changes them.
-        who: The motion's request_id.
+        members: Manages the network's membership.
+        who: Request ID of the motion.
         words: "same" where the newcomer has read the same six words.
-        inside: Whether somebody has confirmed addresses of the own network.
+        inside: Whether the user has confirmed the newcomer's private addresses.
 
     Raises:
         FabricFLError: The words differ.
@@ -167,17 +166,19 @@ def _admit(members: Members, who: str, words: str, *, inside: bool) -> Done[Moti
             remedy=f"Do not agree. Call {question.name}, and have the files sent again.",
         )
     motion = members.agree(question, inside=inside)
-    return Done(f"Your organisation has agreed that {question.name} joins. {_rest(motion, question.needed)}", motion)
+    return Done(
+        f"Your organisation has agreed that {question.name} joins. {_vote_status(motion, question.needed)}", motion
+    )
 
 
 def _dismiss(members: Members, who: str) -> Done[Motion]:
-    """Agree that somebody is no longer a member."""
+    """Vote to dismiss a member."""
     motion = members.dismiss(who)
-    rest = _rest(motion, members.question(who).needed)
+    rest = _vote_status(motion, members.question(who).needed)
     return Done("Your organisation has agreed that " + called(who) + f" leaves the network. {rest}", motion)
 
 
-def _rest(motion: Motion, needed: int) -> str:
+def _vote_status(motion: Motion, needed: int) -> str:
     if motion.carried:
         return "That was enough: the rest happens automatically."
     return f"{len(motion.votes)} of {needed} have agreed."
@@ -318,32 +319,32 @@ DECISIONS: Mapping[str, Decision] = {
         ),
     ),
 }
-"""By the names of their functions, as `fabric_fl.reporting.actions.Button` has them."""
+"""All decisions, by the names that `fabric_fl.reporting.actions.Button` uses."""
 
 
 class Outcomes:
-    """What has come of decisions, until the page has said it."""
+    """Flash messages: the outcomes of recent actions, kept for display after the redirect."""
 
     def __init__(self) -> None:
         self._kept: OrderedDict[str, Done[Any]] = OrderedDict()
         self._lock = threading.Lock()
 
     def keep(self, done: Done[Any]) -> str:
-        """Return a word by which the page finds it."""
-        word = secrets.token_urlsafe(12)
+        """Store an outcome, and return the random key by which the next page finds it."""
+        key = secrets.token_urlsafe(12)
         with self._lock:
-            self._kept[word] = done
-            if len(self._kept) > _KEPT:
+            self._kept[key] = done
+            if len(self._kept) > _MAX_OUTCOMES:
                 self._kept.popitem(last=False)
-        return word
+        return key
 
     def of(self, request: Request) -> Done[Any] | None:
-        """Return what the page is to say; None where nobody has pressed, or too long ago."""
+        """Return the outcome named by the request's `done` parameter; None if there is none, or it was evicted."""
         return self._kept.get(request.query_params.get("done", ""))
 
 
 def may_decide(request: Request, organisation: Organisation | None, decision: str) -> bool:
-    """Return whether the page carries out a decision for who reads it."""
+    """Return whether the request's user can make a decision on this server."""
     if decision == _PART:
         return DATA_MANAGER in held(request)
     known = DECISIONS.get(decision)
@@ -351,13 +352,13 @@ def may_decide(request: Request, organisation: Organisation | None, decision: st
 
 
 class Buttons:
-    """What the buttons of the pages call.
+    """Builds the POST routes for decisions.
 
     Args:
-        service: Waits until the pages show what was decided.
-        organisation: In whose name it is.
-        outcomes: What the page then says.
-        house: Writes down who has decided what.
+        service: Shared state, used to wait until the copy of the ledger has the decision.
+        organisation: The organisation for which decisions are made.
+        outcomes: Stores each outcome for the next page.
+        house: The user store, whose log records who decided what.
     """
 
     def __init__(self, service: Service, organisation: Organisation, outcomes: Outcomes, house: UserStore) -> None:
@@ -367,26 +368,26 @@ class Buttons:
         self._house = house
 
     def routes(self) -> list[Route]:
-        """Return an address for each decision."""
+        """Return a route for each decision."""
         return [self.route(f"/decide/{name}", decision) for name, decision in DECISIONS.items()]
 
     def route(self, path: str, decision: Decision, *, signs: bool = True) -> Route:
-        """Return the address of one decision.
+        """Return the POST route of one decision.
 
         Args:
-            path: The address.
-            decision: What it does, and for whom.
-            signs: Whether the organisation signs something, which not every page may.
+            path: The route's path.
+            decision: The action, and the role that it needs.
+            signs: Whether the action signs a transaction, which needs a server started with `--sign`.
         """
 
         def carry_out(request: Request, given: Given) -> str:
-            """Return the address that says what came of it: where somebody has pressed, or the task that was made."""
+            """Perform the action, and return the URL to redirect to: the form's page, or the task that it returned."""
             done = decision.carry_out(self._organisation, given)
             self._house.log(request.state.person.name, f"decided: {done.said.rstrip('.')}")
             if done.record is not None:
                 self._service.await_copy(done.record)
             page = f"/tasks/{done.record.id}" if isinstance(done.record, Task) else given.optional("back") or ""
-            return _back(page, self._outcomes.keep(done))
+            return _return_url(page, self._outcomes.keep(done))
 
         async def decide(request: Request) -> Response:
             if signs:
@@ -400,9 +401,9 @@ class Buttons:
         return Route(path, for_role(decision.role, decide), methods=["POST"])
 
 
-def _back(page: str, word: str) -> str:
-    """Return the address of the page from which somebody has pressed, which says then what came of it."""
+def _return_url(page: str, word: str) -> str:
+    """Return the local URL of the form's page, with the key of the outcome to show there."""
     parts = urlsplit(page)
-    path = "/" + parts.path.lstrip("/\\")  # of this page alone, whatever the form says
+    path = "/" + parts.path.lstrip("/\\")  # always a local path, which prevents an open redirect
     asked = [(name, value) for name, value in parse_qsl(parts.query) if name != "done"]
     return f"{path}?{urlencode([*asked, ('done', word)])}"

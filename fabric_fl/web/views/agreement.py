@@ -1,4 +1,4 @@
-"""Who takes part in a question, what they agreed to, and whom to call."""
+"""The parts of a question's page that show its organisations, their agreed plan and their contact details."""
 
 from __future__ import annotations
 

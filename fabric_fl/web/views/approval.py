@@ -1,4 +1,4 @@
-"""`/tasks/TASK/approval`: somebody reads what would leave the house, and decides."""
+"""`/tasks/TASK/approval`: an approver reviews what the organisation would disclose, and approves or declines."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ class Signing:
     """What a colleague's passkey signs; all empty for a person who logs in with a certificate.
 
     Attributes:
-        number: Is used once, so that a signature cannot be sent twice.
-        challenge: For an approval of this table.
-        challenge_newer: For an approval that also covers newer exports.
+        number: A nonce, so that a signature cannot be replayed.
+        challenge: The challenge for approving this table.
+        challenge_newer: The challenge for an approval that also covers newer exports.
         keys: The IDs of the colleague's passkeys.
     """
 
@@ -94,7 +94,7 @@ def approval_routes(
     desk: Desk,
     taking: Participating | None = None,
 ) -> list[Route]:
-    """Return the page on which somebody approves, and what its buttons call."""
+    """Return the routes of the approval page and its buttons."""
     approvals = Approvals(desk)
 
     def show(request: Request) -> Response:
@@ -111,7 +111,7 @@ def approval_routes(
             changes=_changes(asked, before),
             before=before,
             decides=APPROVER in held(request),
-            objection=None if asked is None else approvals.objection(asked, who.actor, _how(who)),
+            objection=None if asked is None else approvals.objection(asked, who.actor, _login_method(who)),
             signing=_signing(people, who, asked),
         )
         return pages.show(request, shown)
@@ -129,7 +129,7 @@ def approval_routes(
             declare_approved(organisation.connected, asked, organisation.private, on_page=True)
 
         approvals.approve(
-            *(task, sent.get("digest", ""), who.actor, _how(who)),
+            *(task, sent.get("digest", ""), who.actor, _login_method(who)),
             newer="newer" in sent,
             proof=proof,
             declare=declare if organisation.signs else None,
@@ -137,14 +137,14 @@ def approval_routes(
 
     def refuse(request: Request, sent: Mapping[str, str]) -> None:
         task, who = request.path_params["task"], logged_in(request)
-        approvals.refuse(task, sent.get("digest", ""), who.name, _how(who), sent.get("why", ""))
+        approvals.refuse(task, sent.get("digest", ""), who.name, _login_method(who), sent.get("why", ""))
         if organisation.signs:
             organisation.decline(task)
 
     def take_back(request: Request, sent: Mapping[str, str]) -> None:
         who = logged_in(request)
         task = request.path_params["task"]
-        approvals.take_back(task, who.name, _how(who), sent.get("why", ""))
+        approvals.take_back(task, who.name, _login_method(who), sent.get("why", ""))
         if taking is not None:
             taking.stop(task, unapproved=True)
 
@@ -165,16 +165,16 @@ def approval_routes(
 
 
 def printed(asked: Asked) -> str:
-    """Return what was asked as a page that stands alone, to be signed on paper."""
+    """Return a request for approval as a standalone HTML page, to be signed on paper."""
     return environment().get_template("approval_paper.html").render(asked=asked)
 
 
-def _how(who: Person) -> str:
+def _login_method(who: Person) -> str:
     return BY_PASSKEY if who.id else BY_CERTIFICATE
 
 
 def _changes(asked: Asked | None, before: Decision | None) -> tuple[str, ...]:
-    """Return what a newer export changes, where plan and match are those that somebody has approved."""
+    """Return what a newer export of the table changes, if plan and column matching are still those approved."""
     if asked is None or before is None or before.asked.digest == asked.digest:
         return ()
     old, new = before.asked.basis, asked.basis

@@ -1,4 +1,4 @@
-"""Can I believe it? Rounds that are recomputed while one looks on, and the file for an auditor."""
+"""`/tasks/TASK/proof`: recompute a task's rounds with live progress, and download the export for an auditor."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ from fl_chaincode.records import Head, Round, Task
 
 _log = logging.getLogger(__name__)
 _KEPT = 50
-"""Tasks whose last recomputation is remembered; it is done again at any time."""
+"""Number of tasks whose last recomputation is kept."""
 
 
 @dataclass(frozen=True)
 class Recomputation:
-    """How far a recomputation is.
+    """The progress of a recomputation.
 
     Attributes:
         number: The round, or None for all.
@@ -64,12 +64,12 @@ class ProofPage(Page):
 
 
 class Recomputations:
-    """Recompute one task after the other, in a thread.
+    """Runs one recomputation at a time, in a background thread.
 
     Args:
-        organisation: Who computes.
+        organisation: The connection that recomputes rounds.
         changed: Called whenever there is something new to show.
-        begun: Called when a recomputation has begun, which somebody asked for and wants to see.
+        begun: Called when a recomputation starts, so that the page can refresh immediately.
     """
 
     def __init__(
@@ -85,10 +85,10 @@ class Recomputations:
         return self._found.get(task)
 
     def start(self, task: str, number: int | None, rounds: int) -> None:
-        """Begin; where the same is being computed already, that goes on.
+        """Start a recomputation, unless the same one is already running.
 
         Raises:
-            FabricFLError: Another one runs.
+            FabricFLError: A different recomputation is running.
         """
         with self._lock:
             running = next((recomputation for recomputation in self._found.values() if recomputation.running), None)
@@ -109,7 +109,7 @@ class Recomputations:
         try:
             for round_ in self._organisation.recompute(task, number):
                 self._put(task, done=(*self._found[task].done, round_))
-        except Exception as error:  # noqa: BLE001 -- the page says it
+        except Exception as error:  # noqa: BLE001 -- shown on the page
             _log.warning("%s cannot be recomputed", task, exc_info=not isinstance(error, FabricFLError))
             problem = str(error)
         self._put(task, running=False, problem=problem)
@@ -120,7 +120,7 @@ class Recomputations:
 
 
 def proof_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
-    """Return the page, what begins a recomputation, and the auditor's file."""
+    """Return the routes that show and start a recomputation, and that download the export."""
     recomputations = Recomputations(organisation, service.news.tell, lambda: service.news.tell(at_once=True))
     exporting = threading.Lock()
 
@@ -151,7 +151,7 @@ def proof_routes(service: Service, pages: Pages, organisation: Organisation) -> 
         folder = tempfile.TemporaryDirectory(prefix="fabric-fl-export-")
         try:
             file = Path(folder.name) / f"{task}.tar"
-            with exporting:  # each takes the disk and a peer's attention
+            with exporting:  # one at a time, because an export loads the disk and the peer
                 organisation.export(task, file, blobs=person(request) is not None)
         except BaseException:
             folder.cleanup()

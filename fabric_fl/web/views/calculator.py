@@ -1,4 +1,4 @@
-"""A model as a calculator: for one person at a time, on a page and as one file for the ward."""
+"""A risk calculator that applies a model to one person at a time, as a page or as a standalone HTML file."""
 
 from __future__ import annotations
 
@@ -33,15 +33,15 @@ from fl_chaincode.records import Model, Task
 
 @dataclass(frozen=True)
 class Ward:
-    """A calculator, and what has to be said beside it.
+    """A calculator for use on a hospital ward, with its provenance and warnings.
 
     Attributes:
         it: The calculator.
-        task: The model's.
-        number: Which model.
-        digest: Of the model.
-        people: From whose records it is.
-        checked: Who has checked it.
+        task: ID of the model's task.
+        number: Number of the model.
+        digest: Digest of the model.
+        people: Sentence about the records that it was fitted to.
+        checked: Sentence about the organisations that have validated it.
         warnings: That the result was withdrawn or replaced, or has learnt from data that were revoked.
     """
 
@@ -61,7 +61,7 @@ class Ward:
         return embedded(asdict(self.it))
 
     def to_html(self) -> str:
-        """Return the file for the ward."""
+        """Return the calculator as a standalone HTML file."""
         return alone("calculator_file.html", "calculator.js", asdict(self.it), {"ward": self})
 
 
@@ -69,13 +69,13 @@ def ward(ledger: FLLedger, task: Task, model: Model, blob: ModelBlob) -> Ward:
     """Return the calculator that a committed model makes.
 
     Args:
-        ledger: On a network or on a copy.
-        task: The model's.
-        model: As the ledger has it.
-        blob: Its weights.
+        ledger: The ledger, or a copy of it.
+        task: The model's task.
+        model: The ledger's record of the model.
+        blob: The model's weights.
 
     Raises:
-        StudyError: It makes none (FL-CALCULATOR); the message says why.
+        StudyError: This model has no calculator (FL-CALCULATOR); the message says why.
     """
     analysis = analysis_in(task)
     if analysis is None:

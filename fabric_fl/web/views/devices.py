@@ -1,4 +1,4 @@
-"""The page about the organisation's own machines: who calls, who is silent, who had a part in the last round."""
+"""`/devices`: the organisation's devices, their last contact, and their share in the last round."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class DevicesPage(Page):
 
 
 def device_route(pages: Pages, organisation: Organisation) -> Route:
-    """Return the page's address. It is made anew for each reader: the ledger does not tell when a device has called."""
+    """Return the route /devices. It is not cached, because devices' contacts do not change the ledger."""
 
     def show(request: Request) -> Response:
         return pages.show(request, _page(organisation.devices(), time.time()))

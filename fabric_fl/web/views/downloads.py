@@ -1,4 +1,4 @@
-"""Files that people take from the page: a task's payments for a spreadsheet, and its best model."""
+"""Download routes: a task's payments as CSV or Excel, its best model, and its manuscript as a ZIP file."""
 
 from __future__ import annotations
 
@@ -100,5 +100,5 @@ def paper_route(organisation: Organisation) -> Route:
 
 
 def file_name(task: str, number: int) -> str:
-    """Return how the file of a task's model is called."""
+    """Return the file name of a task's model."""
     return f"{task}-{number}{SUFFIX}"

@@ -1,4 +1,4 @@
-"""`PUT /files`: a table comes to the organisation's desk, written to disk while it is read."""
+"""`PUT /files`: stream a table to disk, into the organisation's workspace."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ _STATUS = {"FL-FILE-SIZE": 413, "FL-FILE-BUSY": 409, "FL-FILE-FULL": 507}
 
 
 def files_route(desk: Desk) -> Route:
-    """Return the address that takes tables. The door has judged session and form token before."""
+    """Return the route that receives tables. The middleware has already checked session and CSRF token."""
     files = Files(desk)
 
     async def take(request: Request) -> Response:
         who = person(request)
-        assert who is not None  # or the door would have refused
-        said = request.headers.get("content-length", "")
+        assert who is not None  # checked by the middleware
+        length = request.headers.get("content-length", "")
         try:
-            if said.isascii() and said.isdigit() and len(said) < 20:
-                await run_in_threadpool(files.require, int(said))
+            if length.isascii() and length.isdigit() and len(length) < 20:
+                await run_in_threadpool(files.require, int(length))
             with files.arriving(request.query_params.get("name", ""), who.actor) as coming:
                 async for piece in request.stream():
                     await run_in_threadpool(coming.write, piece)
         except FileRefused as error:
-            told = {"code": error.code, "message": error.message, "remedy": error.remedy}
-            return JSONResponse(told, _STATUS.get(error.code, 422))
-        except ClientDisconnect:  # nobody reads the answer
+            problem = {"code": error.code, "message": error.message, "remedy": error.remedy}
+            return JSONResponse(problem, _STATUS.get(error.code, 422))
+        except ClientDisconnect:  # the client has gone
             return Response(status_code=400)
         assert coming.file is not None
         return JSONResponse({"id": coming.file.id, "name": coming.file.name, "bytes": coming.file.size}, 201)

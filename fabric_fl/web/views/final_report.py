@@ -1,4 +1,4 @@
-"""A task on one page, for people who were not there: the question, who took part, the result, the money, the proof."""
+"""A task's closing report, on one page: question, organisations, result, payments and verification."""
 
 from __future__ import annotations
 
@@ -47,22 +47,22 @@ class ClosingReport:
     """A report about a task that has ended, or about its rounds so far.
 
     Attributes:
-        task: As it stands on the ledger.
-        head: Where it stands.
-        question: What its models answer; "" where the task does not say what its data means.
-        outcome: How good they are; None before the first was measured.
+        task: The ledger's record of the task.
+        head: The task's current status.
+        question: The question that its models answer; "" if the task has no data specification.
+        outcome: The models' quality; None before the first was measured.
         best: The best model; None where nobody measured a loss.
-        plot: The curve by which the outcome is told.
-        parts: Who took part, who was paid most first.
+        plot: Chart of the metric on which the outcome is based.
+        parts: Each organisation's MSP ID and contribution, the highest paid first.
         names: What the organisations are called, by MSP id.
-        table: What a study has found; None of other kinds.
-        own: What the organisation found that took part; "" unless it wants that to be in the report.
-        worth: What the models are worth to all together; "" where nobody has added it up.
-        began: The day of the task's creation; None where the copy of the ledger does not tell.
+        table: The results of an analysis; None for other kinds.
+        own: Result of this organisation's own comparison; "" unless it chose to include it.
+        worth: Sentence about the common model's benefit, or about why it was not computed.
+        began: The day of the task's creation; None if it is unknown.
         ended: The day of its newest model.
         revoked: Warnings: that the result was withdrawn or replaced, or has learnt from data that were revoked.
-        sums: Those from which a study can be solved again; None of other kinds.
-        curves: Those that were drawn beside the answer; None where there are none.
+        sums: Committed totals from which a browser can recompute an analysis; None if it cannot.
+        curves: Survival curves from a companion task; None if there are none.
         answer: The result of an analysis in words; None for other kinds.
         contributions: Each organisation's contribution, or why there are none; None for an analysis.
         payments: What each was paid for training and for checking, also validators that did not train.
@@ -110,10 +110,10 @@ class ClosingReport:
     def to_html(self, command: str) -> str:
         """Return the report as one page that needs nothing else and prints well.
 
-        That of a study has the committed sums, which a browser solves again.
+        For an analysis, it embeds the committed totals, from which the browser recomputes the result.
 
         Args:
-            command: That writes it again.
+            command: The command that regenerates the report, which is shown in it.
         """
         from fabric_fl.web.rendering import environment, styles
         from fabric_fl.web.standalone import alone
@@ -130,11 +130,11 @@ class ClosingReport:
 
 @dataclass(frozen=True)
 class Sums:
-    """What a browser needs to solve a study again.
+    """The data from which a browser recomputes an analysis.
 
     Attributes:
-        model: The newest model's bytes, as the ledger has their digest.
-        study: What the sums are of, and what the table says.
+        model: Bytes of the newest model, whose digest is on the ledger.
+        study: Description of the totals, and the results to compare with.
     """
 
     model: bytes
@@ -142,12 +142,12 @@ class Sums:
 
 
 def seal(page: str) -> str:
-    """Return the SHA-256 of all that a part of a page says and draws; `static/recompute.js` reads it alike."""
+    """Return the SHA-256 of an HTML fragment's tags and text. `static/recompute.js` computes the same digest."""
 
     class Reader(HTMLParser):
         def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-            told = sorted(f"{name}={value or ''}" for name, value in attrs if name != "open")
-            texts.append(f"<{' '.join((tag, *told))}>")
+            attributes = sorted(f"{name}={value or ''}" for name, value in attrs if name != "open")
+            texts.append(f"<{' '.join((tag, *attributes))}>")
 
         def handle_data(self, data: str) -> None:
             texts.append(data)
@@ -173,7 +173,7 @@ def closing_report(
     """Return the report of a task, for the command and for the page.
 
     Args:
-        ledger: On a network or on a copy.
+        ledger: The ledger, or a copy of it.
         task: ID of the task.
         read: Fetches a task's committed model by its number; None if no store can be reached.
         own: The result of this organisation's own comparison.

@@ -38,19 +38,19 @@ from fabric_fl.workspace.job_supervisor import Parts
 from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, ASKER, Actor, UserStore
 from fl_chaincode.records import RUNNING, Head, Participant, Task
 
-_LOOKED_AT = 12
-"""So many of the newest tasks are searched for an answer."""
+_TASKS_SEARCHED = 12
+"""Number of the newest tasks that are searched for the latest result."""
 _SHOWN = 3
 """How many training tasks, running questions and payments the page shows."""
 
 
 @dataclass(frozen=True)
 class Asked:
-    """A question and where it stands.
+    """A question and its result.
 
     Attributes:
-        question: In words; its task's name where nobody wrote one down.
-        answer: None while there is none.
+        question: The question in words; the task's name if it has no plan.
+        answer: The result in words; None until there is one.
     """
 
     task: str
@@ -156,7 +156,7 @@ def home_route(
                 troubles=[f"{finding.what}: {finding.problem}" for finding in it.findings if finding.problem][:2],
                 is_right=it.right,
                 can_ask=desk is not None and ASKER in roles,
-                drafts=[] if desk is None or who is None else _open(desk, who.actor),
+                drafts=[] if desk is None or who is None else _unsent_drafts(desk, who.actor),
                 can_start=can_start,
                 mine=sorted(mine, key=lambda step: not step.must),
                 questions={task: question for task, question in questions.items() if question != task},
@@ -187,8 +187,8 @@ def _is_beginning(reading: Snapshot, me: str, *, has_people: bool) -> bool:
     return not has_people and not any(me in (task.sponsor, *task.trainers) for task in mirrored_ledger(reading).tasks())
 
 
-def _open(desk: Desk, who: Actor) -> list[Draft]:
-    """Return the questions that somebody has begun and not sent."""
+def _unsent_drafts(desk: Desk, who: Actor) -> list[Draft]:
+    """Return up to three of a user's unsent questions."""
     return [draft for draft in Drafts(desk).all() if draft.owner.is_same(who) and not draft.task][:3]
 
 
@@ -198,7 +198,7 @@ def _waiting(desk: Desk, reading: Snapshot) -> list[approvals.Asked]:
 
 
 def _refusals(desk: Desk, reading: Snapshot, it: queries.Overview, who: Actor) -> list[Decision]:
-    """Return what others of the house have refused of what somebody asked, as long as the question is open."""
+    """Return colleagues' decisions to decline a user's requests, for questions that are still open."""
     running = {queries.counts_for(reading, task.id) or task.id for task in it.tasks}
     decided = Approvals(desk)
     refusals = filter(None, map(decided.refusal, sorted(running)))
@@ -207,12 +207,12 @@ def _refusals(desk: Desk, reading: Snapshot, it: queries.Overview, who: Actor) -
 
 
 def _asks(reading: Snapshot, task: str) -> bool:
-    """Return whether a task answers a question, and does not follow the one that does."""
+    """Return whether a task is a question's own, and not a follow-up such as its benefit or curves."""
     return not follows_result(needed_record(reading, Task, task))
 
 
 def _question(reading: Snapshot, task: str) -> str:
-    """Return what a task asks, also while its data is counted; its name where nobody wrote it down."""
+    """Return a task's question in words, also during the initial counts; its name if it has no plan."""
     question = Question.of(mirrored_ledger(reading), task)
     terms = terms_of(question.current.data) if question.exists else None
     return question.name if terms is None or terms.plan is None else terms.plan.question
@@ -222,7 +222,7 @@ def _newest(reading: Snapshot, pages: Pages, trained: Sequence[str]) -> Asked | 
     """Return the newest question that has a valid result, and is none of these training tasks."""
     ledger = mirrored_ledger(reading)
     validities = Validities(ledger)
-    for line in queries.as_people_see(reading, queries.task_list(reading, limit=_LOOKED_AT).tasks):
+    for line in queries.as_people_see(reading, queries.task_list(reading, limit=_TASKS_SEARCHED).tasks):
         head = find_record(reading, Head, line.id) if line.state != RUNNING and line.id not in trained else None
         if head is not None and head.j and validities.of(Question.of(ledger, line.id)).is_valid:
             answer = pages.answer(reading, line.id)

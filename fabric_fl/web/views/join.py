@@ -1,6 +1,6 @@
 """`/members/invite` and `/members/asks/…`: one file invites a new organisation, and each member says yes or no.
 
-Who belongs to the network is changed by `fabric_fl.network`, which the command that serves the page hands in.
+`fabric_fl.network` performs the membership changes, through the `Members` protocol of `backend`.
 """
 
 from __future__ import annotations
@@ -30,8 +30,7 @@ from fabric_fl.web.views.actions import members_of
 from fabric_fl.workspace.users import ADMINISTRATOR
 from fl_chaincode.records import Participant, Task
 
-_LARGEST = 64 * 1024
-"""Bytes of a newcomer's file at most."""
+_MAX_REQUEST_BYTES = 64 * 1024
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -62,7 +61,7 @@ async def _sent(request: Request) -> dict[str, str]:
 
 
 def join_routes(service: Service, pages: Pages, organisation: Organisation, rules: Rules) -> list[Route]:
-    """Return the pages on which a member invites, and reads who asks to join."""
+    """Return the routes for inviting an organisation, and for receiving and viewing requests to join."""
 
     def form(reading: Snapshot, _request: Request) -> Page:
         tasks = [task for task in under(reading, Task) if can_be_checked(task) and number_to_use(reading, task)]
@@ -96,15 +95,15 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
 
     async def take(request: Request) -> Response:
         content = (await _sent(request)).get("content", "")
-        question = await run_in_threadpool(members_of(organisation).asked, content[:_LARGEST])
+        question = await run_in_threadpool(members_of(organisation).asked, content[:_MAX_REQUEST_BYTES])
         return RedirectResponse(f"/members/asks/{quote(question.motion_id)}", 303)
 
     async def answer(request: Request) -> Response:
-        """Take a newcomer's request from its program. Only who has an invitation can name it, and each is good once."""
+        """Receive a request from a newcomer's program. It needs no log-in, but must name an unused invitation."""
         content = b""
         async for piece in request.stream():
             content += piece
-            if len(content) > _LARGEST:
+            if len(content) > _MAX_REQUEST_BYTES:
                 return PlainTextResponse("this is too long for a request", 413)
         if organisation.members is None:
             return PlainTextResponse("this web interface does not accept requests to join", 404)

@@ -1,4 +1,4 @@
-"""`/data`, "Our data": the tables here, what has left the house, what may be used for what, and privacy budgets."""
+"""`/data`, "Our data": the organisation's tables, disclosures, declared purposes and privacy budgets."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def data_routes(
     desk: Desk | None,
     parts: Parts | None = None,
 ) -> list[Route]:
-    """Return the page, and what its buttons do with tables of the desk and with what is kept here."""
+    """Return the routes of the page, and of its buttons that declare or delete a table, or erase a patient."""
     me = service.caller.msp_id
     files = None if desk is None else Files(desk)
 
@@ -78,11 +78,11 @@ def data_routes(
         return () if files is None else tuple(files.all())
 
     def used() -> dict[str, str]:
-        """Return for which task each table is used that takes part in one, by its id."""
+        """Return, by table ID, the task that uses each table."""
         return {} if parts is None else {wish.file: wish.task for wish in parts.wishes() if wish.file}
 
     def drafted() -> dict[str, str]:
-        """Return in which question that is being written each other table is used."""
+        """Return, by table ID, the unsent question that uses each table."""
         return {} if desk is None else {draft.file: draft.id for draft in Drafts(desk).all() if not draft.task}
 
     def named(given: Given) -> BroughtFile:
@@ -95,7 +95,7 @@ def data_routes(
 
     def answer(reading: Snapshot, request: Request) -> Page:
         ledger = mirrored_ledger(reading, service.caller)
-        sent = _sent(reading, me)
+        sent = _disclosure_times(reading, me)
         first: dict[str, int] = {}
         for (task, _), (began, _) in sent.items():
             first[task] = min(began, first.get(task, began))
@@ -144,9 +144,10 @@ def data_routes(
         return actions.forget_patient(own.connected.ledger, own.private, given.text("name"))
 
     page = pages.route("/data", answer, beside=lambda _: (tables(), *used().items(), *drafted().items()))
-    house = tuple(role for role in ROLES if role != READER)  # a sponsor reads the group's answers, and not this
+    # a plain reader sees the consortium's results, but not this page
+    staff_roles = tuple(role for role in ROLES if role != READER)
     routes = [
-        Route("/data", for_role(house, page.endpoint, local=True)),
+        Route("/data", for_role(staff_roles, page.endpoint, local=True)),
         buttons.route("/data/forget", Decision(DATA_MANAGER, forget), signs=False),
     ]
     if files is not None:
@@ -155,12 +156,12 @@ def data_routes(
     return routes
 
 
-def _sent(reading: Snapshot, me: str) -> Mapping[tuple[str, str], Span]:
-    """Return when the organisation first and last called what tells of it, by task and function."""
+def _disclosure_times(reading: Snapshot, me: str) -> Mapping[tuple[str, str], Span]:
+    """Return the times of the organisation's first and last disclosing call, by task and function."""
     query = "SELECT task, function, min(time_ms), max(time_ms) FROM call WHERE msp_id = ? GROUP BY task, function"
-    telling = {function for functions in CALLS.values() for function in functions}
+    disclosing = {function for functions in CALLS.values() for function in functions}
     return {
         (task or "", function): (first, last)
         for task, function, first, last in reading.rows(query, me)
-        if function in telling
+        if function in disclosing
     }

@@ -1,4 +1,4 @@
-"""`/members`: who takes part, whom to call, what is voted on, and how an organisation leaves."""
+"""`/members`: the organisations and their contacts, open votes, and the page for leaving the consortium."""
 
 from __future__ import annotations
 
@@ -145,11 +145,11 @@ def member_routes(service: Service, pages: Pages, organisation: Organisation) ->
 
     def leave(reading: Snapshot, _: Request) -> Page:
         ledger = mirrored_ledger(reading, service.caller)
-        told = [sentence for sentence, _ in after_withdrawal(ledger, me, OWN_STORE) if sentence]
+        consequences = [sentence for sentence, _ in after_withdrawal(ledger, me, OWN_STORE) if sentence]
         valid = [declaration for declaration in ledger.declarations(me) if not declaration.revoked]
         stays = organisation.members is not None and organisation.members.runs_orderers()
         return LeavePage(
-            told=told,
+            told=consequences,
             declarations=valid,
             own=queries.member(reading, me),
             orderers=orderers_first(me) if stays else None,
@@ -165,7 +165,7 @@ def member_routes(service: Service, pages: Pages, organisation: Organisation) ->
 
 
 def _vote(motion: dict[str, Any], me: str, majority: int) -> OpenVote:
-    """Return a motion as a question, with what answers it or takes the answer back."""
+    """Return an open motion as a question, with the buttons to vote or to withdraw the vote."""
     kind, subject, request = motion["kind"], motion["subject"], motion["request_id"]
     against = motion.get("against", ())
     command, buttons = vote(kind, subject, request)

@@ -60,7 +60,7 @@ class PurposePage(Page):
 
 
 def network_routes(service: Service, pages: Pages) -> list[Route]:
-    """Return the addresses of these pages."""
+    """Return the routes /network, /todo, /tokens and /purposes/PURPOSE."""
     caller = service.caller
 
     def overview(reading: Snapshot, _: Request) -> Page:

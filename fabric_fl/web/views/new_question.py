@@ -50,11 +50,11 @@ from fl_chaincode.training.mask_groups import LEAST
 
 logger = logging.getLogger(__name__)
 
-_KEPT = 32
-"""Tables whose understanding is remembered."""
-_LOOK_S = 2.0
-_WEEKS = 6
-"""After so many weeks a question lapses, unless its asker says otherwise."""
+_CACHE_SIZE = 32
+"""Number of cached results of reading a table."""
+_POLL_SECONDS = 2.0
+_DEFAULT_OPEN_WEEKS = 6
+"""Weeks after which a question lapses, unless its analyst chooses another date."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -112,14 +112,14 @@ class PlanPage(StillPage):
 def ask_routes(
     service: Service, pages: Pages, organisation: Organisation, desk: Desk, taking: Participating | None = None
 ) -> list[Route]:
-    """Return the addresses under which a question is written and sent.
+    """Return the routes on which a question is drafted and sent.
 
     Args:
-        service: What the pages show.
-        pages: Renders them.
-        organisation: In whose name it is sent.
+        service: Shared state, with the copy of the ledger.
+        pages: Renders the pages.
+        organisation: The organisation in whose name the question is sent.
         desk: Where questions and tables are stored.
-        taking: Lets the organisation take part from here, too; None if it cannot.
+        taking: Starts the organisation's own training job; None if the web interface cannot.
     """
     asking = _Asking(service, pages, organisation, desk, taking)
     return [
@@ -135,7 +135,7 @@ def ask_routes(
 
 
 class _Asking:
-    """The pages of one organisation's questions."""
+    """The request handlers for drafting and sending a question."""
 
     def __init__(
         self, service: Service, pages: Pages, organisation: Organisation, desk: Desk, taking: Participating | None
@@ -147,7 +147,7 @@ class _Asking:
         self._files = Files(desk)
         self._choices = Choices(desk)
         self._taking = taking
-        self._read = AsyncLRUCache(_KEPT)
+        self._read = AsyncLRUCache(_CACHE_SIZE)
 
     def start(self, request: Request) -> Response:
         """Show the field for a table."""
@@ -175,7 +175,7 @@ class _Asking:
         return await run_in_threadpool(self._pages.show, request, page)
 
     async def save(self, request: Request) -> Response:
-        """Store what the analyst has said of the question."""
+        """Store the analyst's answers in the draft."""
         fields = form(await request.body())
         shown = (await self._tried(self._own(request)))[0]
         draft = self._own(request)  # another form may have been stored meanwhile
@@ -220,7 +220,7 @@ class _Asking:
         return await run_in_threadpool(self._pages.show, request, page)
 
     async def sent(self, request: Request) -> Response:
-        """Take whom to ask, until when, and a message; send the question where this is wanted."""
+        """Store the invited organisations, last day and message, and send the question if Send was pressed."""
         draft, fields = self._own(request), form(await request.body())
         asked = tuple(name.removeprefix("ask:") for name in fields if name.startswith("ask:"))
         own = self._service.caller.msp_id
@@ -238,7 +238,7 @@ class _Asking:
         return RedirectResponse(f"/tasks/{task}{'/part' if goes_on else ''}", 303)
 
     async def forget(self, request: Request) -> Response:
-        """Forget a question that was not sent, and its table."""
+        """Delete an unsent question and its table."""
         draft = self._own(request)
         if not draft.task:
             self._files.delete(draft.file)
@@ -258,7 +258,8 @@ class _Asking:
 
     def _create(self, draft: Draft, made: TaskDraft, reading: ReadingOptions) -> str:
         """Create the task, or the one with its initial counts."""
-        self._drafts.keep(replace(draft, task=made.spec["id"]))  # first, so that a page that is killed goes on with it
+        # stored first, so that `go_on` can resume after a crash
+        self._drafts.keep(replace(draft, task=made.spec["id"]))
         try:
             task = self._organisation.create(made)
         except FabricFLError:
@@ -308,7 +309,7 @@ class _Asking:
             return None, self._files.find(draft.file).named(error)
 
     async def _checked(self, draft: Draft, understood: Understood) -> tuple[TaskDraft, Verdict]:
-        """Return the task, and whether the contract accepts it and the analyst's own table gets through it."""
+        """Return the task, and whether the contract accepts it and the analyst's own table passes a dry run."""
 
         def judged() -> tuple[TaskDraft, Verdict]:
             with self._service.reading() as reading:
@@ -332,11 +333,12 @@ class _Asking:
         return Task.from_json({**made.spec, "sponsor": self._service.caller.msp_id})
 
     def _filled(self, draft: Draft, active: list[str]) -> Draft:
-        """Return a draft with whom to ask, and until when: everybody, within some weeks."""
+        """Return a draft with defaults filled in: invite all active organisations, and lapse after six weeks."""
         own = self._service.caller.msp_id
         asked = draft.asked or (own, *(msp_id for msp_id in active if msp_id != own))
         until = (
-            draft.until or (datetime.datetime.now(datetime.UTC).date() + datetime.timedelta(weeks=_WEEKS)).isoformat()
+            draft.until
+            or (datetime.datetime.now(datetime.UTC).date() + datetime.timedelta(weeks=_DEFAULT_OPEN_WEEKS)).isoformat()
         )
         return replace(draft, asked=asked, until=until)
 
@@ -358,12 +360,12 @@ class _Asking:
 
 
 def go_on(service: Service, desk: Desk, organisation: Organisation) -> None:
-    """Create the tasks of questions that were sent, and whose page ended before everybody had counted.
+    """Resume after a restart: create the task of each sent question that is still open and has none yet.
 
     Args:
-        service: Tells which tasks exist.
-        desk: Where the questions lie.
-        organisation: In whose name.
+        service: Shared state, with the copy of the ledger.
+        desk: The workspace that stores the questions.
+        organisation: The organisation in whose name the tasks are created.
     """
     drafts = Drafts(desk)
     for draft in drafts.all():
@@ -379,11 +381,11 @@ def _is_missing(service: Service, task: str) -> bool:
     while True:
         with suppress(CopyMissing), service.reading() as reading:
             return find(reading, Task, task) is None and not has_ended(reading, task)
-        time.sleep(_LOOK_S)
+        time.sleep(_POLL_SECONDS)
 
 
 def _day(text: str) -> str:
-    """Return a day as a plan has it; "" for what is none."""
+    """Return a date in ISO format; "" if the text is not a valid date."""
     try:
         return datetime.date.fromisoformat(text.strip()).isoformat()
     except ValueError:

@@ -1,6 +1,6 @@
-"""Creating a task in a form, with the contract's judgement while one types.
+"""`/tasks/new`: the form for a training task, validated by a dry run of the contract while the user types.
 
-The form can draft the task's columns from a table that somebody shows to the page. It is read in memory and never kept.
+The form can draft the task's columns from a table that the user chooses. It is read in memory and never stored.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
                 filled, made = draft(reading, sent, whole=False)
                 verdict = judge(reading, service.caller, made.spec)
                 spec = {"stop": None, "purpose": None} | made.spec
-            except FabricFLError as error:  # of the model
+            except FabricFLError as error:  # the model could not be built
                 filled, spec, problem = _filled(reading, sent), None, error
                 verdict = Verdict(False, False, error.code, error.message, error.remedy)
             listed = members(reading).participants
@@ -133,7 +133,8 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
         return Response(packed(made), media_type="application/zip", headers=headers)
 
     async def create(request: Request) -> Response:
-        require_signing(organisation, code=RoleMissing.code)  # which programs know of earlier versions
+        # the error code of earlier versions, which programs may rely on
+        require_signing(organisation, code=RoleMissing.code)
         sent = QueryParams(await request.body())
 
         def created() -> Task:
@@ -206,7 +207,7 @@ def _masking(choice: str | None, groups: str, parts: str) -> dict[str, str]:
 
 
 def columns_route() -> Route:
-    """Return the address that answers with the headers of a table and, for a target, with the schema's draft."""
+    """Return the route that reports a table's headers and, given a target column, a draft of its schema."""
 
     async def columns(request: Request) -> Response:
         target = request.query_params.get("target", "").strip()

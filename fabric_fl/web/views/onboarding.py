@@ -1,6 +1,6 @@
-"""The page of an organisation that has an invitation and no network yet: it tries, asks, and becomes a member.
+"""The web page that guides an invited organisation through joining: try the model, send a request, become a member.
 
-Only whoever has the link can use it: the link holds a word that nobody can guess, and each address of the page has it.
+There is no log-in. Instead, the path of every route contains an unguessable token.
 """
 
 from __future__ import annotations
@@ -24,12 +24,11 @@ from fabric_fl.web.auth.middleware import HEADERS
 from fabric_fl.web.rendering import STATIC, StillPage, environment
 from fabric_fl.workspace.table_store import MOST_BYTES
 
-_LARGEST = 1 << 25
-"""Bytes of an invitation at most, with its model."""
+_MAX_INVITATION_BYTES = 1 << 25
 
 
 class Invited(Protocol):
-    """What the page tells of an invitation."""
+    """The fields of an invitation that the page shows."""
 
     @property
     def guest(self) -> str: ...
@@ -45,7 +44,7 @@ class Invited(Protocol):
 
 
 class Joining(Protocol):
-    """How far the newcomer is."""
+    """The state of a newcomer's joining, and the actions that the page offers."""
 
     @property
     def invitation(self) -> Invited | None: ...
@@ -75,7 +74,7 @@ class Joining(Protocol):
 
     @property
     def next(self) -> str:
-        """Return the command with which a member goes on."""
+        """The command to run next, once the organisation is a member."""
         ...
 
     def take(self, content: str) -> None:
@@ -87,7 +86,7 @@ class Joining(Protocol):
         ...
 
     def ask(self, name: str, contact: str, host: str, blobs: str) -> None:
-        """Begin to prepare the own part, and ask the members."""
+        """Start creating the organisation's keys and its request to join."""
         ...
 
     def request(self) -> bytes:
@@ -115,8 +114,8 @@ def create_join_app(joining: Joining, word: str) -> Starlette:
     templates = environment()
 
     def show(problem: FabricFLError | None = None) -> Response:
-        told = "" if problem is None else f"{problem.message}. {problem.remedy}"
-        shown = NewcomerPage(it=joining, page=page, problem=told or joining.problem)
+        message = "" if problem is None else f"{problem.message}. {problem.remedy}"
+        shown = NewcomerPage(it=joining, page=page, problem=message or joining.problem)
         html = templates.get_template(shown.template).render(shown.values())
         return HTMLResponse(html, 200 if problem is None else 422, HEADERS)
 
@@ -124,7 +123,7 @@ def create_join_app(joining: Joining, word: str) -> Starlette:
         body = b""
         async for piece in request.stream():
             body += piece
-            if len(body) > _LARGEST:
+            if len(body) > _MAX_INVITATION_BYTES:
                 raise FabricFLError("this file is too large for an invitation", remedy="Choose the file invitation.fl.")
         return {name: values[0] for name, values in parse_qs(body.decode("utf-8", "replace")).items()}
 
@@ -140,7 +139,7 @@ def create_join_app(joining: Joining, word: str) -> Starlette:
         return RedirectResponse(page, 303, HEADERS)
 
     async def attempt(request: Request) -> Response:
-        """Read a table where it is for a moment, and forget it."""
+        """Try the invitation's model on a table, which is kept in a temporary file only meanwhile."""
         suffix = Path(request.query_params.get("name", "")).suffix[:8]
         with tempfile.NamedTemporaryFile(suffix=suffix) as file:
             async for piece in request.stream():

@@ -55,18 +55,18 @@ _STARTS = 3
 
 
 class Participating:
-    """What the pages need to let an organisation take part.
+    """The workspace services with which the web interface starts and stops the organisation's training jobs.
 
     Args:
-        desk: Where its people keep what they bring and decide.
-        settings: Its participant.json.
+        desk: The organisation's workspace, with its tables and approvals.
+        settings: The contents of its participant.json.
 
     Attributes:
-        choices: What people have said of their tables.
-        files: These tables.
-        parts: Participations.
-        keeper: Starts them, once it was told to begin.
-        approvals: What somebody was asked to approve.
+        choices: Users' choices of table and column matching for each question.
+        files: The stored tables.
+        parts: The jobs that should be running.
+        keeper: The supervisor that starts those jobs.
+        approvals: Requests for approval, and the decisions on them.
     """
 
     def __init__(self, desk: Desk, settings: ParticipantFile) -> None:
@@ -80,7 +80,7 @@ class Participating:
 
     @property
     def needs_approval(self) -> bool:
-        """Return whether nobody takes part without an approval. That may change while the page runs."""
+        """Whether taking part needs an approval. The setting is read again each time, because it can change."""
         is_there = (self.desk.profile / "participant.json").exists()
         return approval_needed(self.desk.profile) if is_there else self.settings.approval
 
@@ -89,10 +89,10 @@ class Participating:
 
         Args:
             task: The task's ID.
-            unapproved: Its approval was taken back, so that a process that was begun elsewhere ends by itself.
+            unapproved: Whether its approval was withdrawn. A process that was started elsewhere then stops itself.
 
         Raises:
-            PartError: Somebody else's process takes part.
+            PartError: A process that was started elsewhere is taking part.
         """
         wish = self.parts.wish(task)
         with suppress(PartError) if unapproved else nullcontext():
@@ -147,7 +147,7 @@ class Participating:
         return () if leaves is None else leaves.told
 
     def part(self, task: Mapping[str, Any], brings: str, file: BroughtFile | None, reading: ReadingOptions) -> Part:
-        """Return with what the organisation would take part: for the rehearsal, the approval and the process."""
+        """Return the data and settings with which the organisation would take part, for dry run, approval and job."""
         if file is None or brings == NOTHING:
             return Part(self.settings)
         holdout: Path | float | None = None
@@ -287,7 +287,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
     async def seen(
         invited: Invitation, choice: Choice
     ) -> tuple[BroughtFile | None, TablePreview | None, FabricFLError | None]:
-        """Return the table that was chosen, how it is understood, or why it cannot be."""
+        """Return the chosen table, its preview with matched columns, and the error if it cannot be read."""
         if not choice.file:
             return None, None, None
         try:
@@ -308,7 +308,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
     async def rehearsed(
         invited: Invitation, file: BroughtFile | None, table: TablePreview | None
     ) -> tuple[tuple[str, ...], FabricFLError | None]:
-        """Return what to know before joining with a table that is matched, or what would stop it later."""
+        """Dry-run a matched table. Return the notices to read before joining, and any error that would stop it."""
         if file is None or table is None or not table.is_ready:
             return (), None
         key = (file.id, invited.task.id, repr(table.reading), service.news.number)
@@ -381,7 +381,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
         return RedirectResponse(request.url.path.removesuffix("/file"), 303)
 
     async def save(request: Request) -> Response:
-        """Store the replies about a table. Begin if that is asked for, nothing is open, and the page showed it so."""
+        """Store the answers about a table. Start the job if requested, if they are complete and match the preview."""
         task, form = request.path_params["task"], await posted(request)
         invited, before, who = invitation(task), taking.choices.of(task), logged_in(request).actor
         said = replied_to((await seen(invited, before))[1] or TablePreview(), before.said, form)
@@ -405,13 +405,13 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
             taking.choices.remember(table.reading)
 
     async def end(request: Request) -> Response:
-        """End a participation, for good if somebody says so, or begin anew where only a person could go on."""
+        """Stop a job: permanently if the form says so, otherwise so that the user can start it again."""
         task, form = request.path_params["task"], await posted(request)
         await run_in_threadpool(taking.stop if "for_good" in form else taking.parts.end, task)
         return RedirectResponse(request.url.path.removesuffix("/end"), 303)
 
     def refuse(request: Request) -> Response:
-        """Tell the others that the organisation does not take part."""
+        """Record on the ledger that the organisation declines to take part."""
         require_signing(organisation)
         task = request.path_params["task"]
         organisation.decline(task)
@@ -451,5 +451,5 @@ def _step(state: State | None, table: TablePreview | None, approval: Approval | 
 
 
 def shown(table: TablePreview) -> str:
-    """Return by what a form knows how the table was understood when it was shown."""
+    """Return a fingerprint of a table's preview, by which a submitted form proves what the user has seen."""
     return json.dumps([sorted(table.reading.arguments()), table.complete])

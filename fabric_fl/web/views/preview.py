@@ -21,23 +21,23 @@ from fl_chaincode.records import Task
 
 @dataclass(frozen=True)
 class Preview:
-    """What an organisation's participant would send.
+    """A preview of the data that an organisation would disclose for a task.
 
     Attributes:
         file: The table's name.
         organisation: The MSP id.
-        task: The task, or the one in which its data is counted where there is no other yet.
-        is_counting: Whether that is so.
+        task: The task, or that of its initial counts if it does not exist yet.
+        is_counting: Whether `task` is the task of the initial counts.
         schema: What the columns mean.
-        counts: Which are sent; none where the schema says how numbers are scaled.
+        counts: The counts that would be sent; none if the schema already says how numbers are scaled.
         sent_before: Whether these were sent before, so that the file is not counted again.
         records: How many records of the file would be used.
         held_out: How many more are kept for validation: no model learns from them.
         unread: Headers of the file that the schema does not name.
         names: Registered names, by MSP id.
         day: On which the page is written, as 2026-01-31.
-        command: That writes it again.
-        told: Of a study, what the organisation should know of its own patients before it joins, a sentence or two each.
+        command: The command that regenerates the page.
+        told: For an analysis, notices about the organisation's own patients that it should read before joining.
         known: The masked tasks on the ledger.
     """
 
@@ -59,28 +59,32 @@ class Preview:
 
     @property
     def is_study(self) -> bool:
-        """Return whether its rounds only add up what the records say."""
+        """Whether the task is an analysis, whose rounds only add up totals."""
         return bool(kind_of(planned_kind(self.task)).results)
 
     @property
     def threes(self) -> bool:
-        """Return whether its counts are told in threes."""
+        """Whether its counts are randomly rounded to multiples of three."""
         if self.is_counting:
             return has_rounded_counts(self.task.id)
         return self.task.data is not None and has_rounded_counts(DataSpec.from_text(self.task.data).counted)
 
     def counted(self, column: Column) -> list[tuple[str, int]]:
         """Return what others learn about a column, in words and numbers, without the counts that are 0."""
-        missing, *told = self.counts[column.name]
+        missing, *value_counts = self.counts[column.name]
         if isinstance(column, Number):
             names = [_cell(column, index) for index in range(CELLS)]
         else:
             names = [*["rare ones together"] * column.joins_rare, *column.answers]
-        return [(name, number) for name, number in zip(("no value", *names), (missing, *told), strict=True) if number]
+        return [
+            (name, number)
+            for name, number in zip(("no value", *names), (missing, *value_counts), strict=True)
+            if number
+        ]
 
     @property
     def reading(self) -> tuple[str, ...]:
-        """Return who can read what of this organisation."""
+        """Sentences about who can read which of this organisation's data."""
         return who_reads(self.task, self.organisation, self.known)
 
     def to_html(self) -> str:

@@ -75,7 +75,7 @@ def steering(ledger: FLLedger, me: str, question: Question) -> Steering:
 
 
 def _goes_on(status: TaskStatus) -> bool:
-    """Return whether another task can begin where this one stands, or do the same again."""
+    """Return whether a new task can continue from this one's model, or repeat its analysis."""
     task, kind = status.task, kind_of(status.task.model.kind)
     return kind.continues or bool(status.head.j and kind.results and task.adds_up and task.crossing is None)
 
@@ -83,5 +83,5 @@ def _goes_on(status: TaskStatus) -> bool:
 def _members(ledger: FLLedger) -> tuple[str, ...]:
     try:
         return ledger.consortium().organisations
-    except LedgerRefused:  # nobody has written it yet
+    except LedgerRefused:  # the consortium has not been initialised yet
         return ()

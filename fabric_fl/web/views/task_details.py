@@ -123,7 +123,7 @@ def rounds_page(reading: Snapshot, caller: Caller, name: str, first: int | None 
 
 
 def detail_routes(service: Service, pages: Pages) -> list[Route]:
-    """Return the addresses of these pages, and of the report as a file."""
+    """Return the routes of a task's detail pages, and of its report as a file."""
 
     def rounds(reading: Snapshot, request: Request) -> Page:
         return rounds_page(reading, service.caller, request.path_params["task"], before(request))

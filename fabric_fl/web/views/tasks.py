@@ -56,14 +56,14 @@ def question_page(view: View, name: str, *, as_it_was: bool = False, with_curves
 def task_routes(
     service: Service, pages: Pages, rules: Rules | None = None, desk: Desk | None = None, parts: Parts | None = None
 ) -> list[Route]:
-    """Return the addresses of the lists of questions and of training tasks, and of each entry.
+    """Return the routes of the lists of questions and of training tasks, and of each entry.
 
     Args:
-        service: Lends the copy of the ledger.
-        pages: Makes the pages.
-        rules: Knows the address under which colleagues reach the pages.
-        desk: Has the requests for approval.
-        parts: Knows in which questions the organisation has begun to take part.
+        service: Shared state, with the copy of the ledger.
+        pages: Renders the pages.
+        rules: Access rules, which give the origin for links to share.
+        desk: The workspace, with the requests for approval.
+        parts: The organisation's jobs, which show where it has begun to take part.
     """
 
     def view(reading: Snapshot, request: Request) -> View:

@@ -140,14 +140,14 @@ def training_page(view: View, question: Question, *, with_curves: bool = True) -
     """Return the page of a question whose task trains a model. `with_curves` is that of `queries.task_report`."""
     reading, ledger, task = view.reading, view.ledger, question.current
     it = queries.task_report(reading, view.caller, task.id, limit=rounds_shown(task), with_curves=with_curves)
-    result, said = queries.task_outcome(reading, it.task), view.results.of(reading, question)
+    result, results = queries.task_outcome(reading, it.task), view.results.of(reading, question)
     return TrainingPage(
         question=view.line(question),
         it=it,
-        headline=said.headline,
+        headline=results.headline,
         result=result,
-        has_benefit=said.benefit is not None,
-        notes=tuple(filter(None, (said.problem, "" if said.benefit else why_no_benefit(ledger, task)))),
+        has_benefit=results.benefit is not None,
+        notes=tuple(filter(None, (results.problem, "" if results.benefit else why_no_benefit(ledger, task)))),
         compared=view.results.compared(task.id),
         revoked=revoked_data(ledger, task.id),
         plots=_metric_plots(reading, task.id),

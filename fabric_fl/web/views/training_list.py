@@ -19,7 +19,7 @@ _PAGE = 25
 
 @dataclass(frozen=True)
 class TrainingSummary:
-    """A training task among others.
+    """The summary of a training task, for lists.
 
     Attributes:
         question: Its name, its creator, and whether it was withdrawn.

@@ -1,4 +1,4 @@
-"""`/people`: an administrator lets colleagues in, and says what each may do."""
+"""`/people`: an administrator invites colleagues, and assigns their roles."""
 
 from __future__ import annotations
 
@@ -60,12 +60,12 @@ class PeoplePage(StillPage):
 
 
 def people_routes(people: People, pages: Pages, rules: Rules, profile: Path | None = None) -> list[Route]:
-    """Return the page of the people of the house, and what its buttons call.
+    """Return the routes of the user administration page and its buttons.
 
     Args:
-        people: Who logs in.
-        pages: Makes the page.
-        rules: Under which address browsers know it.
+        people: Manages users and their sessions.
+        pages: Renders the page.
+        rules: Access rules, which give the origin for invitation links.
         profile: The organisation's folder, whose participant.json says whether approvals are needed.
     """
     approvals = None if profile is None else Approvals(Desk(profile))
@@ -107,7 +107,7 @@ def people_routes(people: People, pages: Pages, rules: Rules, profile: Path | No
         return RedirectResponse("/people", 303)
 
     async def decide(request: Request) -> Response:
-        assert approvals is not None  # or the address would not be there
+        assert approvals is not None  # otherwise this route is not registered
         change = approvals.require_approvals if "needed" in await posted(request) else approvals.propose_ending
         await run_in_threadpool(change, _who(request))
         return RedirectResponse("/people", 303)

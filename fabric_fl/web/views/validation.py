@@ -1,4 +1,4 @@
-"""`/tasks/TASK/check`: does a model hold for our own patients? Who may approve signs what came out."""
+"""`/tasks/TASK/check`: validate a model on the organisation's own patients; an approver can publish the result."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         name, may = request.path_params["task"], held(request)
         task, model, others = model_of(name)
         check = checks.of(name)
-        choice = choices.of(_matching(name))
+        choice = choices.of(_choice_key(name))
         shown = CheckPage(
             task=name,
             here=f"/tasks/{name}/check",
@@ -102,9 +102,9 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         return pages.show(request, shown, 200 if problem is None else 422)
 
     def looked(name: str) -> tuple[Task, Model, BroughtFile | None, TablePreview | None]:
-        """Return how the table is understood that somebody has brought; None where none was."""
+        """Return task, model, chosen table and its preview. The last two are None if no table was added."""
         task, model, _ = model_of(name)
-        choice = choices.of(_matching(name))
+        choice = choices.of(_choice_key(name))
         if not choice.file:
             return task, model, None, None
         try:
@@ -115,18 +115,18 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         return task, model, file, run_in_subprocess(look, file.path, schema, choice.said, dict(choices.known))
 
     def forget(name: str, file: str) -> None:
-        """Delete a table that has served, or that nobody can read."""
-        choices.keep(_matching(name), Choice())
+        """Delete a table that has been used or cannot be read, and clear the choice."""
+        choices.keep(_choice_key(name), Choice())
         if file:
             files.delete(file)
 
     def compare(name: str, who: str, *, sure: bool) -> None:
-        """Compare the table with what the model says of it, and delete it; not while something is open.
+        """Validate the model on the chosen table, and delete the table. Do nothing if the matching is incomplete.
 
         Args:
-            name: The task.
-            who: Has brought the table.
-            sure: Whether somebody has seen how it is understood. Otherwise every column must fit by itself.
+            name: ID of the task.
+            who: Name of the user who added the table.
+            sure: Whether the user has confirmed the column matching. Otherwise every column must match automatically.
         """
         task, model, file, table = looked(name)
         if file is None or table is None or not table.is_ready:
@@ -151,17 +151,17 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
     async def refused(request: Request, error: TableError) -> Response:
         """Say why a table cannot be used, and delete it."""
         name = request.path_params["task"]
-        await run_in_threadpool(forget, name, choices.of(_matching(name)).file)
+        await run_in_threadpool(forget, name, choices.of(_choice_key(name)).file)
         return await run_in_threadpool(show, request, None, error)
 
     async def bring(request: Request) -> Response:
         name, who = request.path_params["task"], logged_in(request)
-        new, old = (await posted(request)).get("file", ""), choices.of(_matching(name)).file
+        new, old = (await posted(request)).get("file", ""), choices.of(_choice_key(name)).file
         if new:
             files.of(who.actor, new)
         if old != new:
             await run_in_threadpool(forget, name, old)
-        choices.keep(_matching(name), Choice(new))
+        choices.keep(_choice_key(name), Choice(new))
         try:
             await run_in_threadpool(partial(compare, name, who.name, sure=False))
         except TableError as error:
@@ -169,17 +169,17 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         return RedirectResponse(f"/tasks/{name}/check", 303)
 
     async def say(request: Request) -> Response:
-        """Take what somebody has said of the table, and check the model if nothing is open."""
+        """Store the user's answers about the table, and validate the model if requested and nothing is unresolved."""
         name, who, form = request.path_params["task"], logged_in(request), await posted(request)
-        before = choices.of(_matching(name))
+        before = choices.of(_choice_key(name))
         try:
             if (table := (await run_in_threadpool(looked, name))[-1]) is not None:
-                choices.keep(_matching(name), Choice(before.file, replied_to(table, before.said, form)))
+                choices.keep(_choice_key(name), Choice(before.file, replied_to(table, before.said, form)))
             if "begin" in form:
                 await run_in_threadpool(partial(compare, name, who.name, sure=True))
         except TableError as error:
             return await refused(request, error)
-        left = "?again" if choices.of(_matching(name)).file and "hx-request" not in request.headers else ""
+        left = "?again" if choices.of(_choice_key(name)).file and "hx-request" not in request.headers else ""
         return RedirectResponse(f"/tasks/{name}/check{left}", 303)
 
     def sign(request: Request) -> Response:
@@ -207,6 +207,6 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
     ]
 
 
-def _matching(task: str) -> str:
-    """Return under which name it is kept how a table is matched by which a task's model is checked."""
+def _choice_key(task: str) -> str:
+    """Return the key under which the column matching for validating a task's model is stored."""
     return f"{task}/check"

@@ -1,7 +1,7 @@
 """The fabric-fl chaincode: the rules of federated learning whose global model is a ledger fact.
 
-`dispatch` is all of it: a pure function of a state, a caller and a call's arguments. The rules are loaded when it is
-first used: many programs need only records or hashes.
+Its entry point is `dispatch`, a pure function of the state, the caller and the call's arguments. The rules are loaded
+on first use, because many programs need only records or hashes.
 """
 
 from typing import TYPE_CHECKING

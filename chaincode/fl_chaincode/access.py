@@ -1,4 +1,4 @@
-"""Who may call: certificates decide for people and programs, the ledger for organisations.
+"""Access control: check the caller's certificate and roles, and its organisation's status on the ledger.
 
 A certificate revoked at the authority still signs until every peer has the revocation list, so the participant's own
 status on the ledger is checked as well.
@@ -12,7 +12,7 @@ from fl_chaincode.state import KeyReader
 
 
 def check_certificate(caller: Caller) -> None:
-    """Refuse whoever cannot write at all: a peer's or an orderer's certificate, an MSP id that no key can hold."""
+    """Reject a caller that may never write: a peer or orderer, or an MSP ID that cannot be part of a key."""
     if not MSP_ID.fullmatch(caller.msp_id):
         raise FLError("FL-CALLER-INVALID", f"the MSP id {shown(caller.msp_id)} cannot be part of a key")
     if caller.role not in ("client", "admin"):
@@ -36,9 +36,9 @@ def refuse_inactive(organisation: str, participant: Participant | None) -> None:
 
 
 def check_owner(state: KeyReader, organisation: str) -> None:
-    """Refuse an organisation that may not spend its tokens: an unregistered or a suspended one.
+    """Reject an organisation that may not spend its tokens, because it is unregistered or suspended.
 
-    One that has withdrawn may: it keeps what it earned, and rounds that it took part in may still pay it.
+    A withdrawn organisation may: it keeps what it earned, and rounds in which it took part may still pay it.
     """
     participant = state.get(Participant, organisation)
     if participant is None or participant.status == SUSPENDED:

@@ -1,1 +1,1 @@
-"""One organisation's part in a round: it trains, validates and settles, and keeps a journal of what it has done."""
+"""Jobs: an organisation's process that trains, validates and settles a task's rounds, and its crash journal."""

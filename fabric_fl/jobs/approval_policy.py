@@ -1,4 +1,4 @@
-"""Whether an organisation's approvers allow a job: the core's only interface to approvals."""
+"""Approval checks for a job: whether the organisation's approvers allow it. The core's only access to approvals."""
 
 from __future__ import annotations
 

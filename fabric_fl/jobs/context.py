@@ -1,4 +1,4 @@
-"""The context of a job: what all jobs of an organisation share, and what the roles of one job add to that."""
+"""Job contexts: the state that an organisation's jobs share, and the state that the roles of one job share."""
 
 from __future__ import annotations
 
@@ -66,14 +66,16 @@ class RunOptions:
 
 @dataclass
 class OrganisationContext:
-    """One organisation as its jobs use it. `Participant` explains the fields that it has as arguments.
+    """The ledger client, stores, trainer and settings that an organisation's jobs share.
+
+    `Participant` documents the fields that are also its arguments.
 
     Attributes:
-        notify: Receives what the user should know at once; `on_wait` of `Participant`.
-        approvals: Whether its approvers allow a job.
-        create_if_counted: Creates a task that this program has asked for, once its initial counts are there.
-        follow: Lends a ledger that reads a task's status from the organisation's copy; None without a copy.
-        logged: The newest value of each training metric that its own code has logged, for the progress bar.
+        notify: Callback for messages that the user should see at once; `on_wait` of `Participant`.
+        approvals: The check of whether the organisation's approvers allow a job.
+        create_if_counted: Callback that creates a task requested by this program, once its initial counts are complete.
+        follow: Context manager for a ledger client that reads task status from the local mirror; None without a mirror.
+        logged: The latest value of each metric that the user's training code has logged, for the progress bar.
         has_left: Whether the last job ended because the organisation left the network, or was dismissed.
     """
 
@@ -111,7 +113,7 @@ class OrganisationContext:
         return abilities(self.trainer).table
 
     def use(self, trainer: Trainer) -> None:
-        """Train with this trainer from now on, under the organisation's rules."""
+        """Use this trainer from now on, and give it the organisation's held-out records, private folder and rules."""
         self.trainer = trainer
         if not isinstance(trainer, NoData):
             self.holdouts.begin()
@@ -142,7 +144,7 @@ class OrganisationContext:
         return replace(model, weights=with_own_layers(model.task, model.weights, self.private))
 
     def shares_store(self) -> bool:
-        """Return whether another organisation's blobs are in this one's store, too; then nothing may be deleted."""
+        """Return whether another organisation uses the same blob store, in which case nothing may be deleted."""
         owners = [other for other, store in self.others.items() if other != self.msp_id and store.is_same(self.store)]
         if owners and owners != self._sharers:
             self._sharers = owners
@@ -150,11 +152,11 @@ class OrganisationContext:
         return bool(owners)
 
     def dismissal(self) -> Dismissal:
-        """Return a watch for the moment at which this organisation leaves or is dismissed."""
+        """Return a detector of this organisation's withdrawal or removal from the channel."""
         return Dismissal(self._has_left_on_ledger, self.is_dismissed)
 
     def leave(self, task: Task, how: str = "") -> None:
-        """Note and report that this organisation no longer has a part in a task."""
+        """Record that this organisation has withdrawn or was dismissed, and notify the user that its job has ended."""
         self.has_left = True
         why = f"the channel has dismissed {self.msp_id}"
         with contextlib.suppress(GatewayError, LedgerRefused):
@@ -169,14 +171,14 @@ class OrganisationContext:
 
 
 class JobContext:
-    """What the roles of one job share. It refers to the organisation's context, and copies nothing of it.
+    """The state that the roles of one job share. It refers to the organisation's context instead of copying it.
 
     Attributes:
-        organisation: What all its jobs share.
+        organisation: The state that all of the organisation's jobs share.
         task: The task's specification.
         options: What the caller has chosen for this job.
         ledger: The organisation's ledger, or while the job runs, one that reads from its local copy.
-        trainer: The organisation's trainer, or what the task's kind puts in its place.
+        trainer: The organisation's trainer, or the replacement that the task's kind of model provides.
         approval: The digest of the approval with which the organisation joins.
     """
 
@@ -219,7 +221,7 @@ class JobContext:
         return max(self.ledger.outage_ended, self.organisation.ledger.outage_ended)
 
     def notify(self, sentence: str) -> None:
-        """Pass on what the user should know at once."""
+        """Show the user a message at once."""
         self.organisation.notify(sentence)
 
     def done(self, step: str, round_number: int) -> None:

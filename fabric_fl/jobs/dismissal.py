@@ -1,4 +1,4 @@
-"""The end of a job whose organisation has left, or was dismissed."""
+"""Detect that a job's organisation has withdrawn or was removed from the channel."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from fabric_fl.ledger.status import TaskStatus
 
 _LOOK_S = 10.0
 _SILENCE_S = 30.0
-"""Where nothing new is on the ledger for so long, the own peer may have been cut off from it."""
+"""Seconds without a change of status after which the organisation's peer may have been cut off from the channel."""
 
 
 class Dismissal:
-    """Find out that the organisation is no longer a member while its own peer still answers.
+    """Detect that the organisation is no longer a member, even though its own peer still responds.
 
     Args:
-        has_left: Asks the ledger, which says so as long as the own peer gets it.
-        is_dismissed: Asks the other organisations' peers.
-        clock: Tells seconds.
+        has_left: Check of the ledger, which works only while the organisation's peer still receives blocks.
+        is_dismissed: Check that asks the other organisations' peers.
+        clock: Monotonic clock, in seconds.
     """
 
     def __init__(
@@ -35,14 +35,14 @@ class Dismissal:
         self._last: TaskStatus | None = None
 
     def on_ledger(self) -> bool:
-        """Return whether the ledger says so; it is asked now and then."""
+        """Return whether the ledger shows that the organisation has left; False between two polls."""
         if self._clock() < self._next:
             return False
         self._next = self._clock() + _LOOK_S
         return self._has_left()
 
     def found(self, status: TaskStatus) -> bool:
-        """Return whether the ledger says so, or has been silent since the others know the organisation no more."""
+        """Return whether the organisation has left. If the status stops changing, also ask the other peers."""
         if self.on_ledger():
             return True
         if status != self._last:

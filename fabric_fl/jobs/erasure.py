@@ -1,4 +1,4 @@
-"""What an organisation deletes when it leaves for good: keys and tables that it needs no more."""
+"""Erase an organisation's masking keys and table copies when it withdraws for good."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 
 
 def forget_secrets(private: Path) -> None:
-    """Delete the keys of all masked tasks, with masked updates that have not left, and all copies of tables.
+    """Delete the keys and retained masked updates of all masked tasks, and all copies of tables.
 
-    Who has withdrawn never trains again, also in tasks that still run.
+    An organisation that has withdrawn never trains again, not even in tasks that are still running.
     """
     for task in tasks_with_keys(private):
         Journal(private, task).forget_masking()

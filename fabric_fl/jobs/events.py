@@ -1,4 +1,4 @@
-"""Wake a job's loop when something has happened on the ledger."""
+"""Listen to chaincode events, and wake a job's loop when it has something to do."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ _SUBMIT, _REVEAL = "updates:Submit", "updates:Reveal"
 
 
 class Wakeups:
-    """Wake the loop when enough has happened on the ledger; a lost stream costs at most the poll interval."""
+    """Count a task's chaincode events in a thread, and wake the job's loop. A lost stream costs one poll interval."""
 
     def __init__(self, ledger: FLLedger, task: str) -> None:
         self._ledger = ledger
         self._task = task
         self._happened = threading.Condition()
         self._counts: Counter[str] = Counter()
-        self._submitted = (0, 0)  # the newest round that somebody has submitted to, and how many have
+        self._submitted = (0, 0)  # the latest round with a submission, and its number of submissions
         self._listens = threading.Event()
         self._closed = threading.Event()
         self._close_stream: Callable[[], None] = lambda: None
@@ -37,7 +37,7 @@ class Wakeups:
 
     def __enter__(self) -> Self:
         self._thread.start()
-        self._listens.wait(POLL_S)  # what happens before the first look at the ledger is seen there
+        self._listens.wait(POLL_S)  # the first read of the ledger covers earlier events
         return self
 
     def __exit__(
@@ -48,15 +48,15 @@ class Wakeups:
         self._thread.join(timeout=5)
 
     def forget(self) -> None:
-        """Count from now on; called before the ledger is read, so that nothing is missed in between."""
+        """Reset the event counts. Call it before reading the ledger, so that no event is missed in between."""
         with self._happened:
             self._counts.clear()
 
     def tell(self, last: TaskStatus, organisation: str) -> TaskStatus | None:
-        """Return where the task stands now, where the events tell it without a look at the ledger.
+        """Return the task's new status if the events prove that all have submitted; None if the ledger must be read.
 
-        Each participant submits once, so as many calls as there are selected mean that all have. Whoever has heard
-        fewer, because a stream was lost, looks.
+        Each trainer submits once, so the submissions are complete when there are as many as selected trainers. If a
+        lost stream has dropped events, the count is too low and the caller reads the ledger.
         """
         round_ = last.round
         with self._happened:
@@ -74,9 +74,10 @@ class Wakeups:
         """Wait until a function was called as often as `awaited` says, or once if it is not named there.
 
         Args:
-            seconds: For how long at most.
-            awaited: How often, by function.
-            leaves_s: For how long to wait then for what others make of it, if only these functions were called.
+            seconds: The timeout.
+            awaited: The number of calls to wait for, by contract function.
+            leaves_s: Further seconds to wait for another organisation's reaction, such as its commit, if only awaited
+                functions were called.
         """
 
         def enough() -> bool:

@@ -1,6 +1,6 @@
-"""What a job said when it ended, for whoever looks after it: `read_exit_status.json` in the task's private folder.
+"""A job's exit status, which a supervisor reads from `said.json` in the task's private folder.
 
-A job that is killed says nothing, and may simply be started again.
+A job that is killed leaves no status, and can simply be restarted.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from fabric_fl.errors import FabricFLError
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 _FILE = "said.json"
-_PEOPLES = ("FL-APPROVAL-", "FL-DATA-", "FL-MASK-SHOWN", "FL-PLAN-", "FL-PRIVACY-")
+_NEEDS_PERSON_PREFIXES = ("FL-APPROVAL-", "FL-DATA-", "FL-MASK-SHOWN", "FL-PLAN-", "FL-PRIVACY-")
 
 
 @dataclass(frozen=True)
@@ -24,10 +24,10 @@ class ExitStatus:
     """How a job ended.
 
     Attributes:
-        code: Of the error; "" where the task has ended well.
-        message: What went wrong.
-        remedy: What to do about it.
-        at: When, in UTC.
+        code: The error code; "" if the job ended without an error.
+        message: The error message.
+        remedy: The error's remedy.
+        at: The time at which the job ended, in UTC.
     """
 
     code: str
@@ -37,13 +37,13 @@ class ExitStatus:
 
     @property
     def is_for_people(self) -> bool:
-        """Return whether only people can end it, so that the same would be said again and again."""
-        return self.code.startswith(_PEOPLES)
+        """Whether a person must resolve the error, so that a restart would only repeat it."""
+        return self.code.startswith(_NEEDS_PERSON_PREFIXES)
 
 
 @contextmanager
 def last_word(private: Path, task: str) -> Iterator[None]:
-    """Write down how the block ends. Whoever enters it has the task for itself, see `only_job`."""
+    """Record the exit status of the `with` block. The caller must hold the task's lock; see `only_job`."""
     forget(private, task)
     file = private / task / _FILE
     try:
@@ -55,19 +55,19 @@ def last_word(private: Path, task: str) -> Iterator[None]:
 
 
 def read_exit_status(private: Path, task: str) -> ExitStatus | None:
-    """Return how the last job for a task ended; None where it was killed or still runs, or there was none."""
+    """Return the exit status of a task's last job; None if it was killed, is still running or never ran."""
     with suppress(OSError, ValueError, TypeError):
         return ExitStatus(**json.loads((private / task / _FILE).read_text(encoding="utf-8")))
     return None
 
 
 def forget(private: Path, task: str) -> None:
-    """Remove what the last job for a task said."""
+    """Delete the exit status of a task's last job."""
     (private / task / _FILE).unlink(missing_ok=True)
 
 
 def _write(file: Path, code: str = "", message: str = "", remedy: str = "") -> None:
     now = datetime.datetime.now(datetime.UTC)
-    word = ExitStatus(code, message, remedy, f"{now:%Y-%m-%d %H:%M}")
-    with suppress(OSError):  # the error itself is what counts
-        write_whole(file, json.dumps(asdict(word), ensure_ascii=False), mode=PRIVATE)
+    status = ExitStatus(code, message, remedy, f"{now:%Y-%m-%d %H:%M}")
+    with suppress(OSError):  # a failed write must not hide the job's own error
+        write_whole(file, json.dumps(asdict(status), ensure_ascii=False), mode=PRIVATE)

@@ -1,8 +1,8 @@
-"""The private journal: what an organisation must not forget, fsynced before the ledger hears of it.
+"""The crash journal: a job's private write-ahead files, fsynced before the matching transaction is sent.
 
 A participant that is killed between any two steps reads its journal and goes on with the same update, the same
-nonce and the same scores. It never trains again for a round to which it has submitted: a second update could not
-be opened, because the commitment on the ledger is to the first.
+nonce and the same scores. It never trains again for a round to which it has submitted: a second update could not be
+revealed, because the commitment on the ledger is to the first.
 
 Layout, below the organisation's private folder::
 
@@ -14,8 +14,8 @@ Layout, below the organisation's private folder::
     <task>/<round, eight digits>/model.safetensors    what this organisation computed, until it is committed
     <task>/<round, eight digits>/state.safetensors    and the server step's state
 
-Beside them lie <task>/job.lock and job.json, see lock.py, and <task>/horizon.json: which rounds have no folder here any
-more, where the organisation keeps none past the task's horizon; see retention.py.
+<task>/job.lock and job.json are the job's lock; see lock.py. With `keep: horizon`, <task>/horizon.json records which
+rounds' folders have been deleted; see retention.py.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class UpdateEntry:
     """An update that was trained, and what is needed to submit and to reveal it.
 
     Attributes:
-        opened: Id of the transaction that opened the round, where the masks follow from it.
+        opened: ID of the transaction that opened the round, if the masks are derived from it; otherwise "".
     """
 
     base: str
@@ -99,7 +99,7 @@ class ScoreEntry:
 
 @dataclass(frozen=True)
 class Member:
-    """Somebody whose masks cancel with this organisation's: its public key for the task, and its weight."""
+    """A member of this organisation's masking group: its public key for the task, and its weight."""
 
     public: str
     num_examples: int
@@ -107,12 +107,12 @@ class Member:
 
 @dataclass(frozen=True)
 class MaskingEntry:
-    """What an organisation masks with in one task.
+    """An organisation's key, weight and group for secure aggregation in one task.
 
     Attributes:
-        private: its X25519 key, 64 hexadecimal digits.
-        num_examples: its weight in all rounds.
-        members: its group, itself among them; empty until their keys were checked.
+        private: The organisation's private X25519 key, as 64 hexadecimal digits.
+        num_examples: The organisation's weight in all rounds.
+        members: The group's members by MSP ID, including this organisation; empty until their keys are verified.
     """
 
     private: str
@@ -133,7 +133,7 @@ def new_nonce() -> str:
 
 
 def tasks_with_keys(folder: Path) -> list[str]:
-    """Return the tasks whose masking keys lie in a private folder."""
+    """Return the IDs of the tasks whose masking keys are stored in a private folder."""
     return sorted(path.parent.name for path in folder.glob(f"*/{_MASKING}"))
 
 
@@ -141,7 +141,7 @@ class Journal:
     """The journal of one organisation for one task.
 
     Args:
-        folder: the organisation's private folder; created, readable by its owner alone.
+        folder: the organisation's private folder; created if missing, readable only by its owner.
         task: the task's id.
 
     Raises:
@@ -162,7 +162,7 @@ class Journal:
         return self._folder / f"{round_number:08d}"
 
     def computed(self, rounds: Iterable[int]) -> list[int]:
-        """Return those of the rounds of which a model or a state lies here that this organisation computed."""
+        """Return those of `rounds` for which the journal holds a locally computed model or server state."""
         return [number for number in rounds if any((self._path(number) / name).exists() for name in (MODEL, STATE))]
 
     def forget_computed(self, round_number: int) -> None:
@@ -197,7 +197,7 @@ class Journal:
 
     @contextmanager
     def alone(self) -> Iterator[None]:
-        """Keep other processes on the same folder waiting: there must never be two masked updates for one round."""
+        """Hold an exclusive lock on the task's folder: there must never be two masked updates for one round."""
         with writing(self._folder), (self._folder / "lock").open("w") as file:
             lock(file, wait=True)
             yield
@@ -211,11 +211,11 @@ class Journal:
         return MaskingEntry(**fields, members=members)
 
     def record_masking(self, entry: MaskingEntry) -> None:
-        """Record it; key and weight are on the disk when this returns, readable by their owner alone."""
+        """Store the masking key and weight durably, in a file that only its owner can read."""
         _write(self._folder / _MASKING, asdict(entry))
 
     def keep_masked(self, round_number: int) -> None:
-        """Keep a masked update that is going into the store, so that nobody need train again for the same model."""
+        """Keep a copy of a masked update that moves to the store, so that a repeated round needs no new training."""
         path = self.update_path(round_number)
         kept = path.with_name(_PUBLISHED)
         with writing(kept):
@@ -226,7 +226,7 @@ class Journal:
                 shutil.copyfile(path, kept)
 
     def masked_path(self, round_number: int) -> Path:
-        """Return where a round's masked update lies, published or not."""
+        """Return the path of a round's masked update, whether or not it has been published."""
         path = self.update_path(round_number)
         return path if path.exists() else path.with_name(_PUBLISHED)
 
@@ -255,7 +255,7 @@ class Journal:
         _write(self.folder(round_number) / f"scores-{attempt}.json", fields)
 
     def passed(self) -> dict[str, Any] | None:
-        """Return what was recorded of the rounds past the horizon, or None."""
+        """Return the stored progress of deleting rounds past the horizon, or None."""
         return _read(self._folder / _HORIZON)
 
     def record_passed(self, fields: dict[str, Any]) -> None:
@@ -263,7 +263,7 @@ class Journal:
         _write(self._folder / _HORIZON, fields)
 
     def forget_rounds(self, last: int, but: Collection[int]) -> None:
-        """Remove the folders of the rounds up to the last one, but for these."""
+        """Delete the folders of rounds up to and including `last`, except those in `but`."""
         for folder in self._folder.glob("[0-9]" * 8):
             if int(folder.name) <= last and int(folder.name) not in but:
                 with writing(folder):
@@ -296,13 +296,13 @@ def _read(path: Path) -> dict[str, Any] | None:
 
 
 def _write(path: Path, fields: dict[str, Any]) -> None:
-    """Write a JSON file whole or not at all: a new file, synced, renamed, the folder synced."""
+    """Write a JSON file atomically and durably."""
     with writing(path):
         write_whole(path, json.dumps(fields, sort_keys=True), mode=PRIVATE, durable=True)
 
 
 def make_folder(folder: Path) -> None:
-    """Create a folder, readable by its owner alone, that survives a power cut as the files in it do.
+    """Create a folder that only its owner can read, and fsync its parent so that it survives a power cut.
 
     Raises:
         JournalError: It cannot be created.
@@ -317,7 +317,7 @@ def make_folder(folder: Path) -> None:
 
 @contextmanager
 def writing(path: Path) -> Iterator[None]:
-    """Turn what keeps a file from being written into a JournalError that names it."""
+    """Convert an OSError in the `with` block to a JournalError that names `path`."""
     try:
         yield
     except OSError as error:

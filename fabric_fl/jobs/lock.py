@@ -1,7 +1,7 @@
-"""An organisation's one running job for a task.
+"""The file lock that allows an organisation only one running job per task.
 
-Two jobs with one private folder would take each other's steps, and sooner or later both would end with a refusal that
-says nothing of the other. So a job locks the task's folder as long as it runs; the system frees it however it ends.
+Two jobs with one private folder would repeat each other's steps, and both would eventually fail with an error that does
+not mention the other. The operating system releases the lock however the job ends.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ logger = logging.getLogger(__name__)
 
 _LOCK, _RECORD = "job.lock", "job.json"
 _ENDING_S = 2.0
-"""How long a job may take to end after its successor has begun, as when a service is restarted."""
+"""Seconds to wait for the previous job to release the lock, as when a service is restarted."""
 _LOOK_S = 0.2
 
-_mine = threading.local()
+_thread_state = threading.local()
 
 
 class JobRunningError(FabricFLError):
@@ -46,12 +46,12 @@ class JobRunningError(FabricFLError):
 
 @dataclass(frozen=True)
 class LockOwner:
-    """Who takes part in a task.
+    """The process that holds a task's job lock.
 
     Attributes:
-        process: Its number on that machine.
+        process: The process ID on its machine.
         machine: The name of the machine, or of the container.
-        since: When it began, in UTC.
+        since: The time at which it took the lock, in UTC.
     """
 
     process: int
@@ -65,21 +65,22 @@ class LockOwner:
 
 @contextmanager
 def only_job(private: Path, task: str, waits: Callable[[str], None] | None = None) -> Iterator[None]:
-    """Keep every other process from taking part in the task from this private folder, until the block ends.
+    """Hold the task's job lock in this private folder for the duration of the `with` block.
 
-    A thread that has the task already goes on. How the block ends is recorded: see `exit_status.read_exit_status`.
+    The lock is re-entrant within a thread. The block's exit status is recorded; see `read_exit_status`.
 
     Args:
         private: The organisation's private folder.
         task: The task's id.
-        waits: Is told of another job once, whose end is then waited for. Without it, another job is an error.
+        waits: Callback that is notified once if another job holds the lock, which is then waited for. Without it, a
+            held lock is an error.
 
     Raises:
         JobRunningError: Another process takes part.
         JournalError: The folder cannot be made.
     """
     folder = private / task
-    held: set[Path] = vars(_mine).setdefault("folders", set())
+    held: set[Path] = vars(_thread_state).setdefault("folders", set())
     if folder in held:
         yield
         return
@@ -87,7 +88,7 @@ def only_job(private: Path, task: str, waits: Callable[[str], None] | None = Non
     with writing(folder / _LOCK):
         lock = (folder / _LOCK).open("w")
     with lock:
-        _take(lock, folder, task, waits)
+        _acquire(lock, folder, task, waits)
         now = datetime.datetime.now(datetime.UTC)
         job = LockOwner(os.getpid(), socket.gethostname(), f"{now:%Y-%m-%d %H:%M}")
         with writing(folder / _RECORD):
@@ -101,14 +102,14 @@ def only_job(private: Path, task: str, waits: Callable[[str], None] | None = Non
 
 
 def running_job(private: Path, task: str) -> LockOwner | None:
-    """Return who takes part in the task from this private folder; None where nobody does."""
+    """Return the process that holds the task's job lock in this private folder; None if the lock is free."""
     return _read(private / task) if runs(private, task) else None
 
 
 def runs(private: Path, task: str) -> bool | None:
-    """Return whether a job takes part in the task from this private folder; None where that cannot be seen.
+    """Return whether a job is running for the task in this private folder; None if that is unknown.
 
-    It cannot if no job ever took part from here, as on another machine than that of the training.
+    It is unknown if there is no lock file, for example because the job runs on another machine.
     """
     try:
         file = (private / task / _LOCK).open("r+")
@@ -122,7 +123,7 @@ def runs(private: Path, task: str) -> bool | None:
     return False
 
 
-def _take(file: IO[str], folder: Path, task: str, waits: Callable[[str], None] | None) -> None:
+def _acquire(file: IO[str], folder: Path, task: str, waits: Callable[[str], None] | None) -> None:
     deadline = time.monotonic() + _ENDING_S
     while True:
         try:
@@ -131,7 +132,7 @@ def _take(file: IO[str], folder: Path, task: str, waits: Callable[[str], None] |
             if time.monotonic() < deadline:
                 time.sleep(_LOOK_S)
                 continue
-        except OSError as error:  # a file system without locks: as before there were any
+        except OSError as error:  # the file system has no locks: run without one
             logger.warning("cannot prevent a second job for %s from starting here: %s", task, error.strerror)
             return
         else:

@@ -23,7 +23,7 @@ class MissedRounds:
             self._watched.add(self._last_round)
 
     def look(self, status: TaskStatus) -> None:
-        """Report each watched round once its payments are known, or when the task has ended."""
+        """Report each watched round that was missed, once its payments are known or the task has ended."""
         number, ended = status.round.number, self._part.outage_ended()
         if ended != self._outage_ended:
             self._watched.update(range(self._last_round or number, number + 1))
@@ -36,7 +36,7 @@ class MissedRounds:
                 self._watched.remove(watched)
 
     def _loss(self, number: int, *, is_settled: bool) -> str:
-        """Return what the organisation has lost in a round; "" if nothing."""
+        """Return a message about what the organisation has lost in a round; "" if it lost nothing."""
         part, me = self._part, self._part.msp_id
         round_ = part.ledger.round(part.task.id, number)
         if round_.status != COMMITTED:

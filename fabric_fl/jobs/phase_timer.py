@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection
 
 
 class PhaseTimer:
-    """How long a phase has lasted here. No rule of the ledger looks at a clock: a process votes when it has waited.
+    """Local timeouts for the phases of a round. The contract uses no clock: a validator votes when its time is up.
 
     Args:
         seconds: how long a phase may last before this process votes.
@@ -22,13 +22,13 @@ class PhaseTimer:
         self._since: dict[tuple[object, ...], float] = {}
 
     def over(self, *phase: object) -> bool:
-        """Return whether the phase has lasted longer than the patience, counted from the first time of asking."""
+        """Return whether the phase has timed out. Its timer starts at the first call that names the phase."""
         return self.elapsed(*phase) >= self._seconds
 
     def elapsed(self, *phase: object) -> float:
-        """Return for how many seconds the phase has lasted, counted from the first time of asking."""
+        """Return the phase's duration in seconds. Its timer starts at the first call that names the phase."""
         return time.monotonic() - max(self._since.setdefault(phase, time.monotonic()), self._outage_ended())
 
     def forget(self, but: Collection[object] = ()) -> None:
-        """Forget all phases but those of these rounds; called when a round ends, so that the memory stays small."""
+        """Reset all timers except those of the rounds in `but`. Call it when a round ends, to bound memory."""
         self._since = {phase: since for phase, since in self._since.items() if phase and phase[0] in but}

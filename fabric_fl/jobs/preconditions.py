@@ -1,4 +1,4 @@
-"""What must hold before an organisation takes part in a task, so that nothing fails after the others have worked."""
+"""Precondition checks before a job joins a task, so that it does not fail after the other organisations have worked."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def require_ready(part: JobContext) -> None:
     member, task = part.organisation, part.task
     waived(part.options.accept)  # A misspelt name must not show only in round 3.
     require_understood(task, "your job cannot take part")
-    _require_part(member, task)
+    _require_role(member, task)
     if not part.options.without_noise:
         _require_noise(member, task)
     if part.spending is not None:
@@ -44,8 +44,8 @@ def require_ready(part: JobContext) -> None:
         _require_fitting(member, task)
 
 
-def _require_part(member: OrganisationContext, task: Task) -> None:
-    """Refuse an organisation that has no part in the task: it would wait in vain until the task has ended."""
+def _require_role(member: OrganisationContext, task: Task) -> None:
+    """Reject an organisation that has withdrawn, has no role in the task, or accepts only masked tasks."""
     if member.ledger.participant(member.msp_id).status == WITHDRAWN:
         raise LedgerRefused("FL-PARTICIPANT-INACTIVE", f"{member.msp_id} has withdrawn")
     if member.masked_only and member.msp_id in task.trainers and task.masking is None:
@@ -67,7 +67,7 @@ def _require_part(member: OrganisationContext, task: Task) -> None:
 
 
 def _require_noise(member: OrganisationContext, task: Task) -> None:
-    """Refuse training that no budget bounds to an organisation that has privacy budgets."""
+    """Reject training without differential privacy if the organisation has privacy budgets."""
     if member.msp_id not in task.trainers or task.model.kind == COUNTS:
         return
     budgets = [budget.purpose for budget in member.ledger.budgets(member.msp_id)]
@@ -81,19 +81,19 @@ def _require_noise(member: OrganisationContext, task: Task) -> None:
 
 
 def _require_fitting(member: OrganisationContext, task: Task) -> None:
-    """Refuse a table that does not fit at once, and not when this organisation's turn comes."""
+    """Reject a table that does not fit the task now, instead of when this organisation's turn comes."""
     table = member.table
     if table is None or task.data is None or task.crossing is not None or task.model.kind == BENEFIT:
-        return  # the sums that say what models are worth were written down before: no table is read
+        return  # a benefit task sends stored totals, and reads no table
     if not member.ledger.status(task.id).finished:
-        if kind_of(task.model.kind).answers:  # it needs the values of its own columns alone
+        if kind_of(task.model.kind).answers:  # an analysis needs only the values of its own columns
             table.require_readable(task.data)
         else:
             table.require_fitting(task.data)
         if kind_of(task.model.kind).results or has_rounded_counts(task.id):  # a study, or the counts before one
-            told = table.rules.require_least(DataSpec.from_text(task.data).schema, name_of(task))
-            if told:
-                member.notify(told)
+            warning = table.rules.require_least(DataSpec.from_text(task.data).schema, name_of(task))
+            if warning:
+                member.notify(warning)
 
 
 def _warn_undeclared(member: OrganisationContext, purpose: str) -> None:

@@ -1,8 +1,8 @@
-"""What an organisation has spent of its privacy budgets, in a file that no backup of the network takes back.
+"""A local record of spent privacy budgets (differential privacy) that survives a restore of the ledger.
 
-A ledger that was restored from a backup has forgotten what was spent since, and would let the same budget be spent
-again. So each organisation keeps the sum as well, before a noisy update leaves it, and tells it to a ledger that knows
-less.
+A ledger that is restored from a backup loses the spending since that backup, and would allow the same budget to be
+spent again. So each organisation also records its total before it sends a noisy update, and reports that total to a
+ledger that shows less.
 """
 
 from __future__ import annotations
@@ -32,26 +32,26 @@ from hlf.profile import ConnectionProfile
 logger = logging.getLogger(__name__)
 
 Spent = tuple[int, ...]
-"""Divergences by the orders of fl_chaincode/governance/privacy_accountant.py."""
+"""Rényi divergences, one for each order in fl_chaincode/governance/privacy_accountant.py."""
 
-_BEGUN = ".spent"  # in the private folder: purposes of which the file knows; no task has such an id
+_PURPOSES_FILE = ".spent"  # in the private folder: the recorded purposes; no task has such an id
 _SCHEMA = 1
 
 
 class SpentError(FabricFLError):
-    """Nobody can say what an organisation has spent of its privacy budgets."""
+    """The record of an organisation's spent privacy budgets is missing, unreadable or cannot be written."""
 
     code = "FL-PRIVACY-SPENT"
 
 
 @dataclass(frozen=True)
 class SpentFile:
-    """The file in which an organisation keeps what it has spent.
+    """The file in which an organisation records its spent privacy budgets.
 
     Attributes:
-        path: Where it lies.
-        private: The organisation's private folder, which remembers that there was such a file.
-        named: Whether participant.json names it. Otherwise a place that cannot be written to is only warned of.
+        path: The file's path.
+        private: The organisation's private folder, which lists the recorded purposes so that a lost file is noticed.
+        named: Whether participant.json names the file. If not, a failed write is only a warning.
     """
 
     path: Path
@@ -62,8 +62,8 @@ class SpentFile:
     def of(cls, profile: ConnectionProfile) -> SpentFile:
         """Return the file that participant.json names, or one in the user's state folder.
 
-        Its name there follows from who has issued the organisation's certificate: a new network begins anew, and a
-        restored one does not.
+        The default name is derived from the issuer of the organisation's certificate, so a new network gets a new file
+        and a restored network keeps its old one.
         """
         settings = profile.participant
         if settings.spent is not None:
@@ -73,21 +73,21 @@ class SpentFile:
         return cls(_state_folder() / "fabric-fl" / "spent" / name, settings.private, named=False)
 
     def lost(self) -> frozenset[str]:
-        """Return the purposes of which the file knew once what was spent, and knows it no more."""
+        """Return the purposes whose spending was once recorded but is now missing from the file."""
         try:
-            begun = (self.private / _BEGUN).read_text(encoding="ascii").split()
+            begun = (self.private / _PURPOSES_FILE).read_text(encoding="ascii").split()
         except FileNotFoundError:
             return frozenset()
         return frozenset(begun) - self.read().keys()
 
     def read(self) -> dict[str, Spent]:
-        """Return what was spent, by purpose; nothing where there is no file.
+        """Return the spent amounts by purpose; an empty dictionary if there is no file.
 
         Raises:
             SpentError: It cannot be read.
         """
         try:
-            return _spent_in(json.loads(self.path.read_text(encoding="utf-8")))
+            return _parse_record(json.loads(self.path.read_text(encoding="utf-8")))
         except FileNotFoundError:
             return {}
         except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
@@ -97,7 +97,7 @@ class SpentFile:
             ) from error
 
     def keep(self, spent: dict[str, Spent]) -> None:
-        """Write what was spent, on the disk when this returns; no number ever falls.
+        """Record spent amounts durably. A recorded amount never decreases.
 
         Raises:
             SpentError: The file that participant.json names cannot be written.
@@ -106,7 +106,7 @@ class SpentFile:
             self.path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             with self._alone():
                 known = self.read()
-                kept = known | {purpose: _most(known.get(purpose), told) for purpose, told in spent.items()}
+                kept = known | {purpose: _elementwise_max(known.get(purpose), told) for purpose, told in spent.items()}
                 if kept != known:
                     record = {"schema": _SCHEMA, "spent": kept}
                     write_whole(self.path, json.dumps(record, sort_keys=True), mode=PRIVATE, durable=True)
@@ -120,8 +120,8 @@ class SpentFile:
         self._remember(kept)
 
     def _remember(self, purposes: Iterable[str]) -> None:
-        """Write into the private folder what the file knows."""
-        text, begun = "\n".join(sorted(purposes)), self.private / _BEGUN
+        """List the recorded purposes in the private folder, so that a loss of the file is noticed."""
+        text, begun = "\n".join(sorted(purposes)), self.private / _PURPOSES_FILE
         if text and not self._vanishes() and not (begun.exists() and begun.read_text(encoding="ascii") == text):
             make_folder(self.private)
             with writing(begun):
@@ -129,14 +129,14 @@ class SpentFile:
 
     @contextmanager
     def _alone(self) -> Iterator[None]:
-        """Keep the organisation's jobs for other tasks from writing meanwhile."""
+        """Hold the file's lock, so that the organisation's other jobs cannot write meanwhile."""
         with self.path.with_suffix(".lock").open("w") as lock:
             with suppress(OSError):  # a file system without locks
                 portability.lock(lock, wait=True)
             yield
 
     def _vanishes(self) -> bool:
-        """Return whether the file ends with a container, and the private folder does not."""
+        """Return whether the file would be lost with its container while the private folder survives."""
         return (
             not self.named
             and portability.is_containers_own(self.path)
@@ -145,13 +145,13 @@ class SpentFile:
 
 
 class Spending:
-    """An organisation's privacy budgets: on the ledger, and in its own file.
+    """Keep the spent privacy budgets on the ledger and in the organisation's local file in step.
 
     Args:
-        msp_id: The organisation.
-        ledger: In its name.
-        file: Its own; None where it keeps none.
-        tell: Is given sentences for people.
+        msp_id: The organisation's MSP ID.
+        ledger: The ledger client that signs as this organisation.
+        file: The local record; None if the organisation keeps none.
+        tell: Callback for messages to the user.
     """
 
     def __init__(
@@ -163,7 +163,7 @@ class Spending:
         self._tell = tell
 
     def unknown(self) -> tuple[Budget, ...]:
-        """Return the budgets of which only the ledger says what is spent, where it may have been restored since."""
+        """Return the budgets with spending that only the ledger records, because the local file is missing."""
         if self._file is None or self._file.path.exists():
             return ()
         budgets = self._ledger.budgets(self._msp_id)
@@ -171,10 +171,10 @@ class Spending:
         return tuple(budget for budget in budgets if budget.purpose in lost or any(budget.spent))
 
     def recall(self) -> None:
-        """Tell the ledger what it has forgotten; called before anything is spent.
+        """Report spending that a restored ledger has lost. Call it before spending more.
 
         Raises:
-            SpentError: The organisation's file is lost, and nobody has said what was spent.
+            SpentError: The local file is lost, and the user has not yet stated what was spent.
         """
         if self._file is None:
             return
@@ -189,12 +189,12 @@ class Spending:
         self._file.keep({budget.purpose: budget.spent for budget in budgets})
 
     def keep(self) -> None:
-        """Write down what the ledger has charged; called before the update leaves that was paid for."""
+        """Copy the ledger's spent amounts to the local file. Call it before the charged update is sent."""
         if self._file is not None:
             self._file.keep({budget.purpose: budget.spent for budget in self._ledger.budgets(self._msp_id)})
 
     def answer(self, budget: Budget, epsilon: float) -> Budget:
-        """Take a person's word for what was spent of a budget, where the ledger says less; return the budget."""
+        """Raise a budget's spent amount to the epsilon that the user states, if that is higher. Return the budget."""
         told = as_told(budget, epsilon)
         if told != budget.spent:
             budget = self._ledger.recall_spent(budget.purpose, told)
@@ -225,31 +225,31 @@ class Spending:
         )
 
 
-def _most(known: Spent | None, told: Spent) -> Spent:
+def _elementwise_max(known: Spent | None, told: Spent) -> Spent:
     return told if known is None else tuple(map(max, known, told))
 
 
-def _spent_in(record: Any) -> dict[str, Spent]:
+def _parse_record(record: Any) -> dict[str, Spent]:
     if record["schema"] != _SCHEMA:
         raise ValueError(f"version {record['schema']} is not known")
-    return {purpose: _by_order(spent) for purpose, spent in record["spent"].items()}
+    return {purpose: _parse_divergences(spent) for purpose, spent in record["spent"].items()}
 
 
-def _by_order(spent: Sequence[int]) -> Spent:
+def _parse_divergences(spent: Sequence[int]) -> Spent:
     if len(spent) != len(privacy_accountant.ORDERS) or not all(type(part) is int and part >= 0 for part in spent):
         raise ValueError("it holds other numbers")
     return tuple(spent)
 
 
 def _state_folder() -> Path:
-    """Return where programs keep what is to last, and is neither settings nor a document."""
+    """Return the user's folder for persistent application state."""
     if portability.is_posix():
         return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state")
     return Path(os.environ.get("LOCALAPPDATA") or Path.home())
 
 
 def _issuer(certificate: x509.Certificate) -> bytes:
-    """Return what tells the authority that has issued a certificate from all others, also from one of the same name."""
+    """Return bytes that identify a certificate's issuer, even among authorities with the same name."""
     name = certificate.issuer.public_bytes()
     with suppress(x509.ExtensionNotFound):
         key = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier

@@ -1,11 +1,11 @@
-"""The end of what a task's rounds leave behind, for an organisation that keeps it no longer than the task says.
+"""Retention: delete the blobs and journals of rounds that are past a task's horizon (`keep: horizon`).
 
-A task names its horizon: for so many models everybody keeps the updates, and what each of them started from. Then an
-organisation may delete them from its own store, and the journals of their rounds with them. It keeps the initial model,
-the newest, the best, and whatever any task on the ledger still needs.
+The horizon is the number of recent models for which all organisations keep the updates and base models. An organisation
+may delete older ones from its own store, together with the journals of their rounds. It keeps the initial, the newest
+and the best model, and every blob that another task on the ledger still needs.
 
-The ledger is the list of what is deleted. How far this has come stands in the private folder, so that a process that
-was killed goes on; where that file is lost, every round is looked at once more.
+The ledger supplies the digests to delete. Progress is stored in the private folder, so that a killed process resumes.
+If that file is lost, every round is examined again.
 """
 
 from __future__ import annotations
@@ -29,27 +29,27 @@ from fl_chaincode.records import RUNNING, Head, Reveal, Settlement, Task
 
 logger = logging.getLogger(__name__)
 
-_AT_ONCE = 50
-"""How many rounds to clear at once in a task that has run for long, so that others do not wait longer."""
+_MAX_ROUNDS_PER_STEP = 50
+"""The most rounds to delete in one step, so that a large backlog does not delay the other organisations."""
 _TOGETHER = 8
-"""How many rounds of a small model to delete together: to ask what other tasks need costs more than their room."""
-_ROOM = 1 << 26
-"""How many bytes these may take."""
-_REMEMBERED = 10_000
-"""How many updates' digests to remember until they are past the horizon; the ledger is asked for more."""
+"""Rounds of a small model to delete per batch: checking what other tasks need costs more than the space saves."""
+_BATCH_BYTES = 1 << 26
+"""The most bytes that the rounds waiting for a batch may occupy."""
+_MAX_CACHED_DIGESTS = 10_000
+"""The most update digests to cache until they are past the horizon; further ones are read from the ledger."""
 _DAY_S = 86_400.0
 
 
 @dataclass
 class ExpiredRounds:
-    """What has passed a task's horizon.
+    """The progress of deleting the rounds that are past a task's horizon.
 
     Attributes:
-        rounds: So many rounds were looked at.
-        left: Digests of what they have left in the store: something needs it, or it could not be deleted.
-        unsettled: Digests of their models of which no loss is known yet, by the round's number.
-        best: Digest of the best of their models; empty while no loss is known.
-        loss: Its loss, in millionths.
+        rounds: The number of rounds examined so far.
+        left: Digests of their blobs that remain in the store, because they are needed or could not be deleted.
+        unsettled: Digests of their models whose loss is not yet known, by round number.
+        best: Digest of their best model; empty while no loss is known.
+        loss: The best model's loss, in millionths.
     """
 
     rounds: int = 0
@@ -60,33 +60,33 @@ class ExpiredRounds:
 
 
 class Horizon:
-    """Delete what has passed a task's horizon from the own store and from the private folder.
+    """Delete rounds that are past a task's horizon from the organisation's store and private folder.
 
     Args:
-        participation: The organisation's means.
-        publisher: Has what it published on the disk before anything is deleted.
+        participation: The job's context.
+        publisher: The model publisher, which is synced to disk before anything is deleted.
     """
 
     def __init__(self, participation: JobContext, publisher: ModelPublisher) -> None:
         self._part = participation
         self._publisher = publisher
         self._passed: ExpiredRounds | None = None
-        self._done: tuple[int, int] | None = None  # how many models and unsettled rounds there were then
-        self._reveals: dict[int, Mapping[str, Revealed]] = {}  # of rounds in which everybody has opened its update
+        self._done: tuple[int, int] | None = None  # numbers of models and unsettled rounds at the last deletion
+        self._reveals: dict[int, Mapping[str, Revealed]] = {}  # of rounds in which all updates were revealed
         self._others: dict[str, CommittedModels] = {}
-        self._ended: dict[str, frozenset[str]] = {}  # what tasks need that have ended
+        self._ended: dict[str, frozenset[str]] = {}  # digests that ended tasks still need, by task
         self._warned = -math.inf
 
     def act(self, status: TaskStatus, *, waits: bool = True, completely: bool = False) -> None:
-        """Delete what commits have moved past the horizon; where that is much, only a part unless `completely`.
+        """Delete the rounds that recent commits have moved past the horizon.
 
-        What a store refuses to delete is named in the log once a day. It is tried again the next time, as is what a
-        store did not answer to.
+        A deletion that the store rejects is logged once a day. It is retried at the next call, as is a deletion that
+        could not reach the store.
 
         Args:
-            status: The task's.
-            waits: Whether this organisation waits for others; if not, this is put off as long as little has gathered.
-            completely: Whether all of it is deleted now.
+            status: The task's current status.
+            waits: Whether the job is idle. A busy job lets twice as many rounds accumulate first.
+            completely: Whether to delete the whole backlog now, instead of a limited number of rounds.
         """
         self._remember(status)
         moment = (status.head.j, len(status.head.unsettled))
@@ -120,15 +120,15 @@ class Horizon:
         self._reveals = {number: reveals for number, reveals in self._reveals.items() if number > passed.rounds}
 
     def _remember(self, status: TaskStatus) -> None:
-        """Remember what a round's updates are, once everybody who has submitted one has opened it."""
+        """Cache the digests of a round's updates once all submitted updates are revealed."""
         opened = status.sealed and status.reveals.keys() >= set(status.submitted)
-        if opened and len(self._reveals) * len(status.reveals) < _REMEMBERED:
+        if opened and len(self._reveals) * len(status.reveals) < _MAX_CACHED_DIGESTS:
             self._reveals[status.round.number] = status.reveals
 
     def _together(self, status: TaskStatus) -> int:
-        """Return how many rounds are deleted together: one of a large model."""
+        """Return the number of rounds to delete per batch; 1 for a large model."""
         files = len(status.round.selected) + 3  # the state is twice as large as the model
-        return max(1, min(_TOGETHER, _ROOM // (files * self._part.task.model.size)))
+        return max(1, min(_TOGETHER, _BATCH_BYTES // (files * self._part.task.model.size)))
 
     def _load(self, status: TaskStatus) -> ExpiredRounds:
         if self._passed is None:
@@ -138,7 +138,7 @@ class Horizon:
         return self._passed
 
     def _advance(self, status: TaskStatus, passed: ExpiredRounds) -> bool:
-        """Go on with the rounds that have passed the horizon, some at a time; return whether there are more."""
+        """Delete the next rounds that are past the horizon; return whether more remain."""
         part, newest = self._part, status.head.j
         needed = self._needed(status)
         for number in sorted(set(map(int, passed.unsettled)) - set(status.head.unsettled)):
@@ -149,7 +149,7 @@ class Horizon:
         for number in range(first, status.round.number):
             if j > newest - part.task.horizon_rounds:
                 break
-            if number == first + _AT_ONCE:
+            if number == first + _MAX_ROUNDS_PER_STEP:
                 return True
             model = part.models.record(j)
             committed = model.round == number  # otherwise the round was aborted, and a later one made this model
@@ -177,11 +177,11 @@ class Horizon:
             if reveal is not None and (participant in included or self._is_ours(reveal)):
                 yield reveal.digest
             elif reveal is None and participant == part.msp_id:
-                entry = part.journal.update(number)  # published, and then not opened any more
+                entry = part.journal.update(number)  # stored, but never revealed on the ledger
                 yield from () if entry is None else (entry.digest,)
 
     def _is_ours(self, reveal: Reveal | Revealed) -> bool:
-        """Return whether a blob belongs to this task: what did not count can have the digest of anything at all."""
+        """Return whether a blob belongs to this task: an update that was not included can name any digest."""
         path = self._part.reader.held(reveal.digest, reveal.size)
         if path is None:
             return False
@@ -204,7 +204,7 @@ class Horizon:
             passed.best, passed.loss = digest, loss * 1e6
 
     def _sweep(self, needed: frozenset[str], passed: ExpiredRounds) -> None:
-        """Delete what nothing needs any more."""
+        """Delete the expired blobs that are no longer needed."""
         for digest in tuple(passed.left):
             if digest not in (passed.best, *passed.unsettled.values()) and digest not in needed:
                 self._part.store.delete(digest)

@@ -1,4 +1,4 @@
-"""Wait while the ledger or a blob store is unavailable, so that an outage of an hour costs a job only that hour."""
+"""Retry a job's steps while the ledger or a blob store is unavailable, so that an outage only delays the job."""
 
 from __future__ import annotations
 
@@ -15,26 +15,26 @@ from hlf.gateway.retry import is_doubtful, is_outage
 
 _Result = TypeVar("_Result")
 _LOOK_S = 1.0
-_LONGEST_S = 86_400.0
+_MAX_OUTAGE_S = 86_400.0
 """How long to wait for a store that does not answer, or for a peer whose error is not known to be temporary."""
 
 
 class Outage:
-    """Wait for stores, for a limited time.
+    """The retry policy for unavailable blob stores and missing blobs, with a time limit for each.
 
     Args:
-        patience_s: For how long a blob may be missing while every store answers.
-        tell: Is given a sentence whenever the reason changes.
+        patience_s: Seconds for which a blob may be missing while every store responds.
+        tell: Callback that receives a message whenever the reason for waiting changes.
     """
 
     def __init__(self, patience_s: float, tell: Callable[[str], None]) -> None:
         self._missing = PhaseTimer(patience_s)
-        self._away = PhaseTimer(max(patience_s, _LONGEST_S))
+        self._away = PhaseTimer(max(patience_s, _MAX_OUTAGE_S))
         self._tell = tell
         self._told = ""
 
     def raise_unless_transient(self, error: BlobStoreError) -> None:
-        """Wait once more, or raise the error again when it has lasted too long."""
+        """Return if the caller should retry; raise the error if the outage has exceeded its time limit."""
         answers = isinstance(error, BlobUnavailableError) and not error.away
         if (self._missing if answers else self._away).over():
             raise error
@@ -43,7 +43,7 @@ class Outage:
             self._tell(f"waits for a blob store: {error.message}. {error.remedy}")
 
     def call_with_retry(self, call: Callable[[], _Result], stop: threading.Event | None) -> _Result:
-        """Return what a call returns once the stores are there; an error is raised when the job is to stop."""
+        """Return the result of a call, which is retried until the stores are back, time is up or `stop` is set."""
         while True:
             try:
                 return call()
@@ -54,27 +54,27 @@ class Outage:
             time.sleep(_LOOK_S)
 
     def end(self) -> None:
-        """Forget it: what was asked for was done."""
+        """Reset the time limits after a successful step."""
         self._missing.forget()
         self._away.forget()
         self._told = ""
 
 
 class LedgerOutage:
-    """Wait for the ledger, and report once that it is unavailable and once that it is back.
+    """The retry policy for an unavailable ledger. It reports the start and the end of an outage once each.
 
     A transaction may have been committed although its call failed. So use this only for work that reads the ledger
     again before it writes, as every step of a job does.
 
     Args:
-        ledger: The contract. If it has never answered, the settings may be wrong, and nothing is waited for.
-        tell: Receives each sentence.
+        ledger: The ledger client. If it has never had a response, the settings may be wrong, so nothing is retried.
+        tell: Callback for messages to the user.
     """
 
     def __init__(self, ledger: FLLedger, tell: Callable[[str], None]) -> None:
         self._ledger = ledger
         self._tell = tell
-        self._unexplained = PhaseTimer(_LONGEST_S)
+        self._unexplained = PhaseTimer(_MAX_OUTAGE_S)
         self._is_waiting = False
 
     def raise_unless_transient(self, error: GatewayError) -> None:

@@ -1,4 +1,4 @@
-"""The loop of a job: read where a task stands, let each role act, wait for the next event."""
+"""The main loop of a job: read the task's status, let each role act, and wait for the next event."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _REFUSALS = 5  # the same refusal so often in a row is not a race that reading a
 
 
 class Job:
-    """One organisation's part in one task, as trainer, validator and settler.
+    """One organisation's run of one task, as trainer, validator and settler.
 
     Raises:
         FabricFLError: The organisation cannot, or must not, take part.

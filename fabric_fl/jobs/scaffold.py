@@ -44,10 +44,10 @@ class _State:
 
     Attributes:
         number: The number of that model.
-        correction: The h with which it trained.
-        update: The s that it sent.
-        length: Its own steps times the learning rate; 0 once `correction` includes this round.
-        weight: The weight per unit of which `correction` is kept; 0 before the first.
+        correction: The correction h that was used in training.
+        update: The update s that was sent.
+        length: The organisation's steps times the learning rate; 0 once `correction` includes this round.
+        weight: The weight to which `correction` is normalised; 0 before the first round.
     """
 
     number: int
@@ -58,7 +58,7 @@ class _State:
 
 
 class Scaffold:
-    """An organisation's correction in one task.
+    """An organisation's SCAFFOLD correction (its control variate minus the global one) in one task.
 
     A task without `training.v` keeps the first rule: s is the update before clipping, and K the own number of steps.
     """
@@ -86,9 +86,9 @@ class Scaffold:
 
         Args:
             j: The number of the model.
-            result: What training gave.
-            sent: The integers that enter the sum in its place.
-            unit: The change of a weight for which a 1 in `sent` stands.
+            result: The result of training.
+            sent: The quantised update as it enters the sum.
+            unit: The change of a model weight that a 1 in `sent` represents.
         """
         assert self._started is not None
         update = result.delta.arrays() if self._is_first_rule else [np.multiply(q, unit) for q in sent.arrays()]

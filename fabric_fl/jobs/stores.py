@@ -1,4 +1,4 @@
-"""The blob stores that an organisation's participant.json names."""
+"""Open the blob stores that an organisation's participant.json names, and reload them when the file changes."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from fabric_fl.blobs.drivers import require_driver
 from hlf.mspdir import make_private
 from hlf.profile import ParticipantFile, ProfileError
 
-_COPIES = ".blobs"
-"""In the private folder, for what lies behind a URL; no task has such an id."""
+_CACHE_FOLDER = ".blobs"
+"""The cache of remote blobs, in the private folder. No task can have this name as its ID."""
 
 _log = logging.getLogger(__name__)
 
@@ -21,11 +21,11 @@ _log = logging.getLogger(__name__)
 class NamedStores(Mapping[str, BlobStore]):
     """The other organisations' stores by MSP id, as participant.json names them now.
 
-    The channel's members change while jobs run. So the file is read again whenever it has changed: whoever is added to
-    its `stores`, or moves there, is read from then on.
+    The channel's members change while jobs run. So the file is reloaded whenever it changes, and a new or changed entry
+    in `stores` takes effect at once.
 
     Args:
-        settings: What the file said when the job began.
+        settings: The contents of participant.json when the job started.
 
     Raises:
         As `other_stores`.
@@ -33,7 +33,7 @@ class NamedStores(Mapping[str, BlobStore]):
 
     def __init__(self, settings: ParticipantFile) -> None:
         self._settings = settings
-        self._seen = _state(settings.file)
+        self._seen = _file_signature(settings.file)
         self._stores = other_stores(settings)
         self._lock = threading.Lock()
 
@@ -48,7 +48,7 @@ class NamedStores(Mapping[str, BlobStore]):
 
     def _now(self) -> Mapping[str, BlobStore]:
         with self._lock:
-            state = _state(self._settings.file)
+            state = _file_signature(self._settings.file)
             if self._settings.file is not None and state != self._seen:
                 self._seen = state
                 self._read(self._settings.file)
@@ -58,7 +58,7 @@ class NamedStores(Mapping[str, BlobStore]):
         before = self._settings
         try:
             now = ParticipantFile.load(file)
-        except ProfileError as error:  # somebody is still writing it
+        except ProfileError as error:  # the file may be half written
             _log.warning("the list of stores is unchanged: %s", error.message)
             return
         kept = {
@@ -77,7 +77,7 @@ def own_store(settings: ParticipantFile) -> BlobStore:
     """Return the store in which the organisation publishes.
 
     Raises:
-        StoreDriverError: The package that speaks to it is not installed.
+        StoreDriverError: The store's driver package is not installed.
     """
     store = store_of(settings, settings.msp_id)
     if "://" in settings.store:
@@ -89,18 +89,18 @@ def store_of(settings: ParticipantFile, msp_id: str) -> BlobStore:
     """Return the store of one organisation that the file names.
 
     Raises:
-        StoreDriverError: The package that speaks to it is not installed.
+        StoreDriverError: The store's driver package is not installed.
     """
     require_driver(settings.place_of(msp_id))
     return _store(settings, msp_id)
 
 
 def other_stores(settings: ParticipantFile, known: Mapping[str, BlobStore] | None = None) -> dict[str, BlobStore]:
-    """Return the stores of the other organisations, by MSP id; say of which the package is not installed.
+    """Return the other organisations' stores by MSP ID, and warn about those whose driver is not installed.
 
     Args:
-        settings: Names them.
-        known: Those of them that are open already.
+        settings: The contents of participant.json.
+        known: Stores that are already open, which are reused.
     """
     stores = dict(known or {})
     for msp_id, url in settings.others.items():
@@ -118,11 +118,11 @@ def _store(settings: ParticipantFile, msp_id: str) -> BlobStore:
     url = settings.place_of(msp_id)
     if "://" not in url:
         return BlobStore(url)
-    return BlobStore(url, scratch=settings.private / _COPIES, **settings.store_options.get(msp_id, {}))
+    return BlobStore(url, scratch=settings.private / _CACHE_FOLDER, **settings.store_options.get(msp_id, {}))
 
 
-def _state(file: Path | None) -> tuple[int, ...]:
-    """Return what is another value once a file has been written again."""
+def _file_signature(file: Path | None) -> tuple[int, ...]:
+    """Return a file's modification time, size and inode, which change when it is rewritten."""
     try:
         status = None if file is None else file.stat()
     except OSError:

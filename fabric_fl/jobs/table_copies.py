@@ -1,4 +1,4 @@
-"""Copies of tables that an organisation keeps while a study runs: they go when it has ended."""
+"""Delete the table copies that are kept for running analyses, and erase single patients from them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fl_chaincode.records import RUNNING, Head
 
 
 def forget_ended_copies(ledger: FLLedger, private: Path) -> None:
-    """Delete the tables of studies that the ledger does not call running, but for the newest one."""
+    """Delete the table copies of analyses that are no longer running, except the newest copy."""
     DifferencingGuard(private).forget_copies(partial(_is_running, ledger))
 
 
@@ -20,7 +20,7 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...
     """Erase a patient from what is kept of earlier analyses; return the tasks that included the patient.
 
     Args:
-        ledger: Says which tasks run.
+        ledger: The ledger client, used to find out which tasks are running.
         private: The organisation's private folder.
         name: The patient's name or number in the tables' column `group`.
 

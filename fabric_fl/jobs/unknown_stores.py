@@ -1,4 +1,4 @@
-"""Trainers whose blob store nobody has named here, because they have joined the channel since."""
+"""Report trainers whose blob store is missing from participant.json, usually because they joined the channel later."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ from fabric_fl.blobs import StoreUnknownError
 from fabric_fl.ledger.display_names import all_of
 
 _PATIENCE_S = 60.0
-"""Another validator that knows the store has the update in its own by then, unless nobody knows it."""
-_AWAY_S = 3.0
-"""Longer than between two looks at a round: what was done meanwhile is no waiting."""
+"""Seconds after which a validator that knows the store would have copied the update to its own store."""
+_MAX_POLL_GAP_S = 3.0
+"""A longer gap between two polls means that the job was busy, and does not count as waiting."""
 
 
 class Newcomers:
-    """Say at once whose store is not known, and end a job that gets their update from nobody else either.
+    """Warn about trainers with an unknown store, and fail the job if no other store supplies their update in time.
 
     Args:
-        tell: Is given a sentence for each model that waits.
-        clock: Tells seconds.
+        tell: Callback that receives a warning for each model that is held up.
+        clock: Monotonic clock, in seconds.
     """
 
     def __init__(self, tell: Callable[[str], None], clock: Callable[[], float] = time.monotonic) -> None:
@@ -31,11 +31,11 @@ class Newcomers:
         self._looked = clock()
 
     def look(self, lacking: Sequence[str], model: int) -> None:
-        """Take note of whose updates are missing for a model.
+        """Record which trainers' updates are missing for a model, and warn if that has changed.
 
         Args:
-            lacking: Trainers of whom no store is known, and whose update no known store has.
-            model: Which model they are for. Runs that are repeated for one model are one waiting.
+            lacking: Trainers with an unknown store, whose update no known store has.
+            model: The model's number. Repeated rounds for one model share one timeout.
 
         Raises:
             StoreUnknownError: This has lasted for a minute.
@@ -43,7 +43,7 @@ class Newcomers:
         now = self._clock()
         if model != self._model:
             self._model, self._told, self._waited = model, (), 0.0
-        elif lacking and now - self._looked < _AWAY_S:
+        elif lacking and now - self._looked < _MAX_POLL_GAP_S:
             self._waited += now - self._looked
         self._looked = now
         if not lacking:

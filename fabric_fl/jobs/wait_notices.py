@@ -1,4 +1,4 @@
-"""Whom a running job waits for, and whose work could not be used, told to the people who have started it."""
+"""Notices to a job's user about which organisations the task waits for, and whose updates were rejected."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from fabric_fl.ledger.waiting import NewPatients, Standstill, Stopped, Wait, sto
 from fabric_fl.tasks.taskgroup import name_of
 
 Listener = Callable[[str], None]
-"""Is given a sentence such as "heart waits for Hospital 2 (Org2MSP) to join"."""
+"""A callback that receives a sentence such as "heart waits for Hospital 2 (Org2MSP) to join"."""
 
 _SOON_S = 5.0
-"""Within a round everybody waits for others all the time: only what lasts so long is worth a line."""
+"""Seconds before a wait is reported. Short waits are normal within a round."""
 _CHECK_S = 30.0
 """Seconds between two checks whether the task needs an organisation that has left."""
 
 
 class Waiting(str):
-    """A sentence that only says for whom a task waits, so that a listener can tell it from a warning."""
+    """A notice that only says for whom a task waits. Its type lets a listener distinguish it from a warning."""
 
     __slots__ = ()
 
@@ -31,9 +31,9 @@ class Announcer:
     """Say for whom a task waits, whenever that changes, and whose updates were refused.
 
     Args:
-        ledger: Where organisations have their names.
-        msp_id: The own organisation, which knows of itself.
-        tell: Is given each sentence.
+        ledger: The ledger client, which also supplies the organisations' names.
+        msp_id: This organisation's MSP ID, which is omitted from the notices.
+        tell: Callback that receives each notice.
     """
 
     def __init__(self, ledger: FLLedger, msp_id: str, tell: Listener) -> None:
@@ -49,11 +49,11 @@ class Announcer:
         self._refusals: set[Refusal] = set()
 
     def look(self, status: TaskStatus, refused: Iterable[Refusal] = (), unpublished: tuple[str, ...] = ()) -> None:
-        """Tell whom the task waits for, if that is new: at once who has not joined, others after some seconds.
+        """Report a change in whom the task waits for: at once if they have not joined, otherwise after a delay.
 
         Args:
-            status: The task's.
-            refused: What this organisation has found in a round that gives no model because of it.
+            status: The task's current status.
+            refused: The updates that this validator rejected in a round with too few valid ones for a model.
             unpublished: Trainers whose files this organisation waits for, which the ledger does not show.
         """
         number = status.round.number
@@ -73,10 +73,10 @@ class Announcer:
         lasts = any(wait.what == "join" for wait in now) or time.monotonic() - self._since >= _SOON_S
         if now and lasts and not self._told:
             self._told = True
-            told = joined(" and ", map(str, now))
+            notice = joined(" and ", map(str, now))
             if any(isinstance(wait, NewPatients) and self._msp_id in wait.organisations for wait in now):
-                told += ". When your table has new ones, stop this program and start it again"
-            self._tell(Waiting(with_names(f"{name_of(status.task)} " + told, self._ledger)))
+                notice += ". When your table has new ones, stop this program and start it again"
+            self._tell(Waiting(with_names(f"{name_of(status.task)} " + notice, self._ledger)))
 
     def _has_stopped(self, status: TaskStatus) -> bool:
         """Return whether the task can never continue, and report it once. The ledger is asked only now and then."""
@@ -103,7 +103,7 @@ class Announcer:
 
 
 def awaits_creation(task: str, sponsor: str, ledger: FLLedger) -> str:
-    """Return who is to create a task after its data was counted."""
+    """Return the notice that the initial counts are complete and the creator has yet to create the task."""
     return Waiting(
         with_names(f"the initial counts are complete; {task} waits for " + called(sponsor) + " to create it", ledger)
     )

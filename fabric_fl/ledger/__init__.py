@@ -1,4 +1,4 @@
-"""The contract `fl` as Python functions, and the records that they answer with."""
+"""The Python client of the `fl` chaincode, and the ledger records that it returns."""
 
 from typing import TYPE_CHECKING
 

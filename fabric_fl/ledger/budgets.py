@@ -1,4 +1,4 @@
-"""What is spent of a privacy budget, as people read and write it."""
+"""Convert a spent privacy budget between Rényi divergences and the epsilon that users read and enter."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ def spent_of(budget: Budget) -> str:
 
 
 def as_told(budget: Budget, epsilon: float) -> tuple[int, ...]:
-    """Return what is spent of a budget if somebody names its epsilon: as one long training over all records has it.
+    """Convert a stated epsilon to spent divergences, as if it came from the Gaussian mechanism without subsampling.
 
-    It is never less than the ledger says.
+    The result is never less than what the ledger has recorded.
     """
     wanted = round(epsilon * 10**6)
     if wanted <= -(-budget.used // 10_000) * 10_000:
@@ -23,10 +23,10 @@ def as_told(budget: Budget, epsilon: float) -> tuple[int, ...]:
     low, high = 0, privacy_accountant.UNIT * 100
     while high - low > 1:
         middle = (low + high) // 2
-        enough = privacy_accountant.used(budget.delta, _evenly(middle)) >= wanted
+        enough = privacy_accountant.used(budget.delta, _gaussian_divergences(middle)) >= wanted
         low, high = (low, middle) if enough else (middle, high)
-    return tuple(map(max, budget.spent, _evenly(high)))
+    return tuple(map(max, budget.spent, _gaussian_divergences(high)))
 
 
-def _evenly(divergence: int) -> tuple[int, ...]:
+def _gaussian_divergences(divergence: int) -> tuple[int, ...]:
     return tuple(order * divergence for order in privacy_accountant.ORDERS)

@@ -1,4 +1,4 @@
-"""Which unspent entries pay for something, while others of the same organisation pay, too."""
+"""Coin selection: choose the unspent token entries for a payment, and retry if a concurrent payment spends one."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 class Purse(Protocol):
-    """What knows an organisation's unspent entries."""
+    """A source of an organisation's unspent token entries."""
 
     def entries(self, msp_id: str) -> tuple[Entry, ...]: ...
 
@@ -21,7 +21,7 @@ class Purse(Protocol):
 def entries_covering(entries: Iterable[Entry], amount: int) -> tuple[str, ...]:
     """Return ids of entries that together hold `amount`, the largest first so that they are few.
 
-    Where all of them hold less, all are returned: the ledger says what is missing.
+    If the entries hold too little, all are returned, and the contract reports the shortfall.
     """
     chosen: list[str] = []
     left = amount
@@ -36,19 +36,19 @@ def entries_covering(entries: Iterable[Entry], amount: int) -> tuple[str, ...]:
 def pay_from(
     purse: Purse, owner: str, amount: int, pay: Callable[[tuple[str, ...]], T], *, patience: float = PATIENCE
 ) -> T:
-    """Return what `pay` returns for entries of the owner that cover an amount.
+    """Call `pay` with token entries that cover an amount, and return its result.
 
-    Another payment can take one of them first. Then nothing was written, and others are chosen.
+    If a concurrent payment spends one of the entries first, nothing is written, and other entries are chosen.
 
     Args:
-        purse: Where the entries are read.
-        owner: Whose entries pay.
-        amount: What they have to cover; for 0 none are read.
-        pay: Makes the transaction from ids of entries.
-        patience: Seconds for which other payments may come first.
+        purse: The source of the unspent entries.
+        owner: The MSP ID of the entries' owner.
+        amount: The number of tokens to cover. For 0, no entries are read.
+        pay: Function that submits the transaction with the given entry IDs.
+        patience: Seconds for which to retry after conflicts.
 
     Raises:
-        LedgerRefused: The contract refuses for another reason, or other payments came first all the time.
+        LedgerRefused: The contract rejects the payment for another reason, or the conflicts outlast `patience`.
     """
     backoff = Backoff(patience)
     while True:

@@ -1,4 +1,4 @@
-"""Who made a transaction: the certificate under whose signature it was ordered, from the transaction itself."""
+"""Verify who signed a transaction, and what it called, from the transaction's envelope on the peer."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from hlf.identity import Identity, InvalidIdentity
 
 @dataclass(frozen=True)
 class Creator:
-    """Who signed a transaction.
+    """The identity that signed a transaction.
 
     Attributes:
-        subject: Of the certificate, as RFC 4514 writes it.
-        certificate: PEM.
+        subject: The certificate's subject, in the form of RFC 4514.
+        certificate: The certificate, in PEM format.
     """
 
     msp_id: str
@@ -29,7 +29,7 @@ class Creator:
 
 @dataclass(frozen=True)
 class SignedCall:
-    """What an organisation signed. Its endorsers may have written something else.
+    """The call that an organisation signed. Dishonest endorsers may have written something different.
 
     Attributes:
         arguments: The function and its arguments.
@@ -40,20 +40,22 @@ class SignedCall:
 
 
 def creator(network: Network, transaction: str) -> Creator:
-    """Return who made a transaction. Its id is a hash over the creator, and the signature is checked.
+    """Return a transaction's signer, after verifying its signature and that its ID is derived from that signer.
 
-    That an organisation's root vouches for the certificate is not checked here: the peers did when they validated the
-    block, and `audit verify` does so without them.
+    The certificate chain is not verified here. The peers did that when they validated the block, and `audit verify`
+    does it independently of them.
 
     Args:
         network: The channel, whose peer is asked.
-        transaction: The id.
+        transaction: The transaction's ID.
 
     Raises:
         EvaluateError: The peer does not answer, or knows no such transaction.
-        FabricFLError: What it answers is not this transaction (FL-LEDGER-CREATOR).
+        FabricFLError: The peer's response is not this transaction (FL-LEDGER-CREATOR).
     """
-    _, identity = _signed(network.contract("qscc").evaluate_locally(*_question(network.name, transaction)), transaction)
+    _, identity = _verified_envelope(
+        network.contract("qscc").evaluate_locally(*_qscc_query(network.name, transaction)), transaction
+    )
     return Creator(identity.msp_id, identity.certificate.subject.rfc4514_string(), identity.certificate_pem.decode())
 
 
@@ -63,34 +65,34 @@ def signed_call(
     """Return who signed a valid transaction, and what it called.
 
     Args:
-        ask: Has a peer execute a function of `qscc`.
+        ask: Function that evaluates a `qscc` query on a peer.
         channel: The channel's name.
-        transaction: The id.
-        vouch: Refuses a certificate for which no root of its organisation vouches, as `ChannelRoots.require` does: the
-            peer that is asked could show one that it has made itself. Without it every certificate is refused.
+        transaction: The transaction's ID.
+        vouch: Function that rejects a certificate not issued under its organisation's roots, such as
+            `ChannelRoots.require`. The peer could otherwise forge one, so without it every certificate is rejected.
 
     Raises:
         As `creator`.
     """
-    envelope, identity = _signed(ask(*_question(channel, transaction)), transaction)
+    envelope, identity = _verified_envelope(ask(*_qscc_query(channel, transaction)), transaction)
     if vouch is None:
-        raise _another(transaction, f"only this peer vouches for the certificate of {identity.msp_id}")
+        raise _mismatch_error(transaction, f"only this peer vouches for the certificate of {identity.msp_id}")
     try:
         vouch(identity)
     except InvalidIdentity as error:
-        raise _another(transaction, f"no root of {identity.msp_id} vouches for its certificate") from error
+        raise _mismatch_error(transaction, f"no root of {identity.msp_id} vouches for its certificate") from error
     try:
         called = protoutil.unpack_transaction(envelope.payload.data).spec.input.args
         return SignedCall(identity.msp_id, tuple(argument.decode() for argument in called))
     except (protoutil.MalformedMessage, UnicodeDecodeError) as error:
-        raise _another(transaction, str(error)) from error
+        raise _mismatch_error(transaction, str(error)) from error
 
 
-def _question(channel: str, transaction: str) -> tuple[str, str, str]:
+def _qscc_query(channel: str, transaction: str) -> tuple[str, str, str]:
     return "GetTransactionByID", channel, transaction
 
 
-def _signed(answer: bytes, transaction: str) -> tuple[protoutil.UnpackedEnvelope, Identity]:
+def _verified_envelope(answer: bytes, transaction: str) -> tuple[protoutil.UnpackedEnvelope, Identity]:
     try:
         processed = protoutil.unmarshal(transaction_pb2.ProcessedTransaction, answer)
         envelope = protoutil.unpack_envelope(processed.transactionEnvelope)
@@ -98,17 +100,17 @@ def _signed(answer: bytes, transaction: str) -> tuple[protoutil.UnpackedEnvelope
         identity = Identity.deserialize(header.creator)
         signed = identity.verify(envelope.envelope.payload, envelope.envelope.signature)
     except (protoutil.MalformedMessage, InvalidIdentity) as error:
-        raise _another(transaction, str(error)) from error
+        raise _mismatch_error(transaction, str(error)) from error
     if protoutil.compute_tx_id(header.nonce, header.creator) != transaction:
-        raise _another(transaction, "nonce and creator give another id")
+        raise _mismatch_error(transaction, "nonce and creator give another id")
     if not signed:
-        raise _another(transaction, "its signature is not its creator's")
+        raise _mismatch_error(transaction, "its signature is not its creator's")
     if processed.validationCode != transaction_pb2.VALID:
-        raise _another(transaction, "it is invalid")
+        raise _mismatch_error(transaction, "it is invalid")
     return envelope, identity
 
 
-def _another(transaction: str, why: str) -> FabricFLError:
+def _mismatch_error(transaction: str, why: str) -> FabricFLError:
     return FabricFLError(
         f"what the peer answers is not transaction {transaction[:16]}…: {why}",
         code="FL-LEDGER-CREATOR",

@@ -1,9 +1,9 @@
-"""Whose update several masked tasks show together: a sum of four less a sum of three is the fourth one's part.
+"""Detect differencing attacks on secure aggregation: updates that follow from the sums of several masked tasks.
 
-Each masked task shows the sums of its groups, in which each member weighs as many examples as it joined with. Where
-the same members take part with the same data, sums of several tasks can be added and subtracted, until the update of a
-single member is left, or that of two, of which each then reads the other's. So whoever creates or joins a masked task
-first asks whom it would show. Which tasks can be put together at all, `masked_weights.py` says.
+If one task sums the updates of A, B, C and D, and another those of A, B and C on the same data, the difference is D's
+update. In general, each masked task reveals the weighted sum of each of its groups. A linear combination of such sums
+may leave one member's update, or those of two members, each of which can then read the other's. So this check runs
+before an organisation creates or joins a masked task. `masked_weights.py` decides which tasks can be combined.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from fabric_fl.ledger.display_names import called, listed
 from fl_chaincode.records import CANCELLED, MASKING, Declaration, Head, Task
 
 Weights = Mapping[tuple[str, str], int]
-"""How much members weigh, by task and member. Who has not joined yet will weigh what it weighs elsewhere."""
+"""Members' weights by (task, member). A member that has not joined yet is assumed to have its usual weight."""
 _Group = tuple[tuple[str, int], ...]
-"""Whose updates a sum holds, and how many times."""
+"""The terms of one sum, as (member, weight)."""
 _THREE = 3
 _MERSENNE = (521, 1279, 4423, 11213, 44497, 110503, 216091)  # 2^n - 1 is a prime
 
@@ -32,10 +32,10 @@ class ExposedUpdate:
     """A member whose update follows from the sums of several tasks.
 
     Attributes:
-        member: Whose update it is.
-        to: The one member who can work it out, because its own update is all that is missing; None for everybody.
-        tasks: Whose sums it follows from, the task that was asked about first.
-        nearly: Whether only something like it follows, because these tasks train from different models.
+        member: The member whose update is exposed.
+        to: The only member that can compute it, by subtracting its own update; None if anyone can.
+        tasks: The IDs of the tasks whose sums expose it, starting with the task being checked.
+        nearly: Whether only an approximation follows, because these tasks train from different models.
     """
 
     member: str
@@ -50,7 +50,7 @@ class ExposedUpdate:
 
 
 class ShownError(FabricFLError):
-    """A masked task would show somebody's update together with other tasks."""
+    """A masked task, combined with other tasks, would expose a member's update."""
 
     code = "FL-MASK-SHOWN"
 
@@ -67,7 +67,7 @@ def masked_tasks(ledger: FLLedger) -> list[Task]:
 
 
 def same_data(ledger: FLLedger) -> Mapping[str, str]:
-    """Return for each purpose the first one for which somebody has declared the same data."""
+    """Map each purpose to one representative of the purposes for which a member has declared the same data."""
     first: dict[str, str] = {}
     known: dict[tuple[str, str], str] = {}
 
@@ -85,17 +85,17 @@ def same_data(ledger: FLLedger) -> Mapping[str, str]:
 def shown_beside(
     task: Task, others: Iterable[Task], same: Mapping[str, str] | None = None, weights: Weights | None = None
 ) -> tuple[ExposedUpdate, ...]:
-    """Return whose updates a masked task shows together with others, by member; nobody's where its updates are plain.
+    """Return the updates that a masked task exposes in combination with others, sorted by member.
 
-    Tasks that name different purposes are not put together, unless somebody has declared the same data for both.
+    Tasks with different purposes are not combined, unless a member has declared the same data for both.
 
     Args:
-        task: The one that is asked about.
-        others: Masked tasks.
-        same: What `same_data` returns; without it each purpose has data of its own.
-        weights: With which members have joined; without them each one weighs the same in all tasks.
+        task: The task to check.
+        others: The other masked tasks.
+        same: The result of `same_data`; without it, each purpose is assumed to have separate data.
+        weights: The weights with which members have joined; without them, each member weighs the same in all tasks.
     """
-    if task.crossing is not None:  # it opens no sum of updates
+    if task.crossing is not None:  # a linked analysis reveals no sum of updates
         return ()
     known = same or {}
     task, *beside = (
@@ -108,14 +108,14 @@ def shown_beside(
     cases: dict[str, ExposedUpdate] = {}
     for purpose in sorted(purposes, key=str):
         together = [other for other in beside if other.purpose in (None, purpose)]
-        for case in _shown(task, together, weights or {}):
+        for case in _exposed_updates(task, together, weights or {}):
             if case.member not in cases or case.to is None:
                 cases[case.member] = case
     return tuple(cases[member] for member in sorted(cases))
 
 
 def answers_for(task: Task, shown: Sequence[ExposedUpdate], member: str) -> tuple[ExposedUpdate, ...]:
-    """Return for whom a member of the task answers: itself, and those who are not asked because they take no part."""
+    """Return the exposures that a member must accept: its own, and those of organisations outside the task."""
     return tuple(case for case in shown if case.member == member or case.member not in task.trainers)
 
 
@@ -126,7 +126,7 @@ def passing(
     same: Mapping[str, str] | None = None,
     weights: Weights | None = None,
 ) -> str:
-    """Return in a sentence which trainers would show nobody, where a task shows somebody."""
+    """Return a sentence that suggests trainers with which the task would expose no update."""
     involved = {name for case in shown for name in case.tasks}
     for other in reversed(others):
         if other.id not in involved or other.masking is None:
@@ -141,15 +141,15 @@ def passing(
     return "Choose other trainers, or name a separate `purpose` if the data are different."
 
 
-def _shown(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[ExposedUpdate]:
-    """Yield whom the sums of these tasks show, where those of `task` are needed for it or could stand in for others."""
+def _exposed_updates(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[ExposedUpdate]:
+    """Yield the updates that the tasks' sums expose, if a sum of `task` is needed for that or can replace one."""
     tasks = (task, *others)
-    sums = dict(zip((task.id for task in tasks), _weighed(tasks, weights), strict=True))
+    sums = dict(zip((task.id for task in tasks), _reduced_sums(tasks, weights), strict=True))
     named: dict[_Group, str] = {}
     for name, groups in sums.items():
         for group in groups:
             named.setdefault(group, name)
-    known = _Sums(sorted({member for group in named for member, _ in group}), named)
+    known = _Elimination(sorted({member for group in named for member, _ in group}), named)
     own = {known.joined(group) for group in sums[task.id]}
     for member, to, needed in known.single():
         if own & {known.joined(group) for group in needed}:
@@ -157,22 +157,22 @@ def _shown(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[Exp
 
 
 def readable_by_two(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[tuple[str, ...]]:
-    """Yield each three of whom any two together can read the third one's update only because of several tasks."""
-    groups = [group for each in _weighed((task, *others), weights) for group in each]
+    """Yield each triple in which two colluding members can read the third one's update only by combining tasks."""
+    groups = [group for each in _reduced_sums((task, *others), weights) for group in each]
     members = sorted({member for group in groups for member, _ in group})
     told = {tuple(sorted(member for member, _ in group)) for group in groups}
     for helper in members:
-        for member, to, _ in _Sums(members, [*groups, ((helper, 1),)]).single():
+        for member, to, _ in _Elimination(members, [*groups, ((helper, 1),)]).single():
             three = tuple(sorted({member, helper, to or helper}))
             if len(three) == _THREE and three not in told:
                 told.add(three)
                 yield three
 
 
-def _weighed(tasks: Sequence[Task], weights: Weights) -> Iterator[list[_Group]]:
-    """Yield the sums of each task, with small numbers where members keep their weights.
+def _reduced_sums(tasks: Sequence[Task], weights: Weights) -> Iterator[list[_Group]]:
+    """Yield the sums of each task, with weights reduced by their common divisors.
 
-    Whose update follows from which sums stays the same if a sum is divided by a number, or a member by one in all sums.
+    Dividing one sum by a number, or one member's weight in all sums, does not change which updates are exposed.
     """
     joined: dict[str, Counter[int]] = {}
     for task in tasks:
@@ -197,17 +197,17 @@ def _weighed(tasks: Sequence[Task], weights: Weights) -> Iterator[list[_Group]]:
 
 @dataclass
 class _Row:
-    """A vector over the members that is a sum of known groups: how much of each member, and how much of each group."""
+    """A linear combination of known sums, with its coefficient for each member and for each group in the basis."""
 
     members: list[int]
     groups: list[int]
 
 
-class _Sums:
-    """All that follows from the sums of groups, by exact elimination.
+class _Elimination:
+    """Exact Gaussian elimination over the groups' sums, to find the updates that they determine.
 
-    It computes modulo a prime beyond every determinant of such numbers (Hadamard's bound), so that what is 0 here is 0,
-    and what is not is not.
+    It computes modulo a prime above every possible determinant (Hadamard's bound), so a value is zero here exactly if
+    it is zero over the rationals.
     """
 
     def __init__(self, members: Sequence[str], groups: Iterable[_Group]) -> None:
@@ -216,20 +216,20 @@ class _Sums:
         groups = tuple(groups)
         size, most = len(members) + 1, max((times for group in groups for _, times in group), default=1)
         self.prime = next(2**n - 1 for n in _MERSENNE if 2**n > size ** (size // 2 + 1) * most**size)
-        self.rows: dict[int, _Row] = {}  # by the one place that each has alone
-        self.basis: list[_Group] = []  # groups of which none follows from the others
-        self.parts: dict[_Group, tuple[int, ...]] = {}  # by group, the places of those that it follows from
-        self.linked: list[int] = []  # by place in the basis, another one that can stand in for it
+        self.rows: dict[int, _Row] = {}  # by pivot index
+        self.basis: list[_Group] = []  # linearly independent groups
+        self.parts: dict[_Group, tuple[int, ...]] = {}  # by group, the basis indices that it depends on
+        self.linked: list[int] = []  # union-find parents: basis groups that can replace each other
         for group in groups:
             self._add(group)
 
     def _add(self, group: _Group) -> None:
-        """Take a group's sum into account."""
+        """Add a group's sum to the system of equations."""
         prime, size = self.prime, len(self.members)
         mine = {self.places[member]: times for member, times in group}
         known = [(self.rows[place], times) for place, times in mine.items() if place in self.rows]
-        left = _total([(row.members, times) for row, times in known], size)
-        made = _total([(row.groups, times) for row, times in known], size)
+        left = _weighted_sum([(row.members, times) for row, times in known], size)
+        made = _weighted_sum([(row.groups, times) for row, times in known], size)
         left = [-value % prime for value in left]
         for place, times in mine.items():
             left[place] = (left[place] + times) % prime
@@ -250,11 +250,11 @@ class _Sums:
         self.basis.append(group)
 
     def joined(self, group: _Group) -> int:
-        """Return a number that two groups share if one can stand in for the other in some sum."""
+        """Return the ID of a group's component. Groups share it if one can replace the other in some combination."""
         return self._root(self.parts[group][0])
 
     def single(self) -> Iterator[tuple[str, str | None, list[_Group]]]:
-        """Yield whose update follows from the sums, who else's is needed for it, and from which groups."""
+        """Yield each exposed member, the one member that can read it or None for anyone, and the groups needed."""
         free = [place for place in range(len(self.members)) if place not in self.rows]
         alike: dict[tuple[int, ...], list[tuple[int, int]]] = {
             tuple(int(place == other) for other in free): [(place, 0)] for place in free
@@ -275,7 +275,7 @@ class _Sums:
 
     def _difference(self, place: int, lead: int, other: int, factor: int) -> list[_Group]:
         """Return the groups whose sums leave only these two members."""
-        if not lead or not factor:  # one of them is the only member beside the other's
+        if not lead or not factor:  # one of them has no pivot row, so the other's row holds just these two
             return self._groups(self.rows[place if lead else other].groups)
         row = _Row(list(self.rows[place].members), list(self.rows[place].groups))
         self._subtract(row, lead * pow(factor, -1, self.prime), self.rows[other])
@@ -299,7 +299,7 @@ class _Sums:
         return place
 
 
-def _total(rows: Sequence[tuple[Sequence[int], int]], size: int) -> list[int]:
+def _weighted_sum(rows: Sequence[tuple[Sequence[int], int]], size: int) -> list[int]:
     total = [0] * size
     for row, times in rows:
         total = list(map(add, total, row if times == 1 else [times * value for value in row]))

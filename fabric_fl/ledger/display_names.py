@@ -1,4 +1,4 @@
-"""Words for people: the names of organisations that the ledger knows by their MSP ids, lists and small numbers.
+"""Display names: put organisations' registered names in place of MSP IDs in messages, and format lists and dates.
 
 A sentence is made of parts, so that an organisation whose MSP id is `All` changes nothing in "All trainers take part"::
 
@@ -21,15 +21,15 @@ from fabric_fl._text import listed as listed
 
 
 class Sentence(str):
-    """A text that knows where organisations stand in it, by their MSP ids.
+    """A string that records which of its parts are MSP IDs, so that `named` can replace them.
 
-    What is added to it by + or `joined` is a part of it; in an f-string it is a text like any other.
+    Concatenation with + or `joined` keeps that record. An f-string loses it.
     """
 
     __slots__ = ("parts",)
 
     parts: tuple[tuple[str, bool], ...]
-    """Each with whether it is an organisation."""
+    """The parts, as (text, whether it is an MSP ID)."""
 
     def __new__(cls, text: str, parts: Iterable[tuple[str, bool]] | None = None) -> Self:
         made = super().__new__(cls, text)
@@ -44,7 +44,7 @@ class Sentence(str):
 
 
 def joined(between: str, texts: Iterable[str]) -> Sentence:
-    """Return texts as one, with something between them."""
+    """Join texts with a separator, keeping track of the MSP IDs in them."""
     parts: list[tuple[str, bool]] = []
     for text in texts:
         if parts and between:
@@ -54,7 +54,7 @@ def joined(between: str, texts: Iterable[str]) -> Sentence:
 
 
 def called(msp_id: str) -> Sentence:
-    """Return an organisation as a part of a sentence, which `named` calls by its name."""
+    """Return an MSP ID as a `Sentence`, so that `named` can show the organisation's name."""
     return Sentence(msp_id, [(msp_id, True)])
 
 
@@ -67,12 +67,12 @@ def named(text: str, names: Mapping[str, str], *, ids: bool = True) -> str:
     """Return a text with each organisation's name before its MSP id: "Hospital 2 (Org2MSP)".
 
     Args:
-        text: A `Sentence`, or one MSP id. In any other text nobody is named.
-        names: By MSP id, as the participants have registered.
-        ids: Whether the MSP id follows in brackets; otherwise the name stands alone.
+        text: A `Sentence`, or a single MSP ID. Any other string is returned unchanged.
+        names: The organisations' registered names, by MSP ID.
+        ids: Whether the MSP ID follows the name in brackets.
     """
     parts = text.parts if isinstance(text, Sentence) else [(text, text in names)]
-    return "".join(_both(part, names, ids=ids) if is_organisation else part for part, is_organisation in parts)
+    return "".join(_display_name(part, names, ids=ids) if is_organisation else part for part, is_organisation in parts)
 
 
 def distinct(registered: Mapping[str, str]) -> dict[str, str]:
@@ -103,7 +103,7 @@ def _skeleton(name: str) -> str:
     return "".join(filter(str.isalnum, unicodedata.normalize("NFKD", name).casefold()))
 
 
-def _both(msp_id: str, names: Mapping[str, str], *, ids: bool) -> str:
+def _display_name(msp_id: str, names: Mapping[str, str], *, ids: bool) -> str:
     name = names.get(msp_id)
     return f"{name} ({msp_id})" if name and ids else name or msp_id
 

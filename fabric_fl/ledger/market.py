@@ -1,4 +1,4 @@
-"""The contract's market: price lists, job orders, offers of tokens; `fabric-fl docs market` has the states."""
+"""Client calls for the market: price lists, job orders and token offers. `fabric-fl docs market` has the states."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ class MarketCalls(ContractCalls):
         """Order a job and lock what it costs.
 
         Args:
-            request_id: Names the order among the caller's.
+            request_id: The order's ID, unique among the caller's orders.
             inputs: ids of the caller's token entries that cover the price.
-            provider: Who is to do it.
-            service: One of its price list.
-            version: Of that price list: at another price the order is refused.
-            quantity: Units of the service.
-            job: What is ordered, in a line.
+            provider: The provider's MSP ID.
+            service: The name of a service in the provider's price list.
+            version: The version of that price list. The order is rejected if the list has changed.
+            quantity: The number of units of the service.
+            job: A one-line description of the job.
         """
         fields = {"provider": provider, "service": service, "version": version, "quantity": quantity, "job": job}
         return self._write(Order, "orders:Place", {"request_id": request_id, "inputs": list(inputs), **fields})
@@ -72,11 +72,11 @@ class MarketCalls(ContractCalls):
         """Offer tokens for money, and lock them.
 
         Args:
-            request_id: Names the offer among the caller's.
+            request_id: The offer's ID, unique among the caller's offers.
             inputs: ids of the caller's token entries that cover the amount.
-            amount: Tokens.
-            price: Of all of them, in the currency's smallest unit.
-            currency: Three letters of ISO 4217.
+            amount: The number of tokens.
+            price: The total price, in the currency's smallest unit.
+            currency: The three-letter ISO 4217 code.
             terms: How the money is to be paid, in a line.
         """
         fields = {"amount": amount, "price": price, "currency": currency, "terms": terms}

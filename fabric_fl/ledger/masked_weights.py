@@ -1,16 +1,16 @@
-"""The masked tasks on a ledger: how much everybody weighs in them, and whose sums can be put together.
+"""Find the masked tasks whose sums can be combined, and keep each organisation's weight the same across them.
 
-An organisation keeps the weight of its first masked task with the same data for good. Then the same trainers always
-show the same sum, and who trains with the same partners again shows nobody anything new. With other weights each task
-would be another equation, and as many tasks as members would show each member's update.
+An organisation keeps the weight of its first masked task on the same data for good. The same trainers then always give
+the same sum, so training with the same partners again reveals nothing new. With changing weights, each task would add
+an independent equation, and as many tasks as members would expose every update.
 
-Sums can be subtracted where they are of the same thing. Analyses and counts add up people's records themselves, so
-those of the same population can (`populations.py`).
+Sums can be subtracted if they are sums of the same quantities. Analyses and counts add up people's records directly, so
+those of the same population can be subtracted (`populations.py`).
 
-Updates of a network are the same only from the same model. From the next one, where `task next` begins, they are nearly
-the same: the last sum of a regression of twenty rounds, less the first sum of the next task, pointed where the update
-of the member did who had left (cosine 1.000). So tasks whose models follow from each other are one family, and what
-they show together is refused. Of tasks that train the same network from other models people are warned.
+A neural network's updates are the same only from the same model. From the following model, where `task next` starts,
+they are nearly the same: in a regression of twenty rounds, the last sum minus the next task's first sum was parallel to
+the update of the member that had left (cosine 1.000). So tasks whose models follow from each other form a family, and
+an exposure within a family is rejected. Tasks that train the same network from other models cause only a warning.
 """
 
 from __future__ import annotations
@@ -38,12 +38,12 @@ from fl_chaincode.records import Masking, Model, Task
 
 
 class MaskedTasks:
-    """The masked tasks on a ledger.
+    """The masked tasks on a ledger, with the checks for updates that their sums would expose.
 
     Args:
-        ledger: Read, never written.
-        tasks: Those that count; all that `masked_tasks` returns unless given.
-        same_populations: IDs of other populations that have patients of the task that is asked about.
+        ledger: The ledger client, which is only read.
+        tasks: The tasks to consider; by default, those that `masked_tasks` returns.
+        same_populations: IDs of other populations that share patients with the task being checked.
     """
 
     def __init__(
@@ -59,16 +59,16 @@ class MaskedTasks:
         self._models: dict[str, frozenset[str]] = {}
 
     def but(self, ended: str) -> Self:
-        """Return the others: a task that ends before its first round shows nothing."""
+        """Return these tasks without `ended`: a task that ends before its first round reveals nothing."""
         return type(self)(self._ledger, (task for task in self.tasks if task.id != ended))
 
     def shown(self, task: Task, *, weighed: bool = True) -> tuple[ExposedUpdate, ...]:
-        """Return whose update a task would show together with those of its family.
+        """Return the updates that a task would expose in combination with the tasks of its family.
 
         Args:
-            task: One of these, or another.
-            weighed: Whether it counts with which weights and tables members have joined it. Otherwise it is only judged
-                who takes part.
+            task: The task to check, which need not be on the ledger yet.
+            weighed: Whether to use the weights and table versions with which members have joined, or only who takes
+                part.
 
         Raises:
             LedgerFormatError: A task whose sums could be combined with this one's needs a newer version.
@@ -77,17 +77,17 @@ class MaskedTasks:
         for other in _connected(task, [other for other in family if self._same_data(task, other)]):
             require_understood(other, f"it cannot be checked whether {task.id} reveals an organisation's update")
         shown = shown_beside(task, family, self.same, self.weights if weighed else None)
-        if not shown or not _adds_up(task):
+        if not shown or not _is_analysis(task):
             return shown
         return (self.tables if weighed else self.tables.without(task.id)).still(shown, [task, *family])
 
     def nearly(self, task: Task) -> tuple[ExposedUpdate, ...]:
-        """Return of whose update a task would show something similar, with others that train the same network."""
+        """Return the updates that a task would approximately expose, with other tasks that train the same network."""
         family = self._family(task)
         alike = [
             other
             for other in self.tasks
-            if other not in family and not _adds_up(task) and other.model.architecture == task.model.architecture
+            if other not in family and not _is_analysis(task) and other.model.architecture == task.model.architecture
         ]
         if not alike:
             return ()
@@ -96,19 +96,21 @@ class MaskedTasks:
         return tuple(replace(case, nearly=True) for case in cases if case.member not in exact)
 
     def readable_by_two(self, task: Task) -> tuple[tuple[str, ...], ...]:
-        """Return each three of whom any two who act together read the third one's update from several tasks."""
+        """Return each triple in which two colluding members can read the third one's update by combining tasks."""
         family = [other for other in self._family(task) if self._same_data(task, other)]
         readable = readable_by_two(task, family, self.weights) if family else ()
-        return tuple(three for three in readable if not _adds_up(task) or self.tables.readable(three, [task, *family]))
+        return tuple(
+            three for three in readable if not _is_analysis(task) or self.tables.readable(three, [task, *family])
+        )
 
     def passing(self, task: Task, shown: tuple[ExposedUpdate, ...]) -> str:
-        """Return in a sentence which trainers would show nobody, where a task shows somebody."""
+        """Return a sentence that suggests trainers with which the task would expose no update."""
         return passing(task, self._family(task), shown, self.same, self.weights)
 
     def kept(self, task: Task, member: str) -> int | None:
-        """Return how much a member weighs in a task, because it has joined others with the same data; None if in none.
+        """Return the weight that a member keeps from other tasks on the same data; None if it has joined none.
 
-        Programs of earlier versions took another weight where the data had grown: then it is the usual one.
+        Earlier versions changed the weight when the data grew. In that case the most frequent weight is returned.
         """
         joined = [
             other
@@ -119,14 +121,14 @@ class MaskedTasks:
         counted = Counter(
             self.weights[other.id, member]
             for other in [other for other in joined if other in family]
-            or [other for other in joined if not _adds_up(other)]
+            or [other for other in joined if not _is_analysis(other)]
         )
         return max(counted, key=lambda weight: (counted[weight], weight), default=None)
 
     def too_few(self, task: Task) -> Iterator[tuple[str, int]]:
-        """Yield the trainers that already weigh more than a task allows, and how much, in a sentence's words."""
+        """Yield each trainer whose kept weight exceeds the task's `max_examples`, as a `Sentence`, with that weight."""
         for member in task.trainers:
-            kept = None if _adds_up(task) else self.kept(task, member)
+            kept = None if _is_analysis(task) else self.kept(task, member)
             if kept is not None and kept > task.max_examples:
                 yield called(member), kept
 
@@ -135,13 +137,13 @@ class MaskedTasks:
         return len(purposes) < 2
 
     def _family(self, task: Task) -> list[Task]:
-        """Return the other tasks of whose sums and those of this one nothing but members and weights differ."""
+        """Return the other tasks whose sums can differ from this task's only in members and weights."""
         family = {task.id}
         left = [other for other in self.tasks if other.id != task.id and other.model.size == task.model.size]
-        if _adds_up(task):
-            analyses = filter(_adds_up, self.tasks)
+        if _is_analysis(task):
+            analyses = filter(_is_analysis, self.tasks)
             family |= {other.id for other in analyses if may_share_people(task, other, self._same_populations)}
-            left = [other for other in left if not _adds_up(other)]  # All analyses start from zeros.
+            left = [other for other in left if not _is_analysis(other)]  # All analyses start from zeros.
         known = self._models_of(task) if left else frozenset()
         while more := [other for other in left if known & self._models_of(other)]:
             left = [other for other in left if other not in more]
@@ -168,6 +170,6 @@ def _connected(task: Task, others: list[Task]) -> Iterator[Task]:
         yield from more
 
 
-def _adds_up(task: Task) -> bool:
-    """Return whether a task's rounds only add up, as studies and counts do: nobody weighs more than one example."""
+def _is_analysis(task: Task) -> bool:
+    """Return whether a task only adds up totals, as analyses and counts do, so that every member weighs 1."""
     return task.max_examples == 1

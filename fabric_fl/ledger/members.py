@@ -1,4 +1,4 @@
-"""The contract's organisations: the consortium and its motions, participants, declarations of data."""
+"""Client calls for governance: the consortium and its motions, participants, data declarations, privacy budgets."""
 
 from __future__ import annotations
 
@@ -47,12 +47,12 @@ class MemberCalls(ContractCalls):
         """Vote for a motion; the vote that completes the majority of the consortium carries it out.
 
         Args:
-            request_id: the same for everybody who votes for it.
+            request_id: the motion's ID, which all its voters must use.
             kind: add or remove (a member of the consortium), suspend or reinstate (a participant), cancel (a task),
                 admit or dismiss (a member of the channel).
             subject: an MSP id, or the task's id.
-            attachment: what else there is to know of who is admitted or dismissed; the same for everybody.
-            signature: of the voter's administrator, under the change of the channel.
+            attachment: further details of the organisation to admit or dismiss; all voters must give the same.
+            signature: the signature of the voter's administrator on the channel's configuration update.
         """
         order = {"request_id": request_id, "kind": kind, "subject": subject}
         beside = {"attachment": attachment, "signature": signature}
@@ -60,10 +60,10 @@ class MemberCalls(ContractCalls):
         return self._write(Motion, "consortium:Vote", order)
 
     def request_for(self, kind: str, subject: str) -> str:
-        """Return under which request_id to vote for something, so that all votes for it add up.
+        """Return the `request_id` to use for a motion, so that all votes for it are counted together.
 
-        It is that of the motion which is open, or of the one that was carried and still holds, and otherwise a new one.
-        Two organisations that begin at the same moment name the same one.
+        It is the ID of an open motion, or of a carried one that still holds, or else a new ID. New IDs are
+        deterministic, so two organisations that start at the same moment get the same one.
         """
         motions = {motion.request_id: motion for motion in self.motions()}
         same = [motion for motion in motions.values() if (motion.kind, motion.subject) == (kind, subject)]
@@ -76,11 +76,11 @@ class MemberCalls(ContractCalls):
         return next(name for name in chain([about], (f"{about}-{n}" for n in count(2))) if name not in motions)
 
     def oppose_motion(self, request_id: str) -> Motion:
-        """Say no to a motion that is not carried yet, instead of a vote for it; nobody asks the organisation again."""
+        """Vote against a motion that is not yet carried. The organisation is then no longer asked to vote on it."""
         return self._write(Motion, "consortium:Oppose", request_id)
 
     def _is_so(self, kind: str, subject: str) -> bool:
-        """Whether what was carried once still holds: a member may have come back, a cancelled task never does."""
+        """Return whether a carried motion still holds: a member may have come back, but a cancelled task never does."""
         if kind == DISMISS:
             return all(each.status != ACTIVE for each in self.participants() if each.msp_id == subject)
         if kind in (ADD, REMOVE):
@@ -103,10 +103,10 @@ class MemberCalls(ContractCalls):
         """Register the caller's organisation, or return its record if that was done.
 
         Args:
-            name: What people call it.
-            description: Who or what it is, in a sentence.
-            contact: Whom the others call.
-            admission: The request_id of the motion that admitted it: then it decides with the others from now on.
+            name: The organisation's display name.
+            description: A one-sentence description of the organisation.
+            contact: The contact details for other members.
+            admission: The `request_id` of the motion that admitted the organisation, which makes it a voting member.
         """
         fields = {"name": name} | ({"description": description} if description else {})
         fields |= {} if contact is None else {"contact": contact}
@@ -146,11 +146,11 @@ class MemberCalls(ContractCalls):
         """Declare the data that the caller trains on for a purpose, in place of what it declared before.
 
         Args:
-            purpose: what for; tasks name it.
+            purpose: the purpose of the data use, which tasks refer to.
             number: one above the newest declaration for this purpose, from 1.
             digest: SHA-256 of the data, or of what its owner can later show for it.
-            num_examples: how many examples it has.
-            last_round: of any task, the last round that may use it; None for no end.
+            num_examples: the number of examples in the data.
+            last_round: the last round of any task that may use the data; None for no limit.
         """
         fields = {"purpose": purpose, "number": number, "digest": digest, "num_examples": num_examples}
         return self._write(Declaration, "declarations:Submit", {**fields, "last_round": last_round})
@@ -159,22 +159,22 @@ class MemberCalls(ContractCalls):
         """Set the caller's privacy budget for a purpose, or change it; what is spent stays spent.
 
         Args:
-            purpose: what for; tasks name it.
-            epsilon: how much all noisy training for it may tell of a single record, as decimal text.
-            delta: how likely it may tell more, as decimal text.
+            purpose: the purpose of the data use, which tasks refer to.
+            epsilon: the differential privacy epsilon for all training for this purpose, as decimal text.
+            delta: the differential privacy delta, as decimal text.
         """
         return self._write(Budget, "privacy:Declare", {"purpose": purpose, "epsilon": epsilon, "delta": delta})
 
     def pay_again(self, task: str, number: int) -> Charge:
-        """Pay once more for the model that a round is to make, because the noisy update for it is lost."""
+        """Charge the privacy budget again for a round's model, because the noisy update for it was lost."""
         return self._write(Charge, "privacy:PayAgain", task, number)
 
     def recall_spent(self, purpose: str, spent: Sequence[int]) -> Budget:
-        """Tell a ledger that was restored from a backup what the caller's organisation has spent of a budget.
+        """Raise the spent amount of the caller's privacy budget, after the ledger was restored from a backup.
 
         Args:
-            purpose: the budget's.
-            spent: as its record has it.
+            purpose: the budget's purpose.
+            spent: the spent Rényi divergences, as in `Budget.spent`.
         """
         return self._write(Budget, "privacy:Recall", {"purpose": purpose, "spent": list(spent)})
 
@@ -202,5 +202,5 @@ class MemberCalls(ContractCalls):
 
 
 def _budget(value: Mapping[str, Any]) -> Budget:
-    """Read a budget, which tells by itself how much of it is used."""
+    """Parse the budget in a query's response. The record computes the used epsilon itself."""
     return Budget.from_json(value["budget"])

@@ -1,4 +1,4 @@
-"""The contract without Fabric: several organisations on one ledger in memory, for tests of what stands above it.
+"""An in-memory ledger that runs the real contract without Fabric, for tests of the code that uses it.
 
 The rules are the real ones. Transactions are executed and committed one after the other, so that none conflicts.
 """
@@ -18,7 +18,7 @@ from hlf.gateway.chaincode_events import ChaincodeEvent
 
 
 class MemoryLedger:
-    """One chain; `client` gives each organisation its own view of it. Any thread may call.
+    """A thread-safe in-memory chain. `client` returns a ledger client for each organisation.
 
     Args:
         consortium: MSP ids, as each operator would configure them.

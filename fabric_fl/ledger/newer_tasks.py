@@ -1,4 +1,4 @@
-"""Tasks that a newer version has created: they can be listed, but nothing that needs all of such a task may proceed."""
+"""Forward compatibility: tasks created by a newer version can be listed, but not used where every field matters."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from fl_chaincode.training.spec_parser import specification
 
 @dataclass(frozen=True)
 class NewerTask(Task):
-    """The known fields of a task that also has others.
+    """A task from a newer version, reduced to the fields that this version knows.
 
     Attributes:
-        unknown: The names of the others, such as `training.warmup`.
+        unknown: The names of the dropped fields, such as `training.warmup`.
     """
 
     unknown: tuple[str, ...] = ()
@@ -62,7 +62,7 @@ def require_understood(task: Task, consequence: str) -> None:
     """Reject a task with a field or a value that this version does not know.
 
     Args:
-        task: As the ledger has it.
+        task: The task as the ledger has it.
         consequence: What cannot be done then, as the start of a sentence.
 
     Raises:

@@ -1,4 +1,4 @@
-"""The contract's records as they stand: by key, page by page, and their history."""
+"""Client calls for raw ledger records: read by key, list page by page, and read a key's history."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class RecordPage(Generic[R]):
     """A page of records.
 
     Attributes:
-        records: In the order of their keys.
+        records: The page's records, in key order.
         bookmark: Where the next page begins; None after the last.
     """
 
@@ -29,11 +29,11 @@ class RecordPage(Generic[R]):
 
 @dataclass(frozen=True)
 class RecordVersion:
-    """What a transaction wrote to a key.
+    """One version of a record: the value that a transaction wrote to its key.
 
     Attributes:
-        transaction: Its id.
-        timestamp_ms: When its client said that it was proposed: milliseconds since 1970, nobody's proof of anything.
+        transaction: The transaction's ID.
+        timestamp_ms: The client's unverified timestamp, in milliseconds since 1970.
         record: The record's JSON; None where it was deleted.
     """
 

@@ -1,4 +1,4 @@
-"""Updates that could not be used: whose they were, and why. Their senders and everybody who waits are told."""
+"""Rejected updates: whose update a round rejected and why, as sentences for the user."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ class Refusal(NamedTuple):
 
     Attributes:
         round: The round's number.
-        participants: Whose updates.
-        code: Why, as on the ledger.
+        participants: The MSP IDs of the updates' senders.
+        code: The reason's error code, as on the ledger.
     """
 
     round: int
@@ -41,7 +41,7 @@ class Refusal(NamedTuple):
 
     @property
     def reason(self) -> str:
-        """The same without the round."""
+        """The sentence without the round's number."""
         updates = "update" if len(self.participants) == 1 else "updates"
         verb = "is" if len(self.participants) == 1 else "are"
         why = _WHY.get(self.code, f"the validators found {self.code}")
@@ -49,11 +49,11 @@ class Refusal(NamedTuple):
 
 
 def refusals(number: int, refused: Mapping[str, str]) -> tuple[Refusal, ...]:
-    """Return whose updates a round refused, by reason. Who is left out through nobody's fault is not among them.
+    """Group a round's rejected updates by reason, omitting those that were excluded through no fault of the sender.
 
     Args:
-        number: The round's.
-        refused: Codes by participant.
+        number: The round's number.
+        refused: The reasons' error codes, by participant.
     """
     by_code: dict[str, list[str]] = {}
     for participant, code in sorted(refused.items()):

@@ -1,4 +1,4 @@
-"""What a participant sees of a task in one query. Other answers are as `fl_chaincode.responses` describes them."""
+"""`TaskStatus`, the response of `tasks:Status`. The types of the other responses are in `fl_chaincode.responses`."""
 
 from __future__ import annotations
 
@@ -56,16 +56,15 @@ _LARGE = 1 << 25  # bytes of a model whose updates take longer to fetch than the
 
 @dataclass(frozen=True)
 class Action:
-    """Something that the caller's organisation is to do.
+    """A contract call that is due from the caller's organisation.
 
     Attributes:
-        task: None where it is about no task.
-        function: Of the contract, such as ``updates:Submit``.
-        when: "now"; or "patience": once the caller has waited the task's patience for the others; or "choice": a vote
-            that others have begun, for who agrees.
-        kind: Of a vote.
-        attempt: Of a vote.
-        about: What else the function is called with, by name.
+        task: The task's ID; None if the action concerns no task.
+        function: The contract function to call, such as ``updates:Submit``.
+        when: "now"; "patience" for after the task's timeout; or "choice" for an optional vote that others have started.
+        kind: The kind of vote, if the action is a vote.
+        attempt: The round's attempt, if the action is a vote.
+        about: The function's further arguments, by name.
     """
 
     task: str | None
@@ -85,23 +84,23 @@ class Action:
 
 @dataclass(frozen=True)
 class TaskStatus(Answer):
-    """Where a task stands.
+    """The current state of a task and its latest round, as one organisation sees it.
 
     Attributes:
         model: The newest committed model; the initial one before the first commit.
         round: The newest round, with its effective status, attempt and set.
-        submitted: Who has submitted an update, sorted.
-        absent: The trainers who have not joined yet, of a task that they join.
-        reveals: What was opened, by participant.
-        votes: Organisations by kind and attempt.
-        attestations: By organisation, of any attempt.
+        submitted: The trainers that have submitted an update, sorted.
+        absent: The trainers that have not joined yet, if the task requires joining.
+        reveals: The revealed updates, by participant.
+        votes: The voting organisations, by kind of vote and attempt.
+        attestations: The attestations of any attempt, by organisation.
         unsettled: Committed rounds that have not been paid yet, ascending.
         state: created (nobody has submitted yet), running, finished or cancelled.
-        cancel_wanted_by: Who has asked for the task's end.
-        cancelled: Whether that is enough, so that it ends with the present round.
-        actions: What the caller's organisation is to do.
-        exchange: How far the exchanges of an open round are; None where it has none.
-        renewal: Who has new patients for a study that is repeated; None unless it waits for that.
+        cancel_wanted_by: The organisations that have asked to cancel the task.
+        cancelled: Whether those requests suffice, so that the task ends with the current round.
+        actions: The calls that are due from the caller's organisation.
+        exchange: The progress of an open round's message exchanges; None if it has none.
+        renewal: The organisations with new patients for a repeated analysis; None unless the task waits for them.
     """
 
     task: Task
@@ -117,7 +116,7 @@ class TaskStatus(Answer):
     cancel_wanted_by: tuple[str, ...]
     cancelled: bool
     actions: tuple[Action, ...]
-    absent: tuple[str, ...] = ()  # chaincode of before tells none
+    absent: tuple[str, ...] = ()  # an older contract omits it
     exchange: Exchanging | None = None
     renewal: Renewal | None = None
 
@@ -164,9 +163,9 @@ class TaskStatus(Answer):
         return {"attestations:Submit": round_.q - len(current_attestations(round_, self.attestations))}
 
     def with_all_submitted(self, organisation: str) -> Self:
-        """Return where an open round stands once everybody has submitted, as the ledger would tell this organisation.
+        """Predict the status that the ledger would return to this organisation once all trainers have submitted.
 
-        Of the actions only that of a trainer is named.
+        `actions` then holds only the trainer's action.
         """
         round_ = self.round.effective(self.round.selected)
         reveals = organisation in round_.selected

@@ -1,9 +1,9 @@
-"""With which tables organisations took part in studies, and what sums over different tables still show.
+"""Refine the differencing check by the versions of the tables with which organisations joined their analyses.
 
-Each organisation numbers its tables: a later one has enough patients whom no earlier one had. Sums over different
-tables cannot be subtracted as if they were of the same people. So a living study may take in a new organisation,
-although three others took part before without it: what its sums tell, less theirs, is of the new one and of
-everybody's new patients.
+Each organisation numbers its tables, and a later version has enough patients that no earlier one had. Sums over
+different versions cannot be subtracted as if they covered the same people. So a repeated analysis may add a new
+organisation although three others took part before without it: the difference of the sums mixes the newcomer's records
+with the others' new patients.
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ from fl_chaincode.records import Masking, Task
 
 _PRIME = 2**127 - 1
 _Table = tuple[str, str]
-"""An organisation, and which of its tables."""
+"""An organisation's MSP ID and the version of its table."""
 
 
 @dataclass(frozen=True)
 class Tables:
-    """The numbers of tables.
+    """The table versions with which members have joined tasks.
 
     Attributes:
-        numbers: By task and member. Who has not joined a task yet will bring its newest table, and a new one to a study
-            that is repeated: that does not open before three have one.
+        numbers: The version by (task, member). A member that has not joined yet is assumed to bring its newest table,
+            or a new one to a repeated analysis, which does not start until three members have one.
     """
 
     numbers: Mapping[tuple[str, str], int]
 
     @classmethod
     def of(cls, records: Iterable[Masking]) -> Tables:
-        """Take them from the records with which members have joined."""
+        """Return the versions in the members' join records."""
         return cls({(record.task, record.participant): record.number for record in records})
 
     def without(self, task: str) -> Tables:
@@ -40,7 +40,7 @@ class Tables:
         return Tables({key: number for key, number in self.numbers.items() if key[0] != task})
 
     def still(self, cases: Iterable[ExposedUpdate], tasks: Sequence[Task]) -> tuple[ExposedUpdate, ...]:
-        """Return those members whom the sums of these tasks still show if their tables are told apart."""
+        """Return the exposures that remain when different table versions count as different data."""
         sums = self._sums(tasks)
         several = sorted({member for sum_ in sums for member, table in sum_ if table != "1"})
         left = []
@@ -76,7 +76,7 @@ class Tables:
 
 
 def _reads(sums: Sequence[frozenset[_Table]], member: str, known: Collection[str | None]) -> bool:
-    """Return whether some sums, added and subtracted, tell of one member alone to who knows the tables of others."""
+    """Return whether a linear combination of the sums isolates one member, given the tables of those in `known`."""
     tables = sorted(frozenset[_Table]().union(*sums))
     others = [table for table in tables if table[0] != member and table[0] not in known]
     own = [table for table in tables if table[0] == member]
@@ -84,7 +84,7 @@ def _reads(sums: Sequence[frozenset[_Table]], member: str, known: Collection[str
 
 
 def _rank(sums: Sequence[frozenset[_Table]], tables: Sequence[_Table]) -> int:
-    """Return how many of the sums over these tables do not follow from the others."""
+    """Return the rank of the sums as a matrix over these tables, modulo a large prime."""
     rows, rank = [[int(table in sum_) for table in tables] for sum_ in sums], 0
     for place in range(len(tables)):
         pivot = next((row for row in rows if row[place]), None)

@@ -1,4 +1,4 @@
-"""The contract's tokens: unspent entries, allowances, the supply."""
+"""Client calls for tokens: issuing, transfers, allowances, balances and unspent entries."""
 
 from __future__ import annotations
 

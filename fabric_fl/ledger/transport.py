@@ -1,8 +1,8 @@
-"""How the contract's functions are called: JSON goes in, records come out.
+"""The transport for contract calls: JSON encoding, retry with backoff, and refusals as `LedgerRefused`.
 
-Whatever passes by itself is tried again, from fresh reads: conflicts with other transactions, peers that disagree for a
-moment, a gateway or chaincode process that restarts. A transaction that was perhaps sent is pursued under its own id
-and never made a second time. A refusal names its remedy, in the commands that people have for the contract's functions.
+Transient failures are retried with fresh reads: conflicts with other transactions, peers that briefly disagree, and a
+gateway or chaincode process that restarts. A transaction that may have been sent is followed up under its own ID, and
+never created a second time. A refusal's remedy names commands instead of contract functions.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _OUTAGE_S = 5.0  # a contract that answers no call for so many seconds was unava
 
 
 class Contract(Protocol):
-    """What the ledger is reached through: a channel's contract, or one in memory."""
+    """The interface for submitting and evaluating calls: a channel's contract, or the in-memory one."""
 
     def submit(self, name: str, /, *args: str) -> bytes: ...
 
@@ -41,7 +41,7 @@ class LedgerRefused(FabricFLError):  # noqa: N818 -- what happened; nothing is w
 
     Attributes:
         code: The contract's own code, such as FL-ROUND-SEALED.
-        remedy: What the contract's vocabulary says about it.
+        remedy: The advice for that code.
     """
 
     code = "FL-LEDGER-REFUSED"
@@ -58,11 +58,11 @@ class LedgerFormatError(FabricFLError):
 
 
 class ContractCalls:
-    """What every group of functions is called by.
+    """The base class of the groups of client calls: it encodes arguments, retries calls and parses responses.
 
     Args:
-        contract: Where calls go.
-        patience: Seconds for which a call is tried again after it first failed.
+        contract: The contract that receives the calls.
+        patience: Seconds for which a call is retried after it first failed.
 
     Attributes:
         has_answered: Whether the contract has answered any call yet.
@@ -122,7 +122,7 @@ class ContractCalls:
                 return answer
 
     def _note_answer(self) -> None:
-        """Note an answer. The wait for it shows an outage: retries here and in the gateway hide the errors."""
+        """Record a response. A long wait for it counts as an outage, because retries hide the errors themselves."""
         since, now = self._unanswered_since, time.monotonic()
         self.has_answered, self._unanswered_since = True, None
         if since is not None and now - since >= _OUTAGE_S:
@@ -198,12 +198,12 @@ COMMANDS = {
     "validations:List": "ledger list validation",
     "validators:Read": "task validators TASK",
 }
-"""The command that does for people what a function of the contract does for programs."""
+"""The `fabric-fl` command that corresponds to each contract function, for use in remedies."""
 
 _FUNCTION = re.compile(r"\b[a-z]+:[A-Z][A-Za-z]+\b")
 
 
-_HAPPENED = {
+_SPECIFIC_REMEDIES = {
     (
         "FL-PARTICIPANT-INACTIVE",
         "is withdrawn",
@@ -217,11 +217,13 @@ _HAPPENED = {
         "An organisation takes part in a task with one private folder: continue with the one it began with.",
     ),
 }
-"""What to do where a refusal's code alone would advise something else: by code, and by what the message says."""
+"""Remedies that override a code's usual one, by (code, phrase in the message)."""
 
 
 def remedy_of(code: str, message: str = "") -> str:
     """Return what to do about a refusal."""
-    text = next((remedy for (of, said), remedy in _HAPPENED.items() if of == code and said in message), None)
+    text = next(
+        (remedy for (of, phrase), remedy in _SPECIFIC_REMEDIES.items() if of == code and phrase in message), None
+    )
     text = text or HELP.get(code, "The contract is newer than this program: upgrade the program.")
     return _FUNCTION.sub(lambda match: f"`fabric-fl {COMMANDS[match[0]]}`" if match[0] in COMMANDS else match[0], text)

@@ -1,4 +1,4 @@
-"""What a task's present round waits for, and from whom."""
+"""Work out which organisations a task's current round is waiting for, and whether the task can still continue."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from fl_chaincode.training.mask_groups import whole
 from fl_chaincode.training.quorum import current_attestations
 from fl_chaincode.training.repeated_analyses import RENEWED
 
-_LEAST = 10
-"""What a schema says that has no `least`."""
+_DEFAULT_MINIMUM_COUNT = 10
+"""The minimum count of a schema that has no `least`."""
 _WORDS = {
     "join": "join",
     "update": "train",
@@ -26,16 +26,16 @@ _WORDS = {
     "result": "recompute the round",
     "patients": "have new patients",
 }
-_LEFT = ("", "a third organisation is", "two more organisations are", "three organisations are")
+_STILL_NEEDED = ("", "a third organisation is", "two more organisations are", "three organisations are")
 
 
 @dataclass(frozen=True)
 class Wait:
-    """Something that is still to come.
+    """A step that a round is waiting for, and the organisations from which it is due.
 
     Attributes:
         what: join, patients, selection, update, exchange, reveal or result.
-        organisations: From whom.
+        organisations: The MSP IDs of the awaited organisations.
     """
 
     what: str
@@ -48,7 +48,7 @@ class Wait:
 
 @dataclass(frozen=True)
 class Standstill(Wait):
-    """A wait that no organisation can end by starting its job. On its own: too few trainers can be selected."""
+    """A wait that no organisation can end by starting its job. This base class means too few selectable trainers."""
 
     def __str__(self) -> str:
         return self.told
@@ -72,12 +72,12 @@ class Stopped(Standstill):
 
 @dataclass(frozen=True)
 class NewPatients(Standstill):
-    """A study that is repeated, once three organisations that took part before have new patients.
+    """The wait of a repeated analysis until three of its earlier organisations have new patients.
 
     Attributes:
-        renewed: Who has them.
-        last: The newest study meanwhile.
-        least: How many each of them needs.
+        renewed: The organisations that already have enough new patients.
+        last: The ID of the latest analysis so far.
+        least: The number of new patients that each organisation needs.
     """
 
     renewed: tuple[str, ...] = ()
@@ -90,7 +90,7 @@ class NewPatients(Standstill):
         patients = f"{in_words(self.least)} new patients"
         have = "has" if len(self.renewed) == 1 else "have"
         known = all_of(self.renewed) + f" {have} {patients}" if self.renewed else f"nobody has {patients} yet"
-        left = _LEFT[RENEWED - len(self.renewed)]
+        left = _STILL_NEEDED[RENEWED - len(self.renewed)]
         return joined("", ("waits: ", known, f", and {left} needed. Until then {self.last} is the newest table"))
 
 
@@ -101,7 +101,7 @@ def waits(status: TaskStatus) -> tuple[Wait, ...]:
         return ()
     if round_.status == WAITING:
         if status.renewal is not None and not status.absent:
-            least = json.loads(status.task.data or "{}").get("least", _LEAST)
+            least = json.loads(status.task.data or "{}").get("least", _DEFAULT_MINIMUM_COUNT)
             renewal = status.renewal
             return (NewPatients("patients", renewal.awaited, renewal.renewed, renewal.last, least),)
         return (Wait("join", tuple(status.absent)),) if status.absent else ()
@@ -149,20 +149,20 @@ def who_left(ledger: FLLedger) -> frozenset[str]:
 
 
 def missing(status: TaskStatus) -> tuple[str, ...]:
-    """Return whose participant is not there yet: who has not joined, or not submitted where nobody needs to join."""
+    """Return the trainers that have not joined, or that have not submitted if the task requires no joining."""
     if status.finished or status.task.joined:
         return status.absent
     return tuple(trainer for trainer in status.round.selected if trainer not in status.submitted)
 
 
 def declined(ledger: RecordCalls, status: TaskStatus) -> tuple[str, ...]:
-    """Return who of those that are missing has said that it does not take part."""
+    """Return the missing trainers that have declined the task."""
     absent = missing(status)
     if not absent:
         return ()
     try:
         said = {record.participant for record in ledger.records(Decline, {"task": status.task.id})}
-    except LedgerRefused:  # the contract is of an earlier version, in which nobody could say so
+    except LedgerRefused:  # an older contract has no such records
         return ()
     return tuple(participant for participant in absent if participant in said)
 

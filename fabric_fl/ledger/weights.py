@@ -1,4 +1,4 @@
-"""How much each member of a masked task weighs: what its groups' sums are divided by."""
+"""The members' weights in a masked task, by which each group's sum is divided."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from fabric_fl.ledger.client import FLLedger
 from fl_chaincode.records import Masking, Round
 
 UNEQUAL = 3
-"""By how many times one member of a group may outweigh another before people are told."""
+"""The largest ratio of weights within a group that causes no warning."""
 
 
 class Weights:
@@ -35,7 +35,7 @@ class Weights:
 
 
 def outweighed(weights: Mapping[str, int]) -> str | None:
-    """Return a warning where one member of a group has so many examples that the sum shows its part."""
+    """Return a warning if one member so outweighs another that the group's sum reveals much of its update."""
     heaviest = max(sorted(weights), key=lambda member: weights[member])
     if weights[heaviest] <= UNEQUAL * min(weights.values()):
         return None

@@ -1,4 +1,4 @@
-"""What each update was worth, as a validator measures it on its private holdout."""
+"""Score the contribution of each update on a validator's held-out records: gains, leave-one-out and Shapley values."""
 
 from fabric_fl.aggregation.millionths import CAP, millionths
 from fabric_fl.scoring.gains import gains, score_gains

@@ -1,4 +1,4 @@
-"""What each update gained: how far it moved the model down the slope of the holdout's loss.
+"""Gradient-based update scores (the rules `merit` and `standing`): each update's reduction of the held-out loss.
 
 With k updates u_i, each taken as a movement of the weights, whatever number of examples it claims:
 
@@ -9,12 +9,13 @@ With k updates u_i, each taken as a movement of the weights, whatever number of 
     helped = -g.d_i
     new    = min(helped, -g.new_i)
 
-The rule `merit` uses both scores. Known to it are the updates of the last committed round and the model itself, because
-shrinking a random first model helps and needs no data. The rule `standing` uses only `new`, and knows only the updates.
+The rule `merit` uses both scores. It treats the updates of the last committed round as known, and also the model
+itself, because shrinking a random initial model helps and needs no data. The rule `standing` uses only `new`, and
+treats only those updates as known.
 
-One gradient serves any number of updates. From halfway the slope along a movement is the change of the loss between its
-two ends, up to the third order. An update is compared with sending zero, so that equal organisations do not look
-redundant. A copy of what all members have read earns nothing, because none of it is new.
+One gradient serves any number of updates. The directional derivative at the midpoint equals the change of the loss
+between the two ends of a movement, up to third-order terms. An update is compared with sending zero, so that equal
+organisations do not look redundant. A copy of what all members have read earns nothing, because none of it is new.
 
 If a round is run again, members may have read the updates of the aborted runs. Then new_i comes from the first update
 that member i delivered for this model, and the updates of the runs before that one are known too. So a member that
@@ -36,10 +37,10 @@ from fabric_fl.scoring.leave_one_out import Scores
 from fabric_fl.scoring.updates import Float64, Held, Row, Updates
 
 LONGEST = 1.5
-"""An update that is longer than this many times the median length counts as that long."""
+"""Updates are clipped to this multiple of the median L2 norm."""
 
-_DEPENDENT = 1e-5
-"""Eigenvalues below this part of the largest one are rounding errors, where updates say the same."""
+_RANK_TOLERANCE = 1e-5
+"""Eigenvalues below this fraction of the largest are rounding errors from linearly dependent updates."""
 
 Gradient = Callable[[ModelBlob], Tensors]
 Loss = Callable[[ModelBlob], float]
@@ -51,8 +52,8 @@ class Origin(NamedTuple):
     """A member's first update for a model.
 
     Attributes:
-        row: Its place among all updates.
-        known: How many of the updates after this round's were readable before it was sent.
+        row: The update's index among all updates.
+        known: The number of earlier updates, which follow this round's in the matrix, that its sender could have read.
     """
 
     row: int
@@ -71,23 +72,23 @@ def score_gains(
     aborted: Sequence[Sequence[UpdateInput]] = (),
     scale: float = 1.0,
 ) -> Scores:
-    """Score a round that was just aggregated; of a masked one each group, under the name of its first member.
+    """Return the gradient-based scores of an aggregated round. A masked group is scored under its first member.
 
-    Only metrics come out where the loss has no finite slope, and where a single group has nothing to be compared with.
+    The result has metrics but no scores if the gradient is not finite, or if there is only one masked group.
 
     Args:
-        inputs: What was summed.
-        result: What came out; its model file is still there.
-        earlier: What the last committed round included, by update or by group.
-        evaluate: Metrics of a model on the holdout, `loss` among them.
-        gradient: Of that loss by the weights, if the trainer can tell.
-        held: What was read for the round before, and keeps what is read for this one.
+        inputs: The inputs of the aggregation.
+        result: The result of the aggregation, whose model file must still exist.
+        earlier: The updates, or masked groups, that the last committed round included.
+        evaluate: Function that returns a model's metrics on the held-out records, including `loss`.
+        gradient: Function that returns the gradient of that loss; None if the trainer has none.
+        held: The cache of the previous round's updates and model, which is refilled with this round's.
         merit: Whether to give the two scores of the rule `merit`, and not the one of `standing`.
         aborted: The unmasked updates of each aborted run for the same model, the oldest run first.
         scale: The factor of all scores, from `score_scale`.
 
     Raises:
-        BlobError: A file is not what it was.
+        BlobError: A file is missing or has changed.
     """
     held = held or Held()
     base = held.model(inputs.model)
@@ -122,15 +123,17 @@ def gains(
 
 
 class Movements:
-    """Each d_i and new_i of a round, as multiples of the updates and, in a last column, of the model's weights.
+    """The clipped updates d_i and their new parts new_i, as coefficients of the updates and, last, of the model.
 
     Args:
-        updates: This round's, then those of the last committed round and of aborted runs; initial minus final weights.
-        count: How many are of this round.
+        updates: This round's updates, then those of the last committed round and of aborted runs. Each is the initial
+            minus the final weights.
+        count: The number of updates that belong to this round.
         f: Fraction bits of the quantisation.
         base: The model that this round's updates were made from.
         model_is_known: Whether merely scaling the model counts as not new.
-        origins: One for each update of this round. By default each is a first one, and all earlier updates are known.
+        origins: The origin of each of this round's updates. By default, each is its member's first update, and all
+            earlier updates are known.
     """
 
     def __init__(
@@ -157,8 +160,8 @@ class Movements:
         self._whole = movements[:count]
         self._new = movements[[origin.row for origin in origins]]
         for known in sorted({origin.known for origin in origins}):
-            alike = [origin.known == known for origin in origins]
-            self._new[alike] = _without_known(self._new[alike], products, [*range(count, count + known), -1])
+            same_known = [origin.known == known for origin in origins]
+            self._new[same_known] = _without_known(self._new[same_known], products, [*range(count, count + known), -1])
         self._middle = 0.5 * self._whole.sum(axis=0)
 
     def scores(self, loss: Loss, gradient: Gradient | None = None) -> Measured | None:
@@ -223,11 +226,11 @@ def _movements(products: Float64, count: int) -> Float64:
 
 
 def _without_known(movements: Float64, products: Float64, known: Sequence[int]) -> Float64:
-    """Return movements without their projections on the updates at the places `known`."""
+    """Return movements without their projections on the span of the updates at the indices `known`."""
     among_known = products[np.ix_(known, known)]
     lengths = np.sqrt(among_known.diagonal())
     scale = np.divide(1.0, lengths, out=np.zeros(len(lengths)), where=lengths > 0)
-    inverse = np.linalg.pinv(among_known * np.outer(scale, scale), rcond=_DEPENDENT, hermitian=True)
+    inverse = np.linalg.pinv(among_known * np.outer(scale, scale), rcond=_RANK_TOLERANCE, hermitian=True)
     remainders = movements.copy()
     remainders[:, known] -= movements @ (products[:, known] * scale) @ inverse * scale
     return remainders

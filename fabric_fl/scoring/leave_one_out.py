@@ -25,7 +25,7 @@ class Scores:
 
     Attributes:
         scores: Millionths of loss by participant; positive where its update helped.
-        metrics: Of the next model, in millionths.
+        metrics: The new model's metrics, in millionths.
         new: Under the rule `merit`, how much of each score was new; else None.
     """
 
@@ -34,7 +34,7 @@ class Scores:
     new: Mapping[str, int] | None = None
 
     def to_record(self) -> dict[str, Any]:
-        """Return what is committed to and later opened."""
+        """Return the record that the validator commits to and later reveals."""
         new = {} if self.new is None else {"new": dict(self.new)}
         return {"metrics": dict(self.metrics), "scores": dict(self.scores), **new}
 
@@ -53,8 +53,8 @@ def leave_one_out(included: Iterable[str], loss: Callable[[frozenset[str]], floa
     """Score each participant by the loss of the model without it.
 
     Args:
-        included: Whose updates were summed.
-        loss: The loss of the model that a coalition leads to; of none: the base model's.
+        included: The participants whose updates were aggregated.
+        loss: Function from a coalition to the loss of its model; the empty coalition has the base model.
     """
     everybody = frozenset(included)
     whole = millionths(loss(everybody))
@@ -69,19 +69,19 @@ def score_round(
     directory: Path,
     scale: float = 1.0,
 ) -> Scores:
-    """Score a round that was just aggregated.
+    """Return the leave-one-out scores and the metrics of a round that was just aggregated.
 
     Args:
-        inputs: What was summed.
-        result: What came out; its model file is still there.
-        worker: Makes the models that leave one out.
-        evaluate: Metrics of a model on the holdout, `loss` among them.
-        directory: Where those models lie for the moment.
+        inputs: The inputs of the aggregation.
+        result: The result of the aggregation, whose model file must still exist.
+        worker: The aggregation worker, which builds the leave-one-out models.
+        evaluate: Function that returns a model's metrics on the held-out records, including `loss`.
+        directory: The folder for the temporary leave-one-out models.
         scale: The factor of all scores, from `score_scale`.
 
     Raises:
         AggregationError: An update's file is gone.
-        BlobError: A model's file is not what it was.
+        BlobError: A model's file is missing or has changed.
     """
     without = worker.leave_one_out_models(inputs, result.included, directory)
     whole = evaluate(_read(result.model))

@@ -1,12 +1,12 @@
-"""Shapley values of a round: what each update adds to what the round gained, averaged over every order of joining.
+"""Exact Shapley values of a round's updates: each one's marginal reduction of the loss, averaged over all orders.
 
-A coalition is worth what its members' updates take off the loss on a holdout, had everybody else sent zero. That model
-comes from the recorded updates by the round's own sum and server step; nobody trains again. With n updates
+A coalition's worth is the reduction of the held-out loss if all other members had sent zero. Its model is computed from
+the recorded updates by the round's own aggregation and server step, without training again. With n updates
 
     value(i) = sum over each coalition S without i of |S|! * (n - |S| - 1)! / n! * (worth(S and i) - worth(S))
 
-The values add up to what the round gained; they are fractions, so they do so exactly. Each combination needs a model of
-its own, which is why this is something to look at, and nobody is paid by it.
+The values are exact fractions, and add up to the round's total gain. Each coalition needs a separate model, so the
+values are for inspection only and do not determine payments.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from fabric_fl.aggregation.robust import combining
 from fabric_fl.errors import FabricFLError
 
 MOST = 10
-"""Updates, or groups: 1,024 models."""
+"""The most updates, or masked groups, for which Shapley values are computed. Ten need 1,024 models."""
 
 
 def shapley(players: Sequence[str], worth: Callable[[frozenset[str]], int]) -> dict[str, Fraction]:
-    """Compute everybody's Shapley value, in the unit of `worth`, which is asked once for each coalition.
+    """Return each player's Shapley value, in the unit of `worth`, which is called once for each coalition.
 
     Raises:
-        FabricFLError: There are too many (FL-SHAPLEY-MANY).
+        FabricFLError: There are more than `MOST` players (FL-SHAPLEY-MANY).
     """
     require_few(len(players))
     count = len(players)
@@ -57,10 +57,10 @@ def shapley(players: Sequence[str], worth: Callable[[frozenset[str]], int]) -> d
 
 
 def require_few(count: int) -> None:
-    """Refuse a round of which not every combination can be tried.
+    """Reject a number of updates that is too large for exact Shapley values.
 
     Raises:
-        FabricFLError: There are too many (FL-SHAPLEY-MANY).
+        FabricFLError: `count` exceeds `MOST` (FL-SHAPLEY-MANY).
     """
     if count > MOST:
         raise FabricFLError(
@@ -80,17 +80,17 @@ def shapley_round(
     """Compute the Shapley value of each update of a committed round, in millionths of the loss.
 
     Args:
-        inputs: What was summed.
-        included: Whose updates are in the model.
+        inputs: The inputs of the round's aggregation.
+        included: The participants whose updates are in the model.
         aggregate: `fabric_fl.aggregation.aggregate`, or a worker's.
-        loss: Of a model on a holdout.
-        directory: Where the models lie for the moment.
+        loss: Function that returns a model's loss on the held-out records.
+        directory: The folder for the temporary models.
 
     Returns:
         The value by participant; in a masked round by the first member of each group.
 
     Raises:
-        FabricFLError: There are too many (FL-SHAPLEY-MANY).
+        FabricFLError: There are more than `MOST` updates or groups (FL-SHAPLEY-MANY).
         AggregationError: As `aggregate`.
     """
     rows = {
@@ -112,7 +112,7 @@ def shapley_round(
 
 
 def _zero(inputs: RoundInputs, update: UpdateInput, layout: Layout, directory: Path) -> UpdateInput:
-    """Return what the same participant would have sent, had its training changed nothing."""
+    """Write an all-zero update with the same participant and weight, and return it."""
     header = inputs.file_header(update, layout)
     assert header is not None  # the round has admitted it
     path = directory / f"zero-{update.participant}.safetensors"

@@ -1,4 +1,4 @@
-"""Rounds' updates as rows of one matrix, of which only a block is in memory at a time where they are large."""
+"""The matrix of updates for scoring: one row per update, read block by block if it is too large for memory."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ Block = tuple[int, Float32]
 """Where the block starts, and its elements of every update, `[updates, elements]`."""
 
 Row = tuple[UpdateInput, ...]
-"""An update by itself, or the masked ones of a whole group."""
+"""One unmasked update, or all masked updates of a group."""
 
 BLOCK = 1 << 13
-"""Elements: those of many updates lie in a core's cache, and float32 adds so few up without losing much."""
+"""Columns per block: few enough to fit a core's cache, and to be summed accurately in float32."""
 
 HELD = 1 << 24
 """Elements of all updates together that are kept in memory, 64 MB of float32."""
@@ -35,10 +35,10 @@ _PIECE = 1 << 16  # elements that are read at a time where they are kept
 
 
 class Updates:
-    """Answer what scoring asks about quantised updates; each question reads all of them once.
+    """Inner products and linear combinations of quantised updates. Each operation reads all updates once.
 
     Args:
-        blocks: All elements in their order.
+        blocks: The matrix's column blocks, in order.
     """
 
     def __init__(self, blocks: Collection[Block]) -> None:
@@ -46,13 +46,13 @@ class Updates:
 
     def products(self) -> Float64:
         """Return the inner product of each update with each other, `[updates, updates]`."""
-        with _in_one_thread():
+        with _single_threaded_blas():
             return _total(q @ q.T for _, q in self._blocks)
 
     def along(self, direction: npt.NDArray[np.generic]) -> Float64:
         """Return the inner product of each update with one direction, `[updates]`."""
         flat = direction.astype(np.float32, copy=False)
-        with _in_one_thread():
+        with _single_threaded_blas():
             return _total(q @ flat[start : start + q.shape[1]] for start, q in self._blocks)
 
     def combined(self, coefficients: Float64) -> Float32:
@@ -60,16 +60,16 @@ class Updates:
         rows = np.flatnonzero(coefficients)
         factors = coefficients[rows].astype(np.float32)
         chosen: slice | npt.NDArray[np.intp] = rows
-        if np.array_equal(rows, np.arange(len(rows))):  # they lie together, and nothing has to be copied
+        if np.array_equal(rows, np.arange(len(rows))):  # the rows are contiguous, so a slice avoids a copy
             chosen = slice(len(rows))
-        with _in_one_thread():
+        with _single_threaded_blas():
             return np.concatenate([factors @ q[chosen] for _, q in self._blocks])
 
 
 class Held:
-    """Keep a round's updates and its model in memory for the next round, which is compared with them and begins there.
+    """A cache of one round's updates and model, which scoring needs again in the next round.
 
-    Two rounds' updates together are 64 MB at most, and so is the model. What is larger is read whenever it is needed.
+    It holds at most 64 MB of updates and 64 MB of model. Larger ones are read from disk whenever they are needed.
     """
 
     def __init__(self) -> None:
@@ -83,20 +83,20 @@ class Held:
         return read_model(file.path, file.digest, file.size, file.verified)
 
     def next_model(self, file: BlobFile) -> ModelBlob:
-        """Read a model and keep it in the place of the one before."""
+        """Read a model and cache it instead of the previous one."""
         model = self.model(file)
         self._model = (file.digest, model) if model.tensors.size <= HELD else None
         return model
 
     def updates(self, rows: Sequence[Row], size: int, bound: int | None = None) -> Updates:
-        """Take the values of updates whose digests were found right, and keep them in the place of those before.
+        """Return the matrix of these verified updates, and cache it instead of the previous one if it fits.
 
         Args:
-            rows: Each update; or the masked ones of each whole group, which count as one.
-            size: Elements of each.
+            rows: The updates. All masked updates of a group form one row.
+            size: The number of elements in each update.
             bound: The largest magnitude of a quantised update, if they are masked.
         """
-        reading = _Reading(tuple(rows), size, bound)
+        reading = _FileBlocks(tuple(rows), size, bound)
         if sum(map(len, rows)) * size > HELD:
             self._values = {}
             return Updates(reading)
@@ -115,10 +115,10 @@ _lock = threading.Lock()
 
 
 @contextmanager
-def _in_one_thread() -> Iterator[None]:
-    """Keep linear algebra in the thread that calls it.
+def _single_threaded_blas() -> Iterator[None]:
+    """Limit BLAS to the calling thread.
 
-    A block is done before another thread has woken up; and where organisations share a machine, that waits for a core.
+    A block is finished before another thread would wake up, especially if several organisations share a machine.
     """
     with _lock, _linear_algebra().limit(limits=1, user_api="blas"):  # the limit is the whole process's
         yield
@@ -129,8 +129,8 @@ def _total(parts: Iterator[Float32]) -> Float64:
     return np.asarray(sum(part.astype(np.float64) for part in parts), np.float64)
 
 
-class _Reading(Collection[Block]):
-    """Files that are read anew whenever somebody goes through them."""
+class _FileBlocks(Collection[Block]):
+    """Column blocks that are read from the updates' files on every iteration."""
 
     def __init__(self, rows: tuple[Row, ...], size: int, bound: int | None) -> None:
         self._rows = rows

@@ -1,4 +1,4 @@
-"""The updates of aborted runs for a model, which members may have read before they sent their own."""
+"""Fetch the updates of aborted rounds for scoring, because members may have copied them in the repeated round."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Models that are much worse than what they were made from: a validator of a task with `worst` does not attest them.
+"""Divergence check: a validator does not attest a model whose loss exceeds `worst` times that of its base model.
 
-It votes to run the round again. After three such rounds in a row it asks for the task's end: another run would hardly
-be better, and what was committed before stays the newest model.
+The validator votes to repeat the round instead. After three such rounds in a row it asks to cancel the task, because
+another attempt is unlikely to help. The last committed model remains the newest.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from fl_chaincode.records import Round
 
 logger = logging.getLogger(__name__)
 
-_PATIENCE = 3
+_MAX_DIVERGED_ROUNDS = 3
 
 
 class Divergence:
     """Compare each round's model with its base on this organisation's holdout.
 
     Args:
-        participation: The organisation's means.
+        participation: The job's context.
     """
 
     def __init__(self, participation: JobContext) -> None:
@@ -42,12 +42,14 @@ class Divergence:
             try:
                 before, after = self._loss(base), self._loss(model)
             except DataError as error:
-                if error.code != "FL-DATA-HOLDOUT":  # who has none judges no model
+                if error.code != "FL-DATA-HOLDOUT":  # without held-out records, no model can be judged
                     raise
                 return False
             self._losses = {base.digest: before, model.digest: after}
             self._judged = {
-                number: judged for number, judged in self._judged.items() if number > round_.number - _PATIENCE
+                number: judged
+                for number, judged in self._judged.items()
+                if number > round_.number - _MAX_DIVERGED_ROUNDS
             }
             self._judged[round_.number] = after > worst * before
             if self._judged[round_.number]:
@@ -65,7 +67,7 @@ class Divergence:
         return math.inf if math.isnan(loss) else loss
 
     def _ask_for_the_end(self, number: int) -> None:
-        if not all(self._judged.get(earlier) for earlier in range(number - _PATIENCE + 1, number + 1)):
+        if not all(self._judged.get(earlier) for earlier in range(number - _MAX_DIVERGED_ROUNDS + 1, number + 1)):
             return
         try:
             self._part.ledger.cancel_task(self._part.task.id)

@@ -1,4 +1,4 @@
-"""A rehearsal of masking: members mask zeros, the sum must be zero, and where it is not, it turns out who is wrong."""
+"""Self-test of secure aggregation: members mask zeros, and if the sum is not zero, their secrets show who is wrong."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ Parts = Mapping[str, Rehearsal]
 
 @dataclass(frozen=True)
 class Rehearsed:
-    """What came of a rehearsal.
+    """The result of a masking rehearsal.
 
     Attributes:
-        group: Who has masked together.
-        wrong: Who has masked wrongly, each with the reason; empty where the sum is zero.
+        group: The MSP IDs of the group's members.
+        wrong: The reason for each member that masked incorrectly; empty if the sum is zero.
     """
 
     number: int
@@ -36,14 +36,14 @@ def rehearse(ledger: FLLedger, journal: Journal, task_id: str, me: str, wait: Ca
     """Take part in the newest rehearsal of a task that lacks this organisation, or in a new one.
 
     Args:
-        ledger: In the name of the organisation.
-        journal: Its journal of the task, where the key is.
-        task_id: The task.
-        me: The organisation.
-        wait: Called with whom the rehearsal waits for, again and again; returns whether to look once more.
+        ledger: The ledger client that signs as this organisation.
+        journal: The organisation's journal of the task, which holds its masking key.
+        task_id: The task's ID.
+        me: The organisation's MSP ID.
+        wait: Callback that receives the names of the missing members, and returns whether to poll again.
 
     Raises:
-        MaskingError: The key is not in this folder, or somebody did not come (FL-MASK-AWAITED).
+        MaskingError: The key is not in this folder, or a member did not take part (FL-MASK-AWAITED).
         LedgerRefused: The task is not masked, or this organisation has not joined it.
     """
     task = ledger.task(task_id)
@@ -56,37 +56,40 @@ def rehearse(ledger: FLLedger, journal: Journal, task_id: str, me: str, wait: Ca
             remedy="Rehearse a running masked task on the machine that trains: the key is in its private folder.",
         )
     records = {record.participant: record for record in ledger.records(Masking, {"task": task_id})}
-    number = _number(ledger, task_id, group, me)
-    secrets = _secrets(entry, records, task_id, number, me, group)
-    masked = _masked(me, secrets)
+    number = _rehearsal_number(ledger, task_id, group, me)
+    secrets = _pair_secrets(entry, records, task_id, number, me, group)
+    masked = _masked_zeros(me, secrets)
     ledger.rehearse(task_id, number, masked)
-    parts = _parts(ledger, task_id, number, group, lambda _: True, wait)
+    parts = _await_records(ledger, task_id, number, group, lambda _: True, wait)
     total = sum(np.frombuffer(bytes.fromhex(part.masked), "<u4").astype(np.uint64) for part in parts.values())
     if not np.any(total % 2**32):
         return Rehearsed(number, group, {})
     told = {other: secret.hex() for other, secret in secrets.items()}
     ledger.rehearse(task_id, number, masked, told)
-    parts = _parts(ledger, task_id, number, group, lambda part: part.secrets is not None, wait)
+    parts = _await_records(ledger, task_id, number, group, lambda part: part.secrets is not None, wait)
     return Rehearsed(number, group, dict(culprits(parts)))
 
 
 def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
-    """Yield who has masked otherwise than its secrets say, and pairs that do not share one secret."""
+    """Yield each member whose masks contradict its secrets, or whose secrets most partners lack, with the reason."""
     for member, part in parts.items():
         secrets = {other: bytes.fromhex(secret) for other, secret in (part.secrets or {}).items()}
-        if part.masked != _masked(member, secrets):
+        if part.masked != _masked_zeros(member, secrets):
             yield member, "its masks do not follow from its secrets: its program masks incorrectly"
     for member, part in parts.items():
-        apart = [
+        mismatched = [
             other
             for other, answer in parts.items()
             if other != member and (part.secrets or {}).get(other) != (answer.secrets or {}).get(member)
         ]
-        if len(apart) > (len(parts) - 1) / 2 or (apart and len(parts) == 2):
-            yield member, f"shares no secret with {', '.join(apart)}: it masks with another key than it has joined with"
+        if len(mismatched) > (len(parts) - 1) / 2 or (mismatched and len(parts) == 2):
+            yield (
+                member,
+                f"shares no secret with {', '.join(mismatched)}: it masks with another key than it has joined with",
+            )
 
 
-def _number(ledger: FLLedger, task: str, group: tuple[str, ...], me: str) -> int:
+def _rehearsal_number(ledger: FLLedger, task: str, group: tuple[str, ...], me: str) -> int:
     """Return the number of the newest rehearsal, if it waits for this organisation, or of the next one."""
     told = [
         (record.number, record.participant)
@@ -97,18 +100,18 @@ def _number(ledger: FLLedger, task: str, group: tuple[str, ...], me: str) -> int
     return newest if newest and (newest, me) not in told else newest + 1
 
 
-def _secrets(
+def _pair_secrets(
     entry: MaskingEntry, records: Mapping[str, Masking], task: str, number: int, me: str, group: tuple[str, ...]
 ) -> dict[str, bytes]:
     others = {member: records[member].public for member in group if member != me}
     return entry.key.secrets(REHEARSAL, task, number, me, others)
 
 
-def _masked(member: str, secrets: dict[str, bytes]) -> str:
+def _masked_zeros(member: str, secrets: dict[str, bytes]) -> str:
     return pair_mask(member, secrets, ELEMENTS).astype("<u4").tobytes().hex()
 
 
-def _parts(
+def _await_records(
     ledger: FLLedger,
     task: str,
     number: int,

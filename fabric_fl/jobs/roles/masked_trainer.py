@@ -1,4 +1,4 @@
-"""The trainer's part of a masked task: join with a key, and publish updates that only its group's sum gives away."""
+"""Secure aggregation, trainer side: join a masked task with a key, and publish pairwise-masked updates."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 
-class _Masked(NamedTuple):
-    """An own masked update: of which round, and by which transaction that was opened."""
+class _EarlierUpdate(NamedTuple):
+    """This organisation's masked update, with its round's number and the ID of the transaction that opened it."""
 
     number: int
     opened: str
@@ -50,10 +50,10 @@ class MaskedRole:
     """Do the masking for an organisation that trains in a masked task.
 
     Args:
-        participation: the organisation's means.
-        publisher: waits, before this organisation publishes more, until all that it has published is on the disk.
-        train: trains from the model before the j-th one; returns the same for the same j.
-        scaffold: is given each update as it enters the sum, if the task trains with SCAFFOLD.
+        participation: The job's context.
+        publisher: The model publisher, which is synced to disk before an update is published.
+        train: Function of `j` and the round number that trains from model j - 1. The same `j` gives the same result.
+        scaffold: The SCAFFOLD state, which receives each update as it enters the sum; None without SCAFFOLD.
     """
 
     def __init__(
@@ -70,10 +70,10 @@ class MaskedRole:
         self._trained: dict[int, TrainResult] = {}  # by j: what was trained to learn this organisation's weight
         self._told = False
         self._compared: str | None = None  # the newest study when the table was last compared with earlier ones
-        self._masking: MaskingEntry | None = None  # once the keys of the group were checked: they stay
+        self._masking: MaskingEntry | None = None  # cached once the group's keys are verified
 
     def join(self, status: TaskStatus) -> None:
-        """Join with a new key; the key is on the disk before the ledger hears of it."""
+        """Join the task with a new masking key, which is stored durably before the transaction is sent."""
         part = self._part
         require_masks()
         self._require_accepted()
@@ -87,7 +87,7 @@ class MaskedRole:
         part.done("joined", status.round.number)
 
     def join_again(self, status: TaskStatus) -> bool:
-        """Join a study that waits for new patients with the number of today's table, if it is another one."""
+        """Rejoin an analysis that waits for new patients if the table's version has changed; return whether it did."""
         if status.renewal is None or status.renewal.last == self._compared:
             return False
         self._compared = status.renewal.last
@@ -109,11 +109,11 @@ class MaskedRole:
         except LedgerRefused as refused:
             if refused.code != "FL-ARGUMENT-COUNT":
                 raise
-            # a contract of before numbers no tables
+            # An older contract has no argument for the table's version.
             ledger.join_masked(task.id, entry.key.public, entry.num_examples, approval=approval)
 
     def _table(self) -> int:
-        """Return the number of this organisation's table: 1 for a trainer that has none."""
+        """Return the version number of this organisation's table; 1 for a trainer without a table."""
         part = self._part
         number = abilities(part.trainer).table_number
         if number is None:
@@ -122,7 +122,7 @@ class MaskedRole:
         return int(number(part.training, {record.task: record.number for record in own}))
 
     def _require_table(self, joined: Masking) -> None:
-        """Refuse to send sums over a table that has fewer new patients than the one with which the others count."""
+        """Reject sending totals if the table is now older than the version with which this organisation joined."""
         if joined.number > 1 and self._table() < joined.number:
             raise DataError(
                 f"your table no longer has the new patients with which you have joined {joined.task}",
@@ -132,7 +132,7 @@ class MaskedRole:
             )
 
     def _require_accepted(self) -> None:
-        """Refuse to join where the task would show somebody's update, unless the organisation accepts that."""
+        """Reject joining if differencing with other masked tasks would expose an update, unless that is waived."""
         others = self._masked_tasks()
         shown = others.shown(self._part.task)
         self._judge(shown, lambda: others.passing(self._part.task, shown))
@@ -140,9 +140,9 @@ class MaskedRole:
             logger.warning("%s: %s", self._part.task.id, case)
 
     def _require_weights(self) -> None:
-        """Refuse to send anything where the weights and tables with which all have joined would show somebody's update.
+        """Reject sending if the weights and table versions with which the members joined would expose an update.
 
-        Who takes part was judged before this organisation joined.
+        Exposure that follows from the membership itself was checked before this organisation joined.
         """
         task, others = self._part.task, self._masked_tasks()
         known = {(case.member, case.to) for case in others.shown(task, weighed=False)}
@@ -160,12 +160,12 @@ class MaskedRole:
         return MaskedTasks(self._part.ledger, same_populations=self._same_populations())
 
     def _same_populations(self) -> frozenset[str]:
-        """Return the other populations whose patients are among those of this task, as the data manager has said."""
+        """Return the other populations that overlap with this task's, according to the data manager."""
         population, private = population_in(self._part.task), self._part.private
         return frozenset() if private is None else Patients.as_answered(population, private).same_populations
 
     def _judge(self, shown: tuple[ExposedUpdate, ...], remedy: Callable[[], str]) -> None:
-        """Refuse what shows somebody for whom this organisation answers; only tell it where that is accepted."""
+        """Raise an error for exposed updates that this organisation is responsible for; only warn if that is waived."""
         part = self._part
         concerned = answers_for(part.task, shown, part.msp_id)
         if shown and self._same_populations():  # The others may not know that two populations are the same people.
@@ -180,13 +180,14 @@ class MaskedRole:
             logger.warning("%s joins %s, although %s", part.msp_id, part.task.id, case)
 
     def publish(self, round_: Round) -> bool:
-        """Publish this organisation's update for a round: the one that its journal has, if there is one.
+        """Publish the digest of this organisation's masked update; return False if the key is not in this folder.
 
-        The ledger comes first, which takes one update of each member in a round, and only that one leaves the private
-        folder. So two blobs under the same masks, whose difference would show both updates', are never seen: not even
-        if the folder was restored from a backup that knows nothing of the first, or runs on two machines.
+        An update in the journal is reused. The ledger accepts one digest per member and round, and only that blob
+        leaves the private folder. So two blobs with the same masks, whose difference would be unmasked, are never
+        disclosed, even if the folder was restored from an older backup or is used on two machines.
 
-        The file leaves only when the round is sealed. Otherwise the last member could read its partners' sum first.
+        The file is handed over only when the round is sealed. Otherwise the last member could read its partners' sum
+        first.
         """
         part = self._part
         masking = self.members()
@@ -205,7 +206,7 @@ class MaskedRole:
         return True
 
     def _weight(self, round_: Round) -> int:
-        """Return how much this organisation weighs in all rounds: its examples, within what is allowed.
+        """Return this organisation's weight in all rounds: its number of examples, capped by task and declaration.
 
         It keeps the weight of its first task with the same data: `masked_weights.py` says why.
         """
@@ -237,9 +238,9 @@ class MaskedRole:
         return int(min(examples, *allowed))
 
     def members(self) -> MaskingEntry | None:
-        """Return the key and its group, whose keys are checked before anything is masked with them for the first time.
+        """Return the masking key and group, verifying the members' keys on first use.
 
-        None where this organisation has joined from another folder: nobody can mask for it here.
+        Returns None if this organisation joined from another private folder, so that its key is not here.
         """
         if self._masking is None:
             self._masking = self._checked_members()
@@ -272,7 +273,7 @@ class MaskedRole:
         return entry
 
     def _require_own(self, record: Masking) -> None:
-        """Refuse a key that its owner has not signed: endorsers who act together can write any record."""
+        """Reject a public key that its owner has not signed: colluding endorsers can write any record."""
         call = self._part.ledger.call_behind(record.key)
         given: dict[str, object] = {"public": record.public, "num_examples": record.num_examples}
         given |= {} if record.approval is None else {"approval": record.approval}
@@ -290,7 +291,7 @@ class MaskedRole:
         return {record.participant: record for record in records}
 
     def opened(self, number: int) -> str:
-        """Return the id of the transaction that opened a round; nothing in tasks whose masks do not follow from it."""
+        """Return the ID of the transaction that opened a round; "" if the task's masks are not derived from it."""
         part = self._part
         if part.task.masking is None or part.task.masking.v is None:
             return ""
@@ -337,11 +338,11 @@ class MaskedRole:
         others = {name: member.public for name, member in masking.members.items() if name != me}
         return PairMask.of(me, masking.key.secrets(ROUND, task, number, me, others, opened))
 
-    def _earlier(self, round_: Round) -> _Masked | None:
-        """Return the masked update of an earlier run for the same model: nobody trains twice for one.
+    def _earlier(self, round_: Round) -> _EarlierUpdate | None:
+        """Return the masked update of an aborted round for the same model, so that training is not repeated.
 
-        The difference of two sums would show what has changed in a member's data. So what the ledger has is taken
-        before what the journal has, which may come from a backup.
+        The difference between two sums would reveal changes in a member's data. The update that the ledger names takes
+        precedence over the journal's, which may come from a backup.
         """
         part, lost = self._part, False
         for number in range(round_.number - 1, round_.j - 1, -1):  # none, unless there were rounds without a model
@@ -352,23 +353,23 @@ class MaskedRole:
             if reveal is not None:
                 blob = self._own(number, reveal.digest, reveal.size, round_.validators)
                 if blob is not None:
-                    return _Masked(number, self.opened(number), blob)
+                    return _EarlierUpdate(number, self.opened(number), blob)
                 lost = True
             kept = self._kept(number, round_) if reveal is None else None
             if kept is not None:
                 return kept
         kept = self._kept(round_.number, round_)
         if kept is None and lost and part.task.privacy is not None:
-            part.ledger.pay_again(part.task.id, round_.number)  # another noisy update tells more
+            part.ledger.pay_again(part.task.id, round_.number)  # a second noisy update spends privacy budget again
         return kept
 
-    def _kept(self, number: int, round_: Round) -> _Masked | None:
-        """Return what the journal has of a round for the same model."""
+    def _kept(self, number: int, round_: Round) -> _EarlierUpdate | None:
+        """Return the journal's masked update of round `number`, if it has the same base model as `round_`."""
         entry = self._part.journal.update(number)
         if entry is None or entry.base != round_.base:
             return None
         blob = self._own(number, entry.digest, entry.size, round_.validators)
-        return None if blob is None else _Masked(number, entry.opened, blob)
+        return None if blob is None else _EarlierUpdate(number, entry.opened, blob)
 
     def _own(self, number: int, digest: str, size: int, validators: Iterable[str]) -> MaskedBlob | None:
         path = own_update(self._part, number, digest, size, validators)
@@ -378,7 +379,7 @@ class MaskedRole:
 def forget_ended_keys(ledger: FLLedger, private: Path) -> None:
     """Remove the masking keys of tasks that the ledger calls finished or cancelled, and no others.
 
-    Whoever has such a key reads all that this organisation has published in its task.
+    Anyone who has such a key can unmask every update that this organisation published in the task.
     """
     for task in tasks_with_keys(private):
         try:

@@ -1,4 +1,4 @@
-"""Committed models in the store of every organisation that computed them: each publishes them after the commit."""
+"""Publish the models that a validator computed to its own blob store, once they are committed."""
 
 from __future__ import annotations
 
@@ -11,28 +11,28 @@ from fl_chaincode.records import COMMITTED, Model
 
 
 class ModelPublisher:
-    """Put committed models and their states into the own store, where this organisation has computed them.
+    """Move committed models and server states that this organisation computed from its journal to its store.
 
-    The files lie in the journal of their round until then. So neither a restart loses them nor a commit that happened
-    while this process was busy or away. One publisher serves all roles of an organisation in a task.
+    Until then the files stay in the journal of their round, so they survive a restart, or a commit that happens while
+    this process is busy or stopped. All roles of a job share one publisher.
 
     Args:
-        participation: the organisation's means.
+        participation: The job's context.
     """
 
     def __init__(self, participation: JobContext) -> None:
         self._part = participation
         self._written: dict[int, tuple[str, ...]] = {}
-        self._models = 0  # how many committed models have been looked after
+        self._models = 0  # the number of committed models handled so far
         self._rounds = 0  # the round of the last of them
         self._unsynced: list[str] = []
 
     def wrote(self, number: int, *digests: str) -> None:
-        """Note what this process wrote last into a round's folder: it need not be hashed again."""
+        """Record the digests of files that this process wrote to a round's folder, so they are not hashed again."""
         self._written = {key: value for key, value in self._written.items() if key >= number - 1} | {number: digests}
 
     def publish(self, j: int) -> None:
-        """Publish what was computed of the models up to the j-th and is not in the store yet."""
+        """Publish the locally computed models up to model `j` that are not yet in the store."""
         if j <= self._models:
             return
         newest = self._part.models.record(j)
@@ -61,15 +61,15 @@ class ModelPublisher:
         self._part.done("published", record.round)
 
     def sync(self) -> None:
-        """Wait until all that was published is on the disk.
+        """Wait until all published files are on disk.
 
-        Others can read a model at once, and training from it starts; but this organisation says nothing more to the
-        ledger before a power cut cannot take it back.
+        Other organisations can read a model, and train from it, at once. This organisation sends its next transaction
+        only when a power cut can no longer lose the files.
         """
         self._part.store.sync(self._unsynced)
         self._unsynced.clear()
 
     def _committed(self, number: int) -> Model | None:
-        """Return what a round committed; None where it was aborted."""
+        """Return the model that a round committed; None if the round was aborted."""
         round_ = self._part.ledger.round(self._part.task.id, number)
         return self._part.models.record(round_.j) if round_.status == COMMITTED else None

@@ -1,4 +1,4 @@
-"""The scorer's part of a validator: what each included update was worth on the private holdout."""
+"""A validator's scoring step: measure each included update's effect on the loss on its held-out records."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _log = logging.getLogger(__name__)
 
 
 class Scorer:
-    """Score each round once: what was journaled is what will be opened.
+    """Score each round once, and journal the scores so that the revealed ones match the commitment.
 
     Attributes:
         is_cumulative: Whether scores add up over the task. Then updates are compared with those of the last committed
@@ -36,14 +36,14 @@ class Scorer:
         seconds: How long the last round's scoring took.
 
     Args:
-        participation: The organisation's means.
-        worker: Makes the models that leave one out.
+        participation: The job's context.
+        worker: The aggregation worker, which builds the leave-one-out models.
     """
 
     def __init__(self, participation: JobContext, worker: AggregationWorker) -> None:
         self._part = participation
         self._worker = worker
-        self._scored: dict[int, tuple[Row, ...]] = {}  # the newest round's updates, which the next one is held to
+        self._scored: dict[int, tuple[Row, ...]] = {}  # the latest round's updates, for comparison with the next
         self._held = Held()
         self._examples: int | None = None  # of the holdout, which stays the same
         self._scale: float | None = 1.0 if kind_of(participation.task.model.kind).answers else None
@@ -51,7 +51,7 @@ class Scorer:
         self.seconds = 0.0
 
     def score(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> ScoreEntry | None:
-        """Score what was summed; None where the task scores nothing, or this organisation has no holdout.
+        """Score the included updates; None if the task has no scoring or this organisation has no held-out records.
 
         Raises:
             LearningError: The holdout does not fit the model.
@@ -120,7 +120,7 @@ class Scorer:
         return self._scale
 
     def _opened(self, round_: Round, metrics: Mapping[str, int]) -> dict[str, int]:
-        """Return the metrics as they will be opened: in a masked task they tell little of the people in the holdout."""
+        """Return the metrics to publish. In a masked task they are rounded, to protect the held-out records."""
         task = self._part.task
         if task.masking is None or task.masking.v is None:
             return dict(metrics)
@@ -128,7 +128,7 @@ class Scorer:
         return rounded(metrics, self._holdout_examples(round_), exact)
 
     def _holdout_examples(self, round_: Round) -> int | None:
-        """Return how many examples the metrics stand on; None where the trainer does not tell."""
+        """Return the number of held-out examples; None if the trainer does not report it."""
         count = abilities(self._part.trainer).holdout_examples
         if self._examples is None and count is not None:
             self._examples = count(self._part.training, self._part.models.read(round_.j - 1))
@@ -138,7 +138,7 @@ class Scorer:
         return measured(self._part.trainer, self._part.training, model)
 
     def _earlier(self, model: Model) -> tuple[Row, ...]:
-        """Find the updates that went into the model before, where anybody still has them."""
+        """Return the updates that were included in `model`, omitting those that no store has any more."""
         known = self._scored.get(model.round, ())
         if {update.participant for row in known for update in row} == set(model.included):
             return known

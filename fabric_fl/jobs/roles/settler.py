@@ -1,4 +1,4 @@
-"""After the commit: open the scores that were committed to, and have the round settled, so that it is paid."""
+"""A validator's settlement step: reveal its committed scores, and have committed rounds settled and paid."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from fl_chaincode.records import RUNNING, SETTLE
 class SettlerRole:
     """Act for a validator on rounds that are committed and not yet paid.
 
-    While a task runs, openings ride along with the next attestation and settlement with the next commit. When it has
-    ended, or when somebody's silence holds a settlement up, they are transactions of their own.
+    While a task runs, scores are revealed with the next attestation, and rounds are settled with the next commit.
+    Separate transactions are needed only when the task has ended, or when a silent validator holds up a settlement.
     """
 
     def __init__(self, participation: JobContext) -> None:
@@ -23,11 +23,11 @@ class SettlerRole:
         self._patience = PhaseTimer(participation.task.patience_s, participation.outage_ended)
 
     def pending(self, status: TaskStatus) -> bool:
-        """Return whether this organisation still has to see a settlement through."""
+        """Return whether a round that this organisation validated is still unsettled."""
         return any(self._part.msp_id in unsettled.round.validators for unsettled in status.unsettled)
 
     def openings(self, status: TaskStatus) -> list[dict[str, Any]]:
-        """Return the openings that this organisation owes, as an attestation carries them."""
+        """Return the scores that this organisation has yet to reveal, in the format of an attestation's `openings`."""
         owed = []
         for unsettled in status.unsettled:
             opening = self._owed(unsettled)
@@ -72,7 +72,7 @@ class SettlerRole:
         return True
 
     def _opened(self, unsettled: Unsettled) -> bool:
-        """Return whether every score that the settlement waits for is open: those of agreeing attestations."""
+        """Return whether all validators that attested the committed result have revealed their scores."""
         round_ = unsettled.round
         committed = self._part.models.record(round_.j).result
         return all(
@@ -90,7 +90,7 @@ class SettlerRole:
         entry = self._part.journal.scores(round_.number, attestation.attempt)
         if entry is None:  # the journal was lost; the others vote to settle without these scores
             return None
-        if not set(entry.scores) <= set(round_.included or ()):  # outvoted: nobody else had such an update
+        if not set(entry.scores) <= set(round_.included or ()):  # outvoted: a scored update was not included
             return None
         new = {} if entry.new is None else {"new": entry.new}
         return {"nonce": entry.nonce, "scores": entry.scores, "metrics": entry.metrics, **new}

@@ -1,4 +1,4 @@
-"""The trainer's part of a round: train, journal, commit to the update, and disclose it once the round is sealed."""
+"""The trainer role: train, journal the update, commit to it on the ledger, and reveal it once the round is sealed."""
 
 from __future__ import annotations
 
@@ -33,15 +33,15 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-_TRIED = 2
-"""After so many models that are no better than a guess the sponsor of a task with noise is asked."""
+_TRIAL_MODELS = 2
+"""The number of models no better than a baseline after which the creator of a task with noise must confirm it."""
 
 
 class CustomRole(Protocol):
     """The role with which a kind of model replaces the trainer's, such as a party of a linked analysis.
 
     Attributes:
-        fault: Why the task cannot come to a result; None while it can.
+        fault: The error that prevents the task from having a result; None if there is none.
     """
 
     fault: FabricFLError | None
@@ -51,15 +51,15 @@ class CustomRole(Protocol):
         """How many more calls of each contract function must come before there is something to do."""
 
     def act(self, status: TaskStatus) -> bool:
-        """Take the steps that the others wait for; return whether there was one."""
+        """Take the steps that are due from this organisation; return whether there was one."""
 
 
 class TrainerRole:
-    """Act for an organisation that a round selected. Read the ledger, then take the next step, if there is one.
+    """Take a trainer's next step in a round: join, train and submit, or reveal.
 
     Args:
-        participation: the organisation's means.
-        publisher: waits, before this organisation submits, until all that it has published is on the disk.
+        participation: The job's context.
+        publisher: The model publisher, which is synced to disk before an update is submitted.
     """
 
     def __init__(self, participation: JobContext, publisher: ModelPublisher) -> None:
@@ -127,26 +127,26 @@ class TrainerRole:
 
     @property
     def awaited(self) -> Mapping[str, int]:
-        """Return how many more calls of each function must come before there is something to do; {} if that is open."""
+        """The number of calls of each contract function to wait for before acting; empty if unknown."""
         return {} if self._custom is None else self._custom.awaited
 
     def require_result(self) -> None:
-        """Refuse to go on as if a task had come to a result that it cannot have.
+        """Raise the error of a custom role whose task cannot have a result.
 
         Raises:
-            FabricFLError: It says why.
+            FabricFLError: The reason why there is no result.
         """
         if self._custom is not None and self._custom.fault is not None:
             raise self._custom.fault
 
     def _trains_at_once(self, round_: Round) -> bool:
-        """Return whether the update is there already, or the trainer has it."""
+        """Return whether the update is already in the journal, or the trainer can return it without waiting."""
         if self._part.journal.update(round_.number) is not None:
             return True
         return self._ready(round_.j - 1, self._seed(round_.j, round_.number))
 
     def _ready(self, number: int, seed: int | None = None) -> bool:
-        """Return whether the trainer answers at once: while it waits for others, this organisation goes on."""
+        """Return whether the trainer can respond without waiting for others, so that the job's loop is not blocked."""
         answers = abilities(self._part.trainer).answers_at_once
         if answers is None:
             return True
@@ -156,12 +156,12 @@ class TrainerRole:
         return bool(answers(self._part.training.for_round(number + 1), self._awaited[1], seed))
 
     def _seed(self, j: int, number: int) -> int:
-        """Return the seed of training: in a masked task that of the model, because sums must not differ by it."""
+        """Return the training seed. In a masked task it depends on the model, so a repeated round has the same one."""
         part = self._part
         return training_seed(part.task.lot, number if part.task.masking is None else j, part.msp_id)
 
     def _join(self, status: TaskStatus) -> None:
-        """Join once everything is there that training needs: the others wait until then, and not longer."""
+        """Join the task once the trainer and the data have passed their checks."""
         self._check_before_joining(status)
         self._part.ledger.join_task(self._part.task.id, self._part.approval)
         self._part.done("joined", status.round.number)
@@ -173,41 +173,41 @@ class TrainerRole:
             self._rehearse_noise(model)
 
     def _rehearse_noise(self, initial: ModelBlob) -> None:
-        """Have the sponsor try a task with noise on its own records: the task waits for it, and nobody has paid yet."""
+        """As the creator, simulate a task with noise on local records, before any privacy budget is spent."""
         part, task = self._part, self._part.task
         if task.privacy is None or part.msp_id != task.sponsor or NOISY_MODEL in waived(part.options.accept):
             return
-        worth = rehearse_noise(
+        comparison = rehearse_noise(
             part.trainer, part.training, task.id, part.msp_id, initial, rounds=task.rounds, organisations=task.k
         )
-        if worth is None:
+        if comparison is None:
             logger.info("%s: nothing is rehearsed, because there are no held-out records to test a model on", task.id)
-        elif not worth.is_better:
+        elif not comparison.is_better:
             raise ModelError(
                 f"with so much noise {task.id} learns nothing. Rehearsed on your own records, its model is no better "
-                f"than the simplest guess: {worth}. No budget was charged",
+                f"than the simplest guess: {comparison}. No budget was charged",
                 code="FL-PRIVACY-REHEARSAL",
                 remedy="Change the task file to have fewer columns, a larger epsilon or more organisations, and run "
                 f"`fabric-fl task replace FILE`. To train anyway, take part with {how_to_waive(NOISY_MODEL)}.",
             )
 
     def _awaits_sponsor(self, status: TaskStatus) -> bool:
-        """Return whether a task with noise has to be worth its budget first: after two models that tell nothing.
+        """Return whether to withhold the update because the first two noisy models are no better than a baseline.
 
-        Its sponsor is asked then, and says yes by its own update. Until then whoever sees the same on its own records
-        sends none, and pays nothing.
+        The creator is then asked whether to continue, and confirms by sending its own update. Until then, an
+        organisation that sees the same on its own records sends no update and spends no privacy budget.
         """
         part, task, round_ = self._part, self._part.task, status.round
-        if task.privacy is None or round_.j != _TRIED + 1 or part.journal.update(round_.number) is not None:
+        if task.privacy is None or round_.j != _TRIAL_MODELS + 1 or part.journal.update(round_.number) is not None:
             return False
         if NOISY_MODEL in waived(part.options.accept):
             return False
         if task.sponsor in status.submitted or task.sponsor not in round_.selected:
             return False
         if self._worths is None:
-            tried = range(1, _TRIED + 1)
+            tried = range(1, _TRIAL_MODELS + 1)
             self._worths = [worth_of(part.trainer, part.training, part.models.read(number)) for number in tried]
-        if any(worth is None or worth.is_better for worth in self._worths):
+        if any(comparison is None or comparison.is_better for comparison in self._worths):
             return False
         if part.msp_id == task.sponsor:
             raise ModelError(
@@ -225,7 +225,7 @@ class TrainerRole:
             self._require_able()
             self._part.trainer.check(self._part.training, model)
             if self._selection is not None and self._selection.choose():
-                self._part.trainer.check(self._part.training, model)  # those who are left may be too few
+                self._part.trainer.check(self._part.training, model)  # the selected records may be too few
             self._rehearse(model)
             self._checked = True
 
@@ -248,7 +248,7 @@ class TrainerRole:
             )
 
     def _rehearse(self, model: ModelBlob) -> None:
-        """Look at what the trainer measures, where others will read it."""
+        """Check the trainer's metrics before the first round, if this organisation will publish or compare them."""
         task, trainer = self._part.task, self._part.trainer
         scores = task.scoring.rule != "none"
         if self._part.msp_id not in task.validators or not (scores or task.worst):
@@ -278,7 +278,7 @@ class TrainerRole:
     def _train(self, round_: Round) -> UpdateEntry:
         part = self._part
         with ThreadPoolExecutor(1) as disk:
-            folder = disk.submit(part.journal.folder, round_.number)  # it gets on the disk while this trains
+            folder = disk.submit(part.journal.folder, round_.number)  # the folder is fsynced during training
             blob = None if part.task.privacy is None else self._sent_before(round_)
             blob = blob or self._update(round_)
         folder.result()
@@ -305,9 +305,9 @@ class TrainerRole:
         return update
 
     def _sent_before(self, round_: Round) -> UpdateBlob | None:
-        """Return the noisy update that an earlier run for this model has had, with this round's header.
+        """Return the noisy update of an aborted round for the same model, with this round's header; None if none.
 
-        Another one, with other noise, would tell more of single records than the budget has paid for.
+        A second update with fresh noise would reveal more about single records than the privacy budget was charged for.
         """
         part, lost = self._part, False
         for number in range(round_.number - 1, round_.j - 1, -1):
@@ -327,7 +327,7 @@ class TrainerRole:
         return None
 
     def _trained(self, j: int, number: int) -> TrainResult:
-        """Train for the j-th model. Masked updates for one model are always the same: sums must not differ by them."""
+        """Train for model `j` in round `number`. In a masked task, the result depends on `j` and not on the round."""
         part = self._part
         model = part.models.read(j - 1)
         self._check(model)
@@ -359,7 +359,7 @@ class TrainerRole:
     def _reveal(self, round_: Round) -> bool:
         part = self._part
         entry = part.journal.update(round_.number)
-        if entry is None:  # another folder's submission: its nonce is not here, so nobody here can open it
+        if entry is None:  # submitted from another private folder, so the nonce is not here
             return False
         if part.spending is not None:
             part.spending.keep()
@@ -400,9 +400,10 @@ def _inherit_own_layers(part: JobContext) -> None:
 
 
 def _selection(part: JobContext) -> Selection | None:
-    """Return what keeps masked training from showing single patients beside earlier tasks.
+    """Return the record selection that protects single patients from differencing with earlier masked tasks.
 
-    Studies see to it themselves, noise hides single records anyway, and plain updates are read one by one.
+    Returns None if it is not needed: analyses have their own guard, noise hides single records, and unmasked updates
+    are readable anyway.
     """
     task = part.task
     if task.masking is None or task.privacy is not None or kind_of(task.model.kind).adapter:

@@ -1,9 +1,9 @@
-"""From others' stores to the sum of a round: each update is read once, and hashed once.
+"""Fetch a round's updates from other organisations' stores and aggregate them, reading and hashing each only once.
 
-What lies in a directory that this machine reads is read by the sum itself: in one pass over its blocks it is hashed,
-checked, copied for the own store and added up, on all cores. What stands behind a URL, which may be slow and wants
-credentials that the process that sums has no business with, is fetched before; so is what comes while others are still
-awaited. Then it is known to be right, and the sum only checks and adds it.
+An update in a locally readable directory is read by the aggregation itself, which hashes, checks, copies and adds it in
+one pass on all cores. An update behind a URL is fetched first, because it may be slow and needs credentials that the
+aggregation process should not have. So is an update that arrives while others are still awaited. The digest of a
+fetched update is already verified, so the aggregation only checks and adds its values.
 """
 
 from __future__ import annotations
@@ -18,20 +18,20 @@ from pathlib import Path
 from fabric_fl.aggregation import AggregationError, AggregationResult, AggregationWorker, RoundInputs, UpdateInput
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
 
-_AT_ONCE = 4  # stores that are waited for
-_HANDED_OVER_S = 0.3
+_MAX_CONCURRENT_FETCHES = 4  # stores that are waited for
+_HANDOVER_WAIT_S = 0.3
 """Seconds to wait for an update whose digest is on the ledger: its author is about to put it into its store."""
 
 
 class UpdateFetcher:
-    """Get updates and sum them.
+    """Fetch updates concurrently and aggregate them.
 
     Attributes:
-        fetching: Whether something was still on its way when `gather` returned last.
+        fetching: Whether a download was still in progress when `gather` last returned.
 
     Args:
-        reader: reads the others' stores and keeps what was found right.
-        worker: does the sums in a process without TensorFlow.
+        reader: The reader of other organisations' stores, which keeps a copy of each verified blob.
+        worker: The aggregation worker, a process without TensorFlow.
     """
 
     def __init__(self, reader: BlobReader, worker: AggregationWorker) -> None:
@@ -39,12 +39,12 @@ class UpdateFetcher:
         self._worker = worker
         self._wrong: set[str] = set()  # digests under which a directory held something else
         self._coming: dict[tuple[str, str], Future[UpdateInput | None]] = {}  # by participant and digest
-        self._free = threading.Semaphore(_AT_ONCE)
+        self._free = threading.Semaphore(_MAX_CONCURRENT_FETCHES)
         self.fetching = False
 
     def await_handing_over(self, updates: Iterable[UpdateInput]) -> None:
-        """Wait a moment for what members are putting into their directories: fetching it would take longer."""
-        deadline = time.monotonic() + _HANDED_OVER_S
+        """Wait briefly for updates that members are moving into local directories, which is faster than fetching."""
+        deadline = time.monotonic() + _HANDOVER_WAIT_S
         for update in updates:
             while self._reader.awaits(update.digest, update.size, update.participant) and time.monotonic() < deadline:
                 time.sleep(0.002)
@@ -56,15 +56,14 @@ class UpdateFetcher:
         directory: Path | None,
         wait_s: float | None = None,
     ) -> tuple[UpdateInput, ...]:
-        """Return those of the updates that can be had, with where to read them.
+        """Return the updates that are available, each with the path from which to read it.
 
         Args:
-            updates: what was revealed, of a size that an update can have.
-            sources: the MSP ids whose stores to try for a participant's update, in this order.
-            directory: where the sum is to copy what it reads from others' directories; None while more updates are
-                awaited, and these are better fetched meanwhile.
-            wait_s: how long to wait for stores behind a URL; what comes later is found by the next call. None for as
-                long as they take.
+            updates: The revealed updates that have a valid size.
+            sources: Function from a participant to the MSP IDs whose stores to try for its update, in order.
+            directory: The folder into which the aggregation copies updates from others' directories; None to fetch them
+                now, while further updates are awaited.
+            wait_s: Seconds to wait for stores behind a URL; None for no limit. The next call returns later arrivals.
 
         Raises:
             StoreFullError: there is no room for them.
@@ -101,11 +100,11 @@ class UpdateFetcher:
         return tuple(arrived[participant] for participant in sorted(arrived))
 
     def aggregate(self, inputs: RoundInputs, directory: Path) -> tuple[RoundInputs, AggregationResult]:
-        """Sum what was gathered; return the result, and the inputs as they now lie in the own store.
+        """Aggregate the gathered updates; return the inputs with their paths in the own store, and the result.
 
         Raises:
-            AggregationError: as `fabric_fl.aggregation.aggregate`. What was found right is kept all the same; what was
-                not is looked for elsewhere when it is gathered again.
+            AggregationError: As `fabric_fl.aggregation.aggregate`. Verified updates are kept, and the next `gather`
+                looks for corrupt ones in other stores.
         """
         try:
             result = self._worker.aggregate(inputs, directory)
@@ -117,13 +116,13 @@ class UpdateFetcher:
         return replace(inputs, updates=kept), result
 
     def _forget_failed(self) -> None:
-        """Forget what nobody could give: it may lie in a directory by now, from which the sum reads it itself."""
+        """Drop failed fetches: the update may be in a local directory by now, where the aggregation can read it."""
         ended = {key: fetch for key, fetch in self._coming.items() if fetch.done() and fetch.exception() is None}
         for key in [key for key, fetch in ended.items() if fetch.result() is None]:
             del self._coming[key]
 
     def _begin(self, update: UpdateInput, sources: Iterable[str]) -> Future[UpdateInput | None]:
-        """Start to fetch an update, in a thread that keeps nobody from exiting."""
+        """Start fetching an update in a daemon thread."""
         coming: Future[UpdateInput | None] = Future()
 
         def run() -> None:
@@ -143,7 +142,7 @@ class UpdateFetcher:
             return None
 
     def _keep_all(self, updates: Sequence[UpdateInput]) -> tuple[UpdateInput, ...]:
-        """Move the copies into the own store, where participants who collude may have one file under one digest."""
+        """Move the copies into the own store, once per digest: colluding participants can publish the same digest."""
         places: dict[str, Path] = {}
         for update in updates:
             if update.copy is None or not update.copy.exists():

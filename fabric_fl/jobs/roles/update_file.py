@@ -1,4 +1,4 @@
-"""The file of this organisation's own update: handing it over, and finding it again instead of training anew."""
+"""The file of this organisation's update: move it to the blob store, or find it again to avoid retraining."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ def hand_over(part: JobContext, number: int, digest: str) -> bool:
 
 
 def own_update(part: JobContext, number: int, digest: str, size: int, others: Iterable[str]) -> Path | None:
-    """Return where the own update of a round lies, or None where nobody has it: then nobody has summed it either.
+    """Return the path of this organisation's update of a round; None if no store has it, so it was never summed.
 
     Args:
-        part: the organisation's means.
-        number: of the round.
-        digest: of the blob.
-        size: bytes of it.
-        others: in whose stores it may be as well.
+        part: The job's context.
+        number: The round's number.
+        digest: The update's digest.
+        size: The update's size in bytes.
+        others: The MSP IDs of further organisations whose stores may hold it.
     """
     entry, path = part.journal.update(number), part.journal.masked_path(number)
     if entry is not None and entry.digest == digest and path.exists():

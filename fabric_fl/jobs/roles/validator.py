@@ -1,7 +1,7 @@
-"""The validator's part of a round: fetch, recompute, score, attest, and commit what a quorum has proven.
+"""The validator role: fetch and aggregate the updates, score them, attest the result, and commit it on a quorum.
 
-It votes when its patience ends, so that nobody's silence stops a round: to close (then what is missing is left out,
-or a disagreement is decided) and to abort (then the round is run again).
+After a timeout a validator votes, so that a silent organisation cannot block a round. A vote to close excludes what is
+missing or decides a disagreement. A vote to abort has the round repeated.
 """
 
 from __future__ import annotations
@@ -38,19 +38,19 @@ from fl_chaincode.specification import BLAMELESS
 from fl_chaincode.training.quorum import current_attestations
 
 _TURN_S = 0.3
-"""How much longer each validator waits with a commit than the one before it."""
+"""Seconds by which each validator delays its commit more than the previous one in the rotation."""
 
-_LOOK_AGAIN_S = 0.5
+_FETCH_WAIT_S = 0.5
 """How long the loop waits for stores behind a URL before it does other work."""
 
-_FIRST_LOOK_S = 0.02
+_FIRST_RETRY_S = 0.02
 """Seconds until the stores are first asked again for a file whose digest is on the ledger."""
 
 _SUSPENDED_S = 10.0
-"""How often to ask whether those who are waited for may still take part."""
+"""Seconds between checks of whether the awaited organisations are still active."""
 
-_MUCH = 1 << 22
-"""Bytes of a model whose files are worth taking out of the machine's memory."""
+_LARGE_MODEL_BYTES = 1 << 22
+"""The model size in bytes from which the files of past rounds are evicted from the page cache."""
 
 _GRACE_S = 0.2
 """Seconds a commit waits for missing attestations: an attestation that comes meanwhile would conflict."""
@@ -70,32 +70,32 @@ class Computation:
 
     @property
     def read(self) -> tuple[str, ...]:
-        """Digests of all that the sum was made from, in the own store."""
+        """Digests of the aggregation's inputs in the own store: base model, server state and updates."""
         base = [file.digest for file in (self.inputs.model, self.inputs.state) if file is not None]
         return (*base, *self.fetched)
 
     def of(self, participants: Iterable[str]) -> bool:
-        """Return whether it was made from exactly these participants' updates, and its model still lies there."""
+        """Return whether the result is of exactly these participants' updates, and its model file still exists."""
         made_from = {update.participant for update in self.inputs.updates}
         return made_from == set(participants) and self.result.model.path.exists()
 
 
 class ValidatorRole:
-    """Act for an organisation that validates a task. Read the ledger, then take the next step, if there is one.
+    """Take a validator's next step in a round: aggregate, attest, vote, seal, commit or abort.
 
     Attributes:
-        refusals: Of a round that gives no model because of them.
-        lacking: Trainers of whom no store is known here, and whose update no other store has.
+        refusals: The rejected updates of a round that has too few valid ones for a model.
+        lacking: Trainers whose store is not configured here, and whose update no other store has.
         unpublished: Trainers whose digest is on the ledger, and whose file is in no store yet.
         turn_in_s: In how many seconds this organisation acts without an event: to commit, or to look for files again.
         leaves_s: For how many seconds it leaves a commit to another, once enough have attested. Until then it need not
             read the ledger.
 
     Args:
-        participation: the organisation's means.
-        worker: does the sums in a process without TensorFlow.
-        openings: returns the openings of earlier rounds that can ride along with an attestation.
-        publisher: puts what was committed into the own store.
+        participation: The job's context.
+        worker: The aggregation worker, a process without TensorFlow.
+        openings: Function that returns the scores of earlier rounds to reveal with an attestation.
+        publisher: The publisher that moves committed models into the own store.
     """
 
     def __init__(
@@ -110,7 +110,7 @@ class ValidatorRole:
         self._scorer = Scorer(participation, worker)
         self._openings = openings
         self._patience = PhaseTimer(participation.task.patience_s, participation.outage_ended)
-        self._looked = time.monotonic()  # whether somebody that is waited for was suspended
+        self._looked = time.monotonic()  # the last check of whether awaited organisations are active
         self._round = 0
         self._computed: dict[tuple[int, int], Computation] = {}
         self._invalid: Mapping[str, str] = {}  # the codes of a round in which no update is valid
@@ -190,7 +190,7 @@ class ValidatorRole:
         return self._abort(status)
 
     def _waited(self, missing: frozenset[str], *phase: object) -> bool:
-        """Return whether a phase has lasted long enough; nobody waits for who was suspended or has withdrawn."""
+        """Return whether a phase has timed out, or all missing organisations are suspended or have withdrawn."""
         if self._patience.over(*phase):
             return True
         if not missing or time.monotonic() - self._looked < _SUSPENDED_S:
@@ -200,7 +200,7 @@ class ValidatorRole:
         return not missing & active
 
     def _in_vain(self, round_: Round) -> bool:
-        """Return whether another run would only ask the same again: then votes help nobody, and this one waits."""
+        """Return whether a repeated round would need the same absent trainers, so that voting would not help."""
         return bool(self._part.ledger.awaited(round_.task, round_.number))
 
     # ---------------------------------------------------------------- once no more updates come in
@@ -217,7 +217,7 @@ class ValidatorRole:
         if computation is None or self._too_few(round_, computation.result):
             refused = self._invalid if computation is None else computation.result.invalid
             self.refusals = refusals(round_.number, refused)
-            # whoever was moved for it before and is selected still cannot be replaced: a re-run may end as this one
+            # A rejected trainer that was moved back before and is still selected cannot be replaced, so wait.
             fresh = bool(refused) and not any(participant in round_.moved for participant in refused)
             waited = fresh or self._patience.over(round_.number, round_.attempt, "hopeless")
             if not waited or (not round_.selected and self._in_vain(round_)):
@@ -233,19 +233,19 @@ class ValidatorRole:
         return self._decide(status, computation)
 
     def _too_few(self, round_: Round, result: AggregationResult) -> bool:
-        """Return whether the contract takes no attestation of this result."""
+        """Return whether the result includes too few updates for the contract to accept its attestation."""
         weighed = self._part.task.aggregation.weighed(result.included, result.refused)
         return not result.included or weighed < round_.min_updates
 
     def _recompute(self, status: TaskStatus) -> Computation | None:
-        """Sum what can be fetched; None while updates that may still come are missing, or too few can be had."""
+        """Aggregate the available updates; None while more may still arrive, or if too few are available."""
         round_ = status.round
         self._invalid = {}
         candidates = round_.included or round_.set or ()
         if not candidates:  # nobody was there to be selected
             return None
         complete = set(candidates) <= set(status.reveals)
-        updates = self._gather(round_, candidates, status.reveals, copying=complete, wait_s=_LOOK_AGAIN_S)
+        updates = self._gather(round_, candidates, status.reveals, copying=complete, wait_s=_FETCH_WAIT_S)
         if len(updates) < len(candidates):
             if self._awaits_stores(round_):
                 return None
@@ -255,7 +255,7 @@ class ValidatorRole:
             self.lacking = self._part.reader.unknown(absent)
             if round_.publishes:  # No event says when a file arrives, so look again: soon at first, then less often.
                 self.unpublished = absent
-                self.turn_in_s = _FIRST_LOOK_S + self._patience.elapsed(round_.number, "unpublished") / 2
+                self.turn_in_s = _FIRST_RETRY_S + self._patience.elapsed(round_.number, "unpublished") / 2
             # Once the ledger has fixed what is included, a sum of anything else cannot be attested.
             fixed = round_.included is not None
             if fixed or not self._waited(frozenset(candidates) - here, round_.number, round_.attempt, "missing"):
@@ -269,7 +269,7 @@ class ValidatorRole:
                 self._invalid = {who: code for who, code in error.refused.items() if code not in BLAMELESS}
                 return None
             if any(update.copy is not None and update.participant in error.participants for update in updates):
-                return self._recompute(status)  # somebody's file was not what it is named by: another's is tried
+                return self._recompute(status)  # a file did not match its digest: try another store
             raise
 
     def _gather(
@@ -281,7 +281,7 @@ class ValidatorRole:
         copying: bool,
         wait_s: float | None = None,
     ) -> tuple[UpdateInput, ...]:
-        """Find the revealed updates; if `copying`, the sum reads others' files itself and copy them meanwhile."""
+        """Locate the revealed updates. With `copying`, the aggregation reads and copies local files in one pass."""
         part = self._part
         refused: list[UpdateInput] = []
         wanted: list[UpdateInput] = []
@@ -304,7 +304,7 @@ class ValidatorRole:
         return (*refused, *self._intake.gather(wanted, sources, directory, wait_s))
 
     def _awaits_stores(self, round_: Round) -> bool:
-        """Return whether updates are still on their way here, for no longer than the task's patience."""
+        """Return whether downloads are still in progress and the task's `patience_s` has not elapsed."""
         return self._intake.fetching and not self._patience.over(round_.number, round_.attempt, "fetching")
 
     def _compute(self, round_: Round, updates: tuple[UpdateInput, ...]) -> Computation:
@@ -387,9 +387,10 @@ class ValidatorRole:
         return self._abort(status) if round_.status == DISPUTED else self._vote(status, CLOSE)
 
     def _turn_in_s(self, status: TaskStatus, proven: list[str]) -> float:
-        """Return in how many seconds to commit. Anybody may at any time; but several at once would only conflict.
+        """Return the seconds until this validator should commit.
 
-        One after the other waits a little longer, so that nobody's silence delays a commit by more than that.
+        Any validator may commit at any time, but simultaneous commits would conflict. So they take turns, and a silent
+        validator delays the commit by only one turn.
         """
         round_ = status.round
         rank = self._rank(proven, round_.number)
@@ -401,7 +402,7 @@ class ValidatorRole:
         return since + grace + rank * _TURN_S - time.monotonic()
 
     def _rank(self, organisations: list[str], number: int) -> int:
-        """Return how many of these organisations are before this one in turn to commit the number-th round."""
+        """Return this organisation's position in the commit rotation of round `number`, starting at 0."""
         me, count = self._part.msp_id, len(organisations)
         return (organisations.index(me) - number) % count if me in organisations else count
 
@@ -414,7 +415,7 @@ class ValidatorRole:
         return True
 
     def _abort(self, status: TaskStatus, refused: Mapping[str, str] | None = None) -> bool:
-        """Vote to abort, naming whose content is invalid; or abort the round, if enough have voted for it."""
+        """Vote to abort, naming the invalid updates; or abort the round if a quorum has already voted for that."""
         if self._vote(status, ABORT, refused):
             return True
         return len(_voters(status, ABORT)) >= status.round.q and self._end(status.round)
@@ -428,16 +429,16 @@ class ValidatorRole:
         return hashes.proof(self._part.task.id, round_.number, round_.attempt, organisation, result.aggregate)
 
     def _release(self, number: int) -> None:
-        """Give back the memory that holds what earlier rounds than the number-th were computed from.
+        """Evict the input files of rounds before `number` from the page cache, in a background thread.
 
-        Meanwhile the sum of this round needs the processors, and the disk has nothing to do. If scores add up, large
-        updates of the round before are read once more. Files of small models take little memory, and each would be
-        waited for until it is on the disk.
+        The disk is idle while this round is aggregated. With cumulative scores, the previous round's files are kept
+        because scoring reads them again. Small models are skipped: their files take little memory, and each eviction
+        waits for the disk.
         """
         first = number - 1 if self._scorer.is_cumulative else number
         over = [computed for (earlier, _), computed in self._computed.items() if earlier < first]
         digests = [digest for computed in over for digest in computed.read]
-        if digests and self._part.task.model.size >= _MUCH:
+        if digests and self._part.task.model.size >= _LARGE_MODEL_BYTES:
             threading.Thread(target=_release, args=(self._part.store, digests), daemon=True).start()
         self._computed = {key: value for key, value in self._computed.items() if key[0] >= number - 1}
 
@@ -448,5 +449,5 @@ def _release(store: BlobStore, digests: Iterable[str]) -> None:
 
 
 def _voters(status: TaskStatus, kind: str) -> tuple[str, ...]:
-    """Return who has voted in the round's present attempt."""
+    """Return the validators that have cast this kind of vote in the round's current attempt."""
     return status.votes.get(kind, {}).get(status.round.attempt, ())

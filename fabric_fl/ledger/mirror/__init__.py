@@ -1,4 +1,4 @@
-"""What the ledger holds, copied into SQLite so that many people can read it quickly.
+"""The ledger mirror: a local SQLite copy of the contract's state, for fast reads by many users.
 
 A follower reads the channel's blocks and writes what the contract wrote into one file. Readers use `mirrored_ledger`,
 which runs the contract's own queries over the copy. SQL only finds records and times; it computes no second answer.

@@ -1,4 +1,4 @@
-"""What a block says about the contract: its valid calls, who signed them, and what they wrote."""
+"""Parse a block for the mirror: the contract's valid calls, their signers and their writes."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ class Call:
     """A valid call of the contract that wrote something.
 
     Attributes:
-        transaction: Its id.
-        function: Such as ``updates:Submit``.
+        transaction: The transaction's ID.
+        function: The contract function, such as ``updates:Submit``.
         msp_id: The caller's organisation.
         name: The common name in the caller's certificate.
         endorsers: MSP ids of the organisations whose peers signed the result.
-        time_ms: When its client said that it was made: milliseconds since 1970, nobody's proof of anything.
-        task: The task that it is about, if it is about one.
-        round: Its round, if it is about one.
-        writes: What it wrote by key; None for a deletion.
+        time_ms: The client's unverified timestamp, in milliseconds since 1970.
+        task: The ID of the task that the call concerns, if any.
+        round: The number of the round that the call concerns, if any.
+        writes: The written values by key; None for a deletion.
     """
 
     transaction: str
@@ -53,12 +53,12 @@ class Call:
 
 @dataclass(frozen=True)
 class CopiedBlock:
-    """A block, as far as the copy keeps it.
+    """The parts of a block that the mirror stores.
 
     Attributes:
-        hash: Of its header.
+        hash: The hash of the block's header.
         previous: The hash of the block before it.
-        configuration: The whole block where it configures the channel; None otherwise.
+        configuration: The serialised block if it is a configuration block; otherwise None.
     """
 
     number: int
@@ -104,7 +104,7 @@ def _calls(envelope: UnpackedEnvelope, chaincode: str) -> Iterable[Call]:
     if not writes:
         return
     event = unmarshal(chaincode_event_pb2.ChaincodeEvent, action.events)
-    about = _about(event.payload)
+    about = _event_subject(event.payload)
     time = envelope.channel_header.timestamp
     creator = _identity(envelope.signature_header.creator)
     yield Call(
@@ -120,7 +120,7 @@ def _calls(envelope: UnpackedEnvelope, chaincode: str) -> Iterable[Call]:
     )
 
 
-def _about(payload: bytes) -> dict[str, Any]:
+def _event_subject(payload: bytes) -> dict[str, Any]:
     """Return the task and round that an event names; the contract of another version may say it otherwise."""
     try:
         value = canonical.decode(payload) if payload else {}

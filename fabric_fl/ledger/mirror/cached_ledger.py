@@ -1,7 +1,7 @@
-"""A ledger for one job, which reads a task's status from the copy instead of asking the peer each time.
+"""A job's ledger client that reads task status from the local mirror instead of querying the peer each time.
 
-The copy holds the blocks of the organisation's own peer, so nothing more is trusted than before. It answers only if it
-is as new as all that the job has heard of. Otherwise the peer is asked, as it is for every other call.
+The mirror holds the blocks of the organisation's own peer, so it needs no further trust. It is used only if it has
+every block that the job knows of. Otherwise the peer is queried, as it is for every other call.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _CATCH_UP_S = 0.2
 def followed_ledger(
     network: Network, chaincode: str, caller: Caller, mirror: Mirror, signed: Callable[[str], SignedCall] | None = None
 ) -> Iterator[FLLedger]:
-    """Keep the copy up to date, and lend a ledger that reads from it. One thread may use it at a time.
+    """Keep the mirror up to date, and yield a ledger client that reads from it. The client is not thread-safe.
 
     Args:
         network: The channel.
@@ -63,7 +63,7 @@ class _FollowedContract:
         self._answered: int | None = None  # The height of the copy's last answer; None if the peer knows better.
 
     def note(self, following: Following) -> None:
-        """Note how far the copy is."""
+        """Record the mirror's progress."""
         with self._changed:
             before, self._following = self._following, following
             has_advanced = not (before.problem or following.problem) and following.height == before.height + 1
@@ -111,7 +111,7 @@ class _FollowedContract:
 
 
 class _Events:
-    """The contract's events, each of which says how high the ledger is."""
+    """A stream of chaincode events that reports the ledger's height at each event."""
 
     def __init__(self, events: Any, hear: Callable[[int], None]) -> None:
         self._events, self._hear = events, hear

@@ -1,4 +1,4 @@
-"""Run the contract over the copy of the ledger: to answer queries, and to try a call before it is submitted."""
+"""Run the contract on the SQLite mirror, to answer queries and to try a call before it is submitted."""
 
 from __future__ import annotations
 
@@ -18,10 +18,7 @@ from fl_chaincode.state import Entries, Modifications, span
 
 
 class MirrorState:
-    """One moment of the copy, as the contract's rules see it (`fl_chaincode.state.State`).
-
-    What a rule writes goes nowhere: nothing is decided here.
-    """
+    """A snapshot of the mirror as the contract's world state (`fl_chaincode.state.State`). Writes are discarded."""
 
     def __init__(self, reading: Snapshot) -> None:
         self._reading = reading
@@ -65,8 +62,8 @@ class MirrorContract:
     """The contract over the copy, in the name of one caller. It answers queries and writes nothing.
 
     Args:
-        mirror: The copy; or one moment of it, for several questions that must fit together.
-        caller: Who asks.
+        mirror: The mirror, or a snapshot of it if several queries must be consistent.
+        caller: The identity in whose name the contract runs.
     """
 
     def __init__(self, mirror: Mirror | Snapshot, caller: Caller) -> None:
@@ -77,7 +74,7 @@ class MirrorContract:
         """Return what the contract answers, or would answer to a call that writes.
 
         Raises:
-            LedgerRefused: It refuses.
+            LedgerRefused: The contract rejects the call.
         """
         if isinstance(self._mirror, Snapshot):
             return self._dispatch(self._mirror, name, args)
@@ -101,8 +98,8 @@ class MirrorContract:
             raise LedgerRefused(error.code, error.message) from error
 
 
-class _LedgerAtOneMoment(FLLedger):
-    """The ledger over one moment of the copy. It gives the contract's answers, and the most frequent ones faster."""
+class _SnapshotLedger(FLLedger):
+    """A ledger client on one snapshot of the mirror, with shortcuts for the most frequent queries."""
 
     def __init__(self, reading: Snapshot, caller: Caller) -> None:
         super().__init__(MirrorContract(reading, caller), patience=0)
@@ -131,13 +128,13 @@ class _LedgerAtOneMoment(FLLedger):
 
 
 def mirrored_ledger(mirror: Mirror | Snapshot, caller: Caller | None = None) -> FLLedger:
-    """Return the ledger over the copy, with the same interface as over a network.
+    """Return a read-only ledger client on the mirror, with the same interface as one on a network.
 
     Args:
-        mirror: The copy, or one moment of it.
-        caller: Who asks; only needed for answers that depend on it, such as `status` and `todo`.
+        mirror: The mirror, or a snapshot of it.
+        caller: The caller's identity; needed only for queries that depend on it, such as `status` and `todo`.
     """
     caller = caller or Caller("")
     if isinstance(mirror, Snapshot):
-        return _LedgerAtOneMoment(mirror, caller)
+        return _SnapshotLedger(mirror, caller)
     return FLLedger(MirrorContract(mirror, caller), patience=0)

@@ -1,7 +1,7 @@
-"""The SQLite file with the copy: the contract's records as they stand, the calls that wrote them, and their metrics.
+"""The mirror's SQLite database: the contract's current records, the calls that wrote them, and their metrics.
 
-Several processes may write one file. Each block is applied in one transaction, and only by whoever finds the copy at
-the block before it.
+Several processes may write to one file. Each block is applied in one transaction, and only if the mirror ends at the
+block before it.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ CREATE INDEX trade_in_order ON trade (block, position);
 _TRADES = tuple(f"{kind.PREFIX}/" for kind in (Transfer, Spending, Order, Offer))
 """The records for which the table `trade` says when they last changed. They have no time of their own."""
 MEDIAN = ""
-"""Stands for an organisation where a metric is the median of all that opened one."""
+"""The value of `metric.msp_id` for the median of all validators' metrics."""
 
 
 class Snapshot:
-    """One moment of the copy: all that is read through it fits together."""
+    """A consistent read of the mirror, within one SQLite transaction."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:
         self._connection = connection
@@ -73,10 +73,10 @@ class Snapshot:
 
 
 class Mirror:
-    """The copy in one file.
+    """The SQLite copy of a channel's contract state, in one file.
 
     Args:
-        path: The file; made, and made again, whenever it is not there.
+        path: The database file, which `prepare` creates whenever it is missing.
     """
 
     def __init__(self, path: Path) -> None:
@@ -88,7 +88,7 @@ class Mirror:
         return cls(organisation / "coordinator" / "ledger.sqlite")
 
     def prepare(self) -> None:
-        """Make the tables where there are none of this schema."""
+        """Create the database, or rebuild it if it is corrupt or has another schema version."""
         self.path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         try:
             with self._writing() as connection:
@@ -96,7 +96,7 @@ class Mirror:
                     _rebuild(connection)
         except sqlite3.DatabaseError as error:
             if isinstance(error, sqlite3.OperationalError):
-                raise  # no room, no right: nothing that deleting the file would mend
+                raise  # deleting the file would not fix a full disk or missing permissions
             self.delete()
             with self._writing() as connection:
                 _rebuild(connection)
@@ -107,13 +107,13 @@ class Mirror:
             self.path.with_name(self.path.name + suffix).unlink(missing_ok=True)
 
     def empty(self) -> None:
-        """Forget everything, for a channel that turns out to be another one."""
+        """Delete all contents, because they turned out to belong to another channel."""
         with self._writing() as connection:
             _rebuild(connection)
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[Snapshot]:
-        """Lend one moment of the copy.
+        """Yield a consistent snapshot of the mirror.
 
         Raises:
             sqlite3.OperationalError: There is no copy at present.
@@ -128,7 +128,7 @@ class Mirror:
 
     @contextlib.contextmanager
     def kept_open(self) -> Iterator[None]:
-        """Keep SQLite from putting its log away after each block, which takes longer than to write the block."""
+        """Hold a connection open, so that SQLite does not checkpoint and remove its log after each block."""
         connection = sqlite3.connect(self.path, isolation_level=None)
         try:
             connection.execute("SELECT count(*) FROM meta").fetchone()  # opens the log
@@ -173,7 +173,7 @@ class Mirror:
             yield connection
             connection.execute("COMMIT")
         finally:
-            connection.close()  # which takes back what was not committed
+            connection.close()  # rolls back an uncommitted transaction
 
 
 class ForeignBlock(ValueError):  # noqa: N818 -- what it is

@@ -1,4 +1,4 @@
-"""The one subscription to the ledger, which keeps the copy up to date."""
+"""The block listener that keeps the SQLite mirror up to date, and reconnects after failures."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _LOOK_S = 20.0  # seconds after which a ledger that sends no blocks is asked whe
 
 
 class Blocks(Protocol):
-    """What is followed: a channel (`hlf.gateway.network.Network`)."""
+    """The source of blocks: a channel (`hlf.gateway.network.Network`)."""
 
     def height(self) -> int: ...
 
@@ -34,14 +34,14 @@ class Blocks(Protocol):
 
 @dataclass(frozen=True)
 class Following:
-    """How far the copy has followed the ledger.
+    """The mirror's progress in following the ledger.
 
     Attributes:
-        height: How many blocks are copied.
-        behind: How many the ledger had more when it was last asked; 0 for a copy that is complete.
-        problem: Why nothing comes at present; "" where all is well.
-        remedy: What to do about it; "" where nothing is known.
-        since: Since when it is so, in seconds since 1970.
+        height: The number of blocks copied.
+        behind: The number of blocks missing when the ledger's height was last read; 0 if the mirror is complete.
+        problem: The reason why no blocks are arriving; "" if there is none.
+        remedy: The remedy for the problem; "" if none is known.
+        since: The time at which `problem` last changed, in seconds since 1970.
     """
 
     height: int = 0
@@ -52,12 +52,12 @@ class Following:
 
 
 class Follower:
-    """Copy block after block in a thread of its own, until it is closed.
+    """Copy a channel's blocks to the mirror in a background thread, until closed.
 
     Args:
         network: The channel.
         chaincode: The contract's name.
-        mirror: Where the copy goes.
+        mirror: The mirror to write to.
         changed: Called, in that thread, after each block and whenever `following` has changed.
         is_quiet: Whether to log neither calls nor outages, for a reader that does not depend on the copy.
     """
@@ -87,7 +87,7 @@ class Follower:
         self._watcher.start()
 
     def renew(self) -> None:
-        """Begin anew with what the file holds now: somebody found that it is gone."""
+        """Restart the block stream from the mirror's current height, for example after its file was deleted."""
         blocks = self._blocks
         if blocks is not None:
             blocks.close()
@@ -115,7 +115,7 @@ class Follower:
                     self._closed.wait(_REFUSED_PAUSE if _is_refusal(error) else _PAUSE)
 
     def _watch(self) -> None:
-        """End a stream whose ledger does not answer: it would try to come back for minutes, without a word."""
+        """Close the stream if the ledger stops responding: it would otherwise retry silently for minutes."""
         while not self._closed.wait(_LOOK_S):
             if self.following.problem:
                 continue  # the other thread tries already

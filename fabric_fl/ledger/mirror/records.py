@@ -24,11 +24,11 @@ def typed(kind: type[R], value: dict[str, Any]) -> R:
 
 def decoded(kind: type[R], value: bytes) -> R:
     """Return a record from its bytes, without the fields that only a newer contract knows."""
-    read = cast("Callable[[type[R], bytes], R]", _remembered)  # the cache hides that the record is of this kind
+    read = cast("Callable[[type[R], bytes], R]", _decode_cached)  # the cache hides that the record is of this kind
     return read(kind, value)
 
 
 @lru_cache(512)
-def _remembered(kind: type[Record], value: bytes) -> Record:
-    """Return a record from its bytes. A list shows the same ones again and again, and a task takes long to read."""
+def _decode_cached(kind: type[Record], value: bytes) -> Record:
+    """Decode a record, with an LRU cache: lists show the same records repeatedly, and a task is slow to decode."""
     return typed(kind, json.loads(value))

@@ -1,4 +1,4 @@
-"""From a person's table to the terms that a task's participants have agreed on.
+"""Read an organisation's table, and map it to the schema that a task's organisations have agreed on.
 
 Each name is loaded when it is first used, and none loads TensorFlow or pandas.
 """

@@ -1,4 +1,4 @@
-"""What people were asked before they took part: the question, and by which model it is to be answered."""
+"""The analysis plan that organisations approve before they take part: the question, and the model to answer it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from hlf.osutil.strictyaml import Field
 
 _LINE, _TEXT = r"[^\x00-\x1f\x7f]{1,300}", r"[^\x00-\x09\x0b-\x1f\x7f]{1,2000}"
 _ID = r"[a-z0-9][a-z0-9-]{0,62}"
-_MOST_LOOKS = 100
+_MAX_LOOKS = 100
 _EARLIER_FIELDS = ("question", "model", "about", "trial", "until", "message", "curves")
 
 FIRST_DAY, BEFORE_RANDOMISATION = "first-day", "before-randomisation"
@@ -27,13 +27,13 @@ class Plan:
     """The plan of a task, to which its participants agree.
 
     Attributes:
-        question: In words.
+        question: The question in words.
         model: The kind of model that answers it, and its options, as a task file has them.
-        curves: Options of the survival study that is made after it from the same tables; none where none is.
-        about: The column that was asked about; "" where it was asked about all.
-        trial: Whether that column was randomised.
-        until: The last day on which somebody joins who has not yet, as 2026-01-31; "" for any day.
-        message: What the sponsor writes to the others.
+        curves: Options of a survival analysis that follows on the same tables; empty if there is none.
+        about: The predictor of interest; "" if the question is about all columns.
+        trial: Whether the predictor of interest was randomised.
+        until: The last day on which an organisation can join, as 2026-01-31; "" for no deadline.
+        message: The creator's message to the other organisations.
         replaces: The ID of an earlier question that this one corrects. It counts only if both have the same creator.
         population: The patients that the question is about. Only analyses of the same ones are compared.
         predicts: Whether the question is how likely the outcome is for a new person.
@@ -65,25 +65,25 @@ class Plan:
 
     @property
     def has_lapsed(self) -> bool:
-        """Return whether its last day is over, everywhere on earth."""
+        """Return whether the deadline `until` has passed in every time zone."""
         today = datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=12)
         return bool(self.until) and today.date().isoformat() > self.until
 
     def to_json(self) -> dict[str, Any]:
-        """Return its fields as a task file has them, without those that say nothing."""
-        said = {"question": self.question, "model": dict(self.model), "about": self.about, "trial": self.trial}
-        said |= {"until": self.until, "message": self.message, "curves": dict(self.curves)}
-        said |= {"replaces": self.replaces, "population": self.population and self.population.to_json()}
-        said |= {"predicts": self.predicts, "design": dict(self.design), "looks": self.looks, "at": self.at}
-        said |= {"impossible": {name: list(levels) for name, levels in self.impossible.items()}}
-        return {name: value for name, value in said.items() if value}
+        """Return the plan as a task file has it, without empty fields."""
+        fields = {"question": self.question, "model": dict(self.model), "about": self.about, "trial": self.trial}
+        fields |= {"until": self.until, "message": self.message, "curves": dict(self.curves)}
+        fields |= {"replaces": self.replaces, "population": self.population and self.population.to_json()}
+        fields |= {"predicts": self.predicts, "design": dict(self.design), "looks": self.looks, "at": self.at}
+        fields |= {"impossible": {name: list(levels) for name, levels in self.impossible.items()}}
+        return {name: value for name, value in fields.items() if value}
 
 
 def plan_of(place: Field) -> Plan:
-    """Read what stands at this place of a document.
+    """Parse an analysis plan from a field of a YAML or JSON document.
 
     Raises:
-        Exception: As reading a field raises it; it names the field.
+        Exception: The document's own error class, with the name of the invalid field.
     """
     later = ("replaces", "population", "predicts", "design", "looks", "at", "impossible")
     fields = place.mapping(_EARLIER_FIELDS[:1], (*_EARLIER_FIELDS[1:], *later))
@@ -103,7 +103,7 @@ def plan_of(place: Field) -> Plan:
         curves=_curves(fields["curves"]) if "curves" in fields else {},
         predicts="predicts" in fields and fields["predicts"].boolean(),
         design=_design(fields["design"]) if "design" in fields else {},
-        looks=fields["looks"].integer(1, _MOST_LOOKS) if "looks" in fields else 0,
+        looks=fields["looks"].integer(1, _MAX_LOOKS) if "looks" in fields else 0,
         at=_horizon(fields["at"]) if "at" in fields else None,
         impossible=_impossible(fields["impossible"]) if "impossible" in fields else {},
         replaces=fields["replaces"].string(_ID, "the ID of an earlier question") if "replaces" in fields else "",

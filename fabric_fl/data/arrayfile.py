@@ -1,4 +1,4 @@
-"""Arrays in numpy's own files, which are written and read some rows at a time."""
+"""Read and write NumPy .npy files a few rows at a time, so that arrays may be larger than memory."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from fabric_fl.data.errors import TableError
 
 Array = npt.NDArray[Any]
 
-_ALIGNED = 64  # bytes, as numpy has it
-_MOST = 10**18  # rows for which a header has room
-_OPTIONS: Any = {"allow_pickle": False, "max_header_size": 1 << 24}  # a table's header names its columns
-_SPARSE = 4  # where this many times the wanted rows lie close together, all of them are read at once
+_ALIGNMENT = 64  # Bytes to which NumPy pads a header.
+_MAX_ROWS = 10**18  # A header leaves room for this number of rows.
+_OPTIONS: Any = {"allow_pickle": False, "max_header_size": 1 << 24}  # A table's header lists all its columns.
+_MAX_SPAN_FACTOR = 4  # If the requested rows span at most this many times their number, the whole span is read at once.
 _PACK_AGAIN = (
     "Write the file again, or pack the table again: `fabric-fl data pack FILE --task TASK --out FOLDER`. "
     "Nothing was sent."
@@ -26,16 +26,16 @@ _PACK_AGAIN = (
 
 
 class ArrayFile:
-    """Rows of an .npy file. Each is read when it is asked for, so that the file may be larger than the memory.
+    """A read-only .npy array whose rows are read on demand, so that the file may be larger than memory.
 
-    The file is not mapped: reading a mapped one that somebody cuts short would end the process.
+    The file is not memory-mapped: if it were truncated, reading the mapping would kill the process.
 
     Args:
         path: A file as `numpy.save` or `numpy.lib.format.open_memmap` writes it, in C order.
 
     Attributes:
-        shape: As numpy's arrays have it.
-        dtype: Likewise.
+        shape: The array's shape.
+        dtype: The array's element type.
 
     Raises:
         TableError: It is not such a file (FL-DATA-FILE), or it was cut short (FL-DATA-SHAPE).
@@ -44,7 +44,7 @@ class ArrayFile:
     def __init__(self, path: Path) -> None:
         try:
             mapped = np.load(path, mmap_mode="r", **_OPTIONS)
-            self._state = _state(path)
+            self._state = _file_identity(path)
         except OSError as error:
             raise TableError(f"{path} cannot be read: {error.strerror}", code="FL-DATA-FILE") from error
         except (ValueError, EOFError) as error:
@@ -74,11 +74,11 @@ class ArrayFile:
 
     @property
     def nbytes(self) -> int:
-        """Return how many bytes all rows have."""
+        """Return the size of the whole array in bytes."""
         return len(self) * self._row
 
     def __getitem__(self, chosen: Any) -> Array:
-        """Return the rows at these places: a slice, an array of numbers or one of flags.
+        """Return the rows selected by a slice, an array of indices or a boolean mask.
 
         Raises:
             TableError: The file was cut short or changed since it was opened (FL-DATA-SHAPE).
@@ -88,27 +88,27 @@ class ArrayFile:
             if step == 1:
                 with self._opened() as file:
                     return self._next_rows(file, start, max(0, stop - start))
-            places = np.arange(start, stop, step)
+            indices = np.arange(start, stop, step)
         else:
-            places = np.asarray(chosen)
-            places = np.flatnonzero(places) if places.dtype == np.bool_ else places.astype(np.int64)
-        if places.ndim == 0:
-            return np.asarray(self[places[np.newaxis]][0])
-        if not len(places):
+            indices = np.asarray(chosen)
+            indices = np.flatnonzero(indices) if indices.dtype == np.bool_ else indices.astype(np.int64)
+        if indices.ndim == 0:
+            return np.asarray(self[indices[np.newaxis]][0])
+        if not len(indices):
             return np.empty((0, *self.shape[1:]), self.dtype)
-        first, last = int(places.min()), int(places.max())
+        first, last = int(indices.min()), int(indices.max())
         if first < 0 or last >= len(self):
             raise IndexError(f"{self.path.name} has {len(self)} rows")
         span = last - first + 1
         with self._opened() as file:
-            if span <= _SPARSE * len(places):
-                return np.asarray(self._next_rows(file, first, span)[places - first])
-            order = np.argsort(places, kind="stable")
+            if span <= _MAX_SPAN_FACTOR * len(indices):
+                return np.asarray(self._next_rows(file, first, span)[indices - first])
+            order = np.argsort(indices, kind="stable")
             seek, read, size = file.seek, file.read, self._row
-            data = b"".join([seek(start) and read(size) for start in (self._start + places[order] * size).tolist()])
-            if len(data) != len(places) * size:
+            data = b"".join([seek(start) and read(size) for start in (self._start + indices[order] * size).tolist()])
+            if len(data) != len(indices) * size:
                 raise self._changed()
-            rows = np.empty((len(places), *self.shape[1:]), self.dtype)
+            rows = np.empty((len(indices), *self.shape[1:]), self.dtype)
             rows[order] = np.frombuffer(data, self.dtype).reshape(rows.shape)
             return rows
 
@@ -120,7 +120,7 @@ class ArrayFile:
     def _opened(self) -> Iterator[Any]:
         try:
             with self.path.open("rb", buffering=0) as file:
-                if _state(self.path) != self._state:
+                if _file_identity(self.path) != self._state:
                     raise self._changed()
                 yield file
         except OSError as error:
@@ -130,7 +130,7 @@ class ArrayFile:
         file.seek(self._start + first * self._row)
         rows = np.empty(count * self._row, np.uint8)
         done = 0
-        while done < len(rows):  # at most 2 GB come at a time
+        while done < len(rows):  # One read returns at most 2 GB.
             if not (read := file.readinto(rows[done:])):
                 raise self._changed()
             done += read
@@ -144,8 +144,8 @@ class ArrayWriter:
     """Write rows one after another into a new .npy file, whose header is complete when it is closed.
 
     Args:
-        path: Where the file is made.
-        dtype: Of its elements.
+        path: The file to create.
+        dtype: The array's element type.
         row: The shape of a row.
 
     Raises:
@@ -174,27 +174,27 @@ class ArrayWriter:
                 self._file.write(_header(self.dtype, (self.count, *self.row)))
 
 
-def _state(path: Path) -> tuple[int, int, int]:
+def _file_identity(path: Path) -> tuple[int, int, int]:
     status = path.stat()
     return status.st_ino, status.st_size, status.st_mtime_ns
 
 
 def _header(dtype: np.dtype[Any], shape: tuple[int, ...]) -> bytes:
-    """Return the start of an .npy file, as long for any number of rows.
+    """Return the header of an .npy file. Its length does not depend on the number of rows.
 
     References:
         numpy.lib.format describes the versions 1.0 and 3.0.
     """
-    described: Callable[[np.dtype[Any]], object] = np.lib.format.dtype_to_descr  # untyped in older versions
-    descr = described(dtype)
+    to_descr: Callable[[np.dtype[Any]], object] = np.lib.format.dtype_to_descr  # untyped in older versions
+    descr = to_descr(dtype)
 
     def text(rows: int) -> bytes:
         fields = {"descr": descr, "fortran_order": False, "shape": (rows, *shape[1:])}
         return repr(fields).encode()
 
-    room = len(text(_MOST)) + 1  # for the end of the line
-    is_short = room + _ALIGNED < 1 << 16 and text(0).isascii()
-    before = b"\x93NUMPY" + (b"\1\0" if is_short else b"\3\0")
-    lengths = 2 if is_short else 4
-    padded = -(-(len(before) + lengths + room) // _ALIGNED) * _ALIGNED - len(before) - lengths
-    return before + padded.to_bytes(lengths, "little") + text(shape[0]).ljust(padded - 1) + b"\n"
+    room = len(text(_MAX_ROWS)) + 1  # One more byte is for the newline.
+    is_short = room + _ALIGNMENT < 1 << 16 and text(0).isascii()
+    magic = b"\x93NUMPY" + (b"\1\0" if is_short else b"\3\0")
+    length_bytes = 2 if is_short else 4
+    padded = -(-(len(magic) + length_bytes + room) // _ALIGNMENT) * _ALIGNMENT - len(magic) - length_bytes
+    return magic + padded.to_bytes(length_bytes, "little") + text(shape[0]).ljust(padded - 1) + b"\n"

@@ -105,7 +105,7 @@ def meanings_of(key: str) -> dict[str, str]:
 
 @dataclass(frozen=True)
 class Question:
-    """Something that a table leaves open.
+    """A question to a table's owner about an ambiguity in the table.
 
     Attributes:
         text: The question. It names no option and quotes no record, so that pages and logs can show it.

@@ -1,7 +1,7 @@
-"""What an organisation tells of its data: for each column a few counts, each 0 or of enough rows.
+"""Per-column histograms (the initial counts) that an organisation shares, with small counts suppressed or rounded.
 
-They lack differential privacy: counted again after one more record, they would tell of that record. Whoever has sent
-counts sends the same ones again.
+The counts are not differentially private: counting again after adding one record would reveal that record. An
+organisation that has sent counts therefore sends the same ones again.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ from fabric_fl.data.schema import CELLS, Column, Number, Schema
 from fabric_fl.data.table import Table
 
 MOST = 1 << 20
-"""Rows that one count can tell."""
+"""The largest count that can be sent."""
 
-_DIGITS = 12  # decimals of a scaling constant
+_DIGITS = 12  # Decimal places of a scaling constant.
 
 Counts = dict[str, tuple[int, ...]]
 
 
 def width(column: Column) -> int:
-    """Return how many counts tell of a column; the first is always of missing values."""
+    """Return the number of counts for a column. The first is always that of missing values."""
     return 1 + column.cells
 
 
@@ -36,19 +36,19 @@ def count(table: Table) -> Counts:
     """Count a table: `[missing, cells…]`, `[missing, rare, levels…]` or `[missing, no, yes]` for each column.
 
     Raises:
-        TableError: It has too few records (FL-DATA-TOO-FEW), or too many in one place (FL-DATA-SIZE).
+        TableError: The table has too few records (FL-DATA-TOO-FEW), or a count exceeds `MOST` (FL-DATA-SIZE).
     """
     require_enough(table, table.schema.least)
-    counted = {column.name: _column(table, column) for column in table.schema.columns}
-    _require_room(counted)
+    counted = {column.name: _column_counts(table, column) for column in table.schema.columns}
+    _check_max_count(counted)
     return counted
 
 
 def count_in_threes(table: Table, chance: Chance) -> Counts:
-    """Count all records of a table, in the same form, but in threes: also few people are told.
+    """Count all records in the layout of `count`, randomly rounded to base 3. Small counts are not suppressed.
 
     Raises:
-        TableError: It has too few records (FL-DATA-TOO-FEW), or too many in one place (FL-DATA-SIZE).
+        TableError: The table has too few records (FL-DATA-TOO-FEW), or a count exceeds `MOST` (FL-DATA-SIZE).
     """
     require_enough(table, table.schema.least, "")
     counted = {}
@@ -56,19 +56,19 @@ def count_in_threes(table: Table, chance: Chance) -> Counts:
         given = table.given(column.name)
         values = table.values[column.name][given].astype(np.int64)
         exact = [len(table) - len(values), *np.bincount(column.cells_of(values), minlength=column.cells).tolist()]
-        told = (round_to_base_3(size, f"{column.name} {place}", chance) for place, size in enumerate(exact))
-        counted[column.name] = tuple(told)
-    _require_room(counted)
+        rounded = (round_to_base_3(size, f"{column.name} {index}", chance) for index, size in enumerate(exact))
+        counted[column.name] = tuple(rounded)
+    _check_max_count(counted)
     return counted
 
 
-def _require_room(counted: Counts) -> None:
+def _check_max_count(counted: Counts) -> None:
     if any(max(counts) > MOST for counts in counted.values()):
         raise TableError(f"more than {MOST} records fall into one range", code="FL-DATA-SIZE", remedy="Take a sample.")
 
 
 def require_enough(table: Table, least: int, which: str = "complete ") -> None:
-    """Refuse a table of which nothing can be told; `which` records it has is said in the message.
+    """Reject a table with fewer than `least` records. `which` is the adjective before "records" in the message.
 
     Raises:
         TableError: FL-DATA-TOO-FEW.
@@ -81,21 +81,25 @@ def require_enough(table: Table, least: int, which: str = "complete ") -> None:
         )
 
 
-def _column(table: Table, column: Column) -> tuple[int, ...]:
+def _column_counts(table: Table, column: Column) -> tuple[int, ...]:
     given = table.given(column.name)
     values = table.values[column.name][given].astype(np.int64)
     least = table.schema.least
     missing = len(table) - len(values)
     if isinstance(column, Number):
-        told = _cells(column, values, least)
+        counts = _microaggregated_histogram(column, values, least)
     else:
-        told = np.bincount(values, minlength=len(column.answers)).tolist()
-        told = _levels(told, least) if column.joins_rare else [number if number >= least else 0 for number in told]
-    return (missing if missing >= least else 0, *told)
+        counts = np.bincount(values, minlength=len(column.answers)).tolist()
+        counts = (
+            _pool_rare_levels(counts, least)
+            if column.joins_rare
+            else [number if number >= least else 0 for number in counts]
+        )
+    return (missing if missing >= least else 0, *counts)
 
 
-def _cells(column: Number, values: npt.NDArray[np.int64], least: int) -> list[int]:
-    """Count groups of neighbours, each in the cell of its mean: no count is of fewer values than a group has."""
+def _microaggregated_histogram(column: Number, values: npt.NDArray[np.int64], least: int) -> list[int]:
+    """Count sorted values in groups of at least `least`, each group in the bin of its mean."""
     low, high = column.bounds
     cells = [0] * CELLS
     groups = len(values) // least
@@ -107,16 +111,16 @@ def _cells(column: Number, values: npt.NDArray[np.int64], least: int) -> list[in
     return cells
 
 
-def _levels(counts: list[int], least: int) -> list[int]:
-    """Put levels with too few rows together, and further ones until these are enough."""
+def _pool_rare_levels(counts: list[int], least: int) -> list[int]:
+    """Return `[rare, levels…]`. The smallest levels are pooled as rare until no count is from 1 to `least - 1`."""
     rare = 0
-    told = list(counts)
+    remaining = list(counts)
     for index in sorted(range(len(counts)), key=lambda position: (counts[position], position)):
         if counts[index] >= least and (rare == 0 or rare >= least):
             break
         rare += counts[index]
-        told[index] = 0
-    return [rare if rare >= least else 0, *told]
+        remaining[index] = 0
+    return [rare if rare >= least else 0, *remaining]
 
 
 def join(counts: Counts, schema: Schema) -> list[int]:
@@ -125,7 +129,7 @@ def join(counts: Counts, schema: Schema) -> list[int]:
 
 
 def split(numbers: Sequence[int], schema: Schema) -> Counts:
-    """Return what `join` joined."""
+    """Split one list of counts by column: the inverse of `join`."""
     parts, start = {}, 0
     for column in schema.columns:
         parts[column.name] = tuple(numbers[start : start + width(column)])
@@ -134,10 +138,11 @@ def split(numbers: Sequence[int], schema: Schema) -> Counts:
 
 
 def constants(column: Number, counts: Mapping[str, Sequence[int]] | None) -> tuple[str, str]:
-    """Return center and scale of a number as decimal text: mean and deviation by the counts, exactly the same anywhere.
+    """Return the centre and scale that standardise a numeric column, as decimal text that is equal on every machine.
 
-    They follow from what the schema calls usual. Where it does not say, they follow from the counts, and without these
-    from the plausible range. By the counts, the scale is at least a quarter of a cell.
+    They are the middle and half the width of the schema's `usual` range. Without one, they are the mean and standard
+    deviation of the histogram, with a scale of at least a quarter of a bin. Without counts, they follow from the
+    plausible range.
     """
     if column.usual is not None:
         start, end = map(Fraction, column.usual)
@@ -147,7 +152,7 @@ def constants(column: Number, counts: Mapping[str, Sequence[int]] | None) -> tup
     total = sum(cells)
     if not total:
         return _decimal((low + high) / 2), _decimal((high - low) / 4)
-    # a cell's middle is an odd number of half cells above the range's begin
+    # The middle of a bin is an odd number of half bins above the lower bound.
     half, odd = (high - low) / (2 * CELLS), range(1, 2 * CELLS, 2)
     mean = Fraction(sum(map(mul, cells, odd)), total)
     square = Fraction(sum(number * steps * steps for number, steps in zip(cells, odd, strict=True)), total)

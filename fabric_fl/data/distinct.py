@@ -1,4 +1,4 @@
-"""The different values of a column of integers, found by counting, which is several times faster than sorting."""
+"""The distinct values of an integer column, found by counting, which is several times faster than sorting."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Distinct(NamedTuple):
 
 
 def distinct(column: Integers) -> Distinct:
-    """Return the different values of a column. The mark of a missing value counts as the lowest."""
+    """Return the distinct values of a column. The sentinel for a missing value sorts first."""
     given = column[column != missing_in(column)]
     if not len(given) or int(given.max()) - int(given.min()) > _COUNTERS_PER_ROW * len(column):
         values, rows, places, counts = np.unique(column, return_index=True, return_inverse=True, return_counts=True)

@@ -1,4 +1,4 @@
-"""What goes wrong with a schema or a table. No message quotes a cell, because messages end up in logs."""
+"""Errors in a schema or a table. No message quotes a cell, because messages end up in logs."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ class OpenQuestionError(TableError):
 
 @dataclass(frozen=True)
 class Problem:
-    """One thing that keeps a file from being read.
+    """One reason why a table cannot be read.
 
     Attributes:
-        text: What it is and where. It quotes no cell, so that it may stand in a log.
-        shown: What stands in the file there: for its owner's eyes alone.
-        column: Whose cells these are, by its name in the schema; "" where it is no single column.
-        row: Where the cell stands; 0 where it is no single one.
+        text: The problem and its position. It quotes no cell, so that it can be logged.
+        shown: The file's content at that position, to be shown only to the table's owner.
+        column: The column's name in the schema; "" if the problem is not in a single column.
+        row: The cell's row number; 0 if the problem is not in a single cell.
         question: The question whose answer solves it; None if only the file or the schema can be corrected.
         kind: `CELL`, `MORE_CELLS`, `MEANING` or `RANGE`; empty for any other problem.
         fault: What is wrong, without the place and the remedy, such as "is not a number".
@@ -67,14 +67,14 @@ class Problem:
 
     @classmethod
     def in_cell(cls, row: int, column: str, cell: str, fault: str) -> Problem:
-        """Return the problem that one cell does not fit."""
+        """Return the problem for one invalid cell."""
         return cls(f"row {row}, {column}: {fault}", cell, column, row, kind=CELL, fault=fault)
 
     @classmethod
     def asking(cls, question: Question, column: str = "") -> Problem:
-        """Return the problem that a question is not answered yet."""
+        """Return the problem for an unanswered question."""
         return cls(question.sentence, column=column, question=question)
 
     def told(self, values: bool) -> str:
-        """Return the sentence, with the file's own words where `values` is set."""
+        """Return the problem's message, followed by the file's content if `values` is true."""
         return f"{self.text}: {self.shown}" if values and self.shown else self.text

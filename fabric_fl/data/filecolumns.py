@@ -1,4 +1,4 @@
-"""The columns of a packed table, which stay in its files."""
+"""Lazy access to the columns of a packed table, which stay on disk."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ import numpy as np
 from fabric_fl.data.arrayfile import ArrayFile
 from fabric_fl.data.values import Integers
 
-_AT_ONCE = 1 << 16  # records
-_KEPT = 1 << 26  # bytes of columns that are read together, because whoever asks for one asks for the next one
+_RECORDS_PER_READ = 1 << 16
+_CACHE_BYTES = 1 << 26  # Adjacent columns are read together up to this size, because callers usually need the next one.
 
 
 class FileColumns(Mapping[str, Integers]):
-    """Values by column, read when they are asked for.
+    """A mapping from a column's name to its values, which are read from disk on demand.
 
     Args:
-        features: An element for each record, with a field for each column but the target.
+        features: A structured array with an element per record, and a field for each column but the target.
         target: The target's values.
-        name: What the target is called.
-        places: Which records these are, in their order; all without it.
+        name: The target column's name.
+        places: Indices of the selected records, in order; None for all records.
     """
 
     def __init__(
@@ -47,7 +47,7 @@ class FileColumns(Mapping[str, Integers]):
         return len(self._features.dtype.names or ()) + 1
 
     def take(self, chosen: Any) -> FileColumns:
-        """Return the columns of these records."""
+        """Return a view of the records that `chosen` selects, by index, slice or mask."""
         return FileColumns(self._features, self._target, self._name, self._places[chosen])
 
     def read(self) -> dict[str, Integers]:
@@ -64,11 +64,11 @@ class FileColumns(Mapping[str, Integers]):
         if name not in names:
             raise KeyError(name)
         for column in names[names.index(name) :]:
-            if columns and sum(values.nbytes for values in columns.values()) >= _KEPT:
+            if columns and sum(values.nbytes for values in columns.values()) >= _CACHE_BYTES:
                 break
             columns[column] = np.empty(len(self._places), kinds[column])
-        for start in range(0, len(self._places), _AT_ONCE):
-            rows = self._features[self._places[start : start + _AT_ONCE]]
+        for start in range(0, len(self._places), _RECORDS_PER_READ):
+            rows = self._features[self._places[start : start + _RECORDS_PER_READ]]
             for column, values in columns.items():
-                values[start : start + _AT_ONCE] = rows[column]
+                values[start : start + _RECORDS_PER_READ] = rows[column]
         return columns

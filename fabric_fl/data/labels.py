@@ -1,8 +1,8 @@
-"""What a column is called in a sentence: tables say "Died" and "hormone_therapy", people "death" and "hormone therapy".
+"""Turn column names into words for a sentence: "Died" becomes "death", and "hormone_therapy" "hormone therapy".
 
-A single word that is not common stays as it is written: it may be a name, such as Parkinson, or a noun of another
-language. A phrase with only one capital, such as "Sore throat", has it because it stands above a column, unless it is
-named after a person, as "Apgar score" is.
+An uncommon single word keeps its spelling: it may be a name, such as Parkinson, or a noun of another language. A phrase
+with only one capital, such as "Sore throat", is put in lower case, unless it is named after a person, as "Apgar score"
+is.
 """
 
 from __future__ import annotations
@@ -37,9 +37,9 @@ _NOUNS = {
     "converted": "conversion",
     "retired": "retirement",
 }
-"""What has happened, by what tables say of those to whom it has."""
+"""The noun for an event, by the participle that tables use as its header."""
 _EVENTS = "event status outcome cens censor censored censoring stat fstat endpoint"
-"""Names of columns that say whether something has happened, and not what."""
+"""Generic names of event columns, which do not say what the event is."""
 _COMMON = """
 adjuvant admission age alcohol anaesthesia analgesia antibiotic antibiotics any arm arrest aspirin asthma biopsy birth
 bleeding blood body bone breakdown cancer cell cells chemotherapy children cholesterol churn clinic complication
@@ -53,7 +53,7 @@ relapse response second sepsis severe sex size smoker smoking stage standard sta
 survival swelling symptom symptoms systolic temperature therapy time total transplant treated treatment tumor tumour
 type vaccination vaccine ventilation visit visits vomiting weeks weight work wound years
 """
-"""Words that begin with a capital letter only because they stand above a column."""
+"""Common words, which begin with a capital letter only because they are in a header."""
 _NAMED_AFTER = """
 carcinoma category class classification criteria disease grade grading group index level lymphoma procedure sarcoma
 scale score sign stage status syndrome test tumor tumour type
@@ -62,7 +62,7 @@ scale score sign stage status syndrome test tumor tumour type
 
 
 def spoken(name: str) -> str:
-    """Return what a column is called in the middle of a sentence."""
+    """Return a column's name as it is written in the middle of a sentence."""
     text = " ".join(name.replace("_", " ").split())
     if not text:
         return name
@@ -78,7 +78,7 @@ def spoken(name: str) -> str:
 
 
 def had_none(name: str) -> str:
-    """Return what is said of people to whom something has not happened."""
+    """Return the phrase for people without the event in column `name`, such as "had no relapse" or "were alive"."""
     event = event_of(name)
     if event == "death":
         return "were alive"
@@ -86,10 +86,10 @@ def had_none(name: str) -> str:
 
 
 def event_of(name: str) -> str:
-    """Return what a yes in a column is called that says what has happened: "no" and "without" can stand before it."""
-    said = spoken(name)
-    is_participle = " " not in said and said.endswith("ed") and not said.endswith("eed")
-    return f"the event “{said}”" if is_participle else said
+    """Return the noun phrase for the event that a yes-no column records, such as "death" for "Died"."""
+    phrase = spoken(name)
+    is_participle = " " not in phrase and phrase.endswith("ed") and not phrase.endswith("eed")
+    return f"the event “{phrase}”" if is_participle else phrase
 
 
 def _is_sentence_case(first: str, others: list[str]) -> bool:

@@ -1,4 +1,4 @@
-"""Who the people of a table are, in its own words: what is compared with another organisation's, and never sent."""
+"""Read the identifiers (number, name, date) by which records are linked. They are never sent in the clear."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ from fabric_fl.data.words import heading, word_of
 def people_of(
     data: Any, table: Table, headers: Mapping[str, str], dates: Sequence[str], options: ReadingOptions | None = None
 ) -> dict[str, list[str]]:
-    """Return by word what each record of a table has under its header; "" for nothing.
+    """Return each record's identifiers, by identifier name; "" for an empty cell.
 
     Args:
         data: The table's file, or DataFrame.
-        table: What was read of it.
-        headers: Of the table, by word.
-        dates: Which words are dates; they are written as 1980-12-31.
-        options: What the table leaves open.
+        table: The table that was read from `data`.
+        headers: The header of each identifier's column, by identifier name.
+        dates: Names of the identifiers that are dates. They are returned in the form 1980-12-31.
+        options: The table's reading options.
 
     Raises:
-        TableError: It lacks a header, or leaves open how its dates are to be read.
+        TableError: A header is missing, or the order of day and month is ambiguous.
     """
     if is_folder(data):
         raise TableError(
@@ -43,7 +43,7 @@ def people_of(
             remedy="Name the file from which it was made.",
         )
     _, header, rows = numbered_rows(data, table.schema, options)
-    places = {word: _place(header, name) for word, name in headers.items()}
+    places = {word: _column_index(header, name) for word, name in headers.items()}
     wanted = frozenset(table.rows.tolist())
     cells = {row: [line[place] for place in places.values()] for row, line in rows if row in wanted}
     if len(cells) < len(wanted):
@@ -57,7 +57,7 @@ def people_of(
         column = [cells[row][number] for row in table.rows.tolist()]
         if (row := next((row for row in cells if is_rounded(cells[row][number])), None)) is not None:
             raise TableError(f"row {row}, {headers[word]}: {ROUNDED}", remedy="Then run the command again.")
-        people[word] = _dates(headers[word], column, options) if word in dates else list(_texts(column))
+        people[word] = _parse_dates(headers[word], column, options) if word in dates else list(_texts(column))
     return people
 
 
@@ -68,8 +68,8 @@ def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = No
 
     Args:
         data: The table's file or DataFrame. Cursors and packed tables cannot be read again.
-        table: What was read of it.
-        options: What the table leaves open.
+        table: The table that was read from `data`.
+        options: The table's reading options.
     """
     if table.groups is not None and table.schema.group is not None:
         kind, fingerprints = rank(table.schema.group.name), table.groups
@@ -89,7 +89,7 @@ def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = No
     return (kind or 0, known) if len(known) else None
 
 
-def _place(header: Row, name: str) -> int:
+def _column_index(header: Row, name: str) -> int:
     places = [place for place, cell in enumerate(header) if heading(str(cell)) == heading(name)]
     if len(places) != 1:
         known = ", ".join(str(cell) for cell in header if word_of(cell))
@@ -106,8 +106,8 @@ def _texts(column: Sequence[object]) -> Iterator[str]:
         yield cell if isinstance(cell, str) else word_of(cell)
 
 
-def _dates(name: str, column: Sequence[object], options: ReadingOptions | None) -> list[str]:
-    """Return dates in the order of day and month under which most cells are one."""
+def _parse_dates(name: str, column: Sequence[object], options: ReadingOptions | None) -> list[str]:
+    """Return ISO dates, parsed in the order of day and month under which most cells are valid."""
     asked, answers = (options.dates, options.answers) if options is not None else (None, {})
     is_swapped = answers.get(f"{name}:{ORDER}") == "swapped"
     orders = (asked,) if asked else ORDERS

@@ -1,7 +1,7 @@
-"""What columns of different organisations mean, and by which words they know the same people.
+"""The schema of a linked analysis (vertical federated learning): each party's columns, and how people are linked.
 
-On the ledger it is one schema. Each column says whose it is (`from`), and each organisation's part, how many records it
-brings at most, and which headers of its table tell who somebody is.
+On the ledger it is one schema. Each column names its owner (`from`). Each organisation's part gives its maximum number
+of records, and the headers of its table that identify a person.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from fabric_fl.data.schemafile import UNANSWERED, claim_headers, column_of
 from hlf.osutil.strictyaml import Field, load
 
 WORDS = ("number", "name", "date")
-"""Kinds of words by which people are known."""
+"""The kinds of identifiers by which people are linked."""
 TRUSTED = "trusted"
 
 _TEXT = r"[^\x00-\x1f\x7f]{1,200}"
 _WORD = r"[a-z][a-z0-9_]{0,30}"
-_CUTS = 40
-_MOST_RECORDS = 1 << 24
+_MAX_CUTS = 40
+_MAX_RECORDS = 1 << 24
 
 
 class CrossingFileError(SchemaError):
@@ -38,14 +38,14 @@ class CrossingFileError(SchemaError):
 
 @dataclass(frozen=True)
 class Part:
-    """What one organisation brings beside its columns.
+    """One party of a linked analysis, without its columns.
 
     Attributes:
-        owner: Its registered name, or its MSP id.
-        records: So many at most.
-        people: Headers of its table, by the words of the link.
-        missing: Words of its table that stand for no value.
-        name: Its registered name where `owner` is its MSP id.
+        owner: The organisation's registered name, or its MSP id.
+        records: The maximum number of records that it contributes.
+        people: The header of each identifier's column in its table, by identifier name.
+        missing: Words that mean a missing value in its table.
+        name: The organisation's registered name, if `owner` is its MSP id.
     """
 
     owner: str
@@ -62,15 +62,15 @@ class Part:
 
 @dataclass(frozen=True)
 class Crossing:
-    """Whose each column is, and how people are known.
+    """The layout of a linked analysis: the owner of each column, and the rules that link people.
 
     Attributes:
-        parts: Of the organisations that bring columns.
-        owners: Of the columns, by name.
-        cuts: Where numbers are cut into levels, by column, ascending.
-        words: The kind of each word by which people are known.
-        by: The words that have to be the same, one rule after the other.
-        trusted: Whether numbers may stay numbers.
+        parts: The organisations that contribute columns.
+        owners: The owner of each column, by column name.
+        cuts: Ascending cut points that divide a numeric column into levels, by column name.
+        words: The kind of each identifier (see `WORDS`), by identifier name.
+        by: The matching rules, in order. Each lists the identifiers that must be equal.
+        trusted: Whether numeric columns may be used without being cut into levels.
     """
 
     parts: tuple[Part, ...]
@@ -92,7 +92,7 @@ class Crossing:
         return fields | ({"numbers": TRUSTED} if self.trusted else {})
 
     def part(self, owner: str) -> Part | None:
-        """Return what an organisation brings; None for one without columns."""
+        """Return an organisation's part; None if it contributes no columns."""
         return next((part for part in self.parts if part.owner == owner), None)
 
     def schema_of(self, schema: Schema, owner: str) -> Schema:
@@ -102,7 +102,7 @@ class Crossing:
         return replace(schema, columns=columns, missing=part.missing if part else ())
 
     def renamed(self, ids: Mapping[str, str], names: Mapping[str, str]) -> Crossing:
-        """Return it with the MSP ids of its owners, and their registered names beside them."""
+        """Return a copy in which owners are MSP ids, and each part also has its owner's registered name."""
         return replace(
             self,
             parts=tuple(replace(part, owner=ids[part.owner], name=names[part.owner]) for part in self.parts),
@@ -110,7 +110,7 @@ class Crossing:
         )
 
     def levelled(self, schema: Schema) -> Schema:
-        """Return the schema with the levels of numbers that are cut."""
+        """Return the schema in which each numeric column with cut points is a category."""
         return replace(schema, columns=tuple(self.levels_of(column) for column in schema.columns))
 
     def levels_of(self, column: Column) -> Column:
@@ -126,8 +126,8 @@ class Crossing:
 
 
 @dataclass
-class _Columns:
-    """Columns as they are read, one organisation's after the other's."""
+class _ColumnCollector:
+    """Collects the columns of all parties while their files are parsed."""
 
     columns: list[Column] = field(default_factory=list)
     owners: dict[str, str] = field(default_factory=dict)
@@ -147,26 +147,26 @@ class _Columns:
         self.columns.append(column)
         self.owners[column.name] = owner
         if "cuts" in fields:
-            self.cuts[column.name] = _cuts(fields["cuts"], column)
+            self.cuts[column.name] = _parse_cuts(fields["cuts"], column)
 
 
 def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Schema, Crossing]:
-    """Read the parts of the organisations that bring columns.
+    """Read the part files of the organisations that contribute columns.
 
     Args:
-        paths: Their files.
-        link: Where the task file says how people are known.
-        trusted: Whether it says `numbers: trusted`.
+        paths: The part files, one per organisation.
+        link: The task file's `link` field, which says how people are matched.
+        trusted: Whether the task file says `numbers: trusted`.
 
     Raises:
-        CrossingFileError: It names file, line and field.
+        CrossingFileError: A file is invalid. The message names file, line and field.
     """
-    words, rules = _link(link)
-    known, parts, targets = _Columns(), list[Part](), list[tuple[Field, str]]()
+    words, rules = _parse_link(link)
+    known, parts, targets = _ColumnCollector(), list[Part](), list[tuple[Field, str]]()
     for path in paths:
         root = load(path, CrossingFileError)
         fields = root.mapping(("from", "records", "people", "columns"), ("target", "missing"))
-        part = _part(fields, words, rules)
+        part = _parse_part(fields, words, rules)
         if any(part.owner == other.owner for other in parts):
             raise fields["from"].error(f"there are two parts from {part.owner}")
         parts.append(part)
@@ -189,18 +189,18 @@ def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Sc
 
 
 def crossing_of(root: Field) -> tuple[Schema, Crossing]:
-    """Read a task's `data` as its record has it.
+    """Parse the schema and layout of a linked analysis from the `data` field of its task on the ledger.
 
     Raises:
-        CrossingFileError: It is of another form.
+        CrossingFileError: The field is not a valid linked schema.
     """
     fields = root.mapping(("columns", "target", "parts", "link"), ("numbers",))
-    words, rules = _link(fields["link"])
+    words, rules = _parse_link(fields["link"])
     parts = tuple(
-        _part(place.mapping(("from", "records", "people"), ("missing", "name")), words, rules)
+        _parse_part(place.mapping(("from", "records", "people"), ("missing", "name")), words, rules)
         for place in fields["parts"].sequence()
     )
-    known = _Columns()
+    known = _ColumnCollector()
     for place in fields["columns"].sequence():
         given = dict(place.named(r"[a-z_]+", "the name of a field"))
         if "from" not in given:
@@ -221,12 +221,12 @@ def crossing_of(root: Field) -> tuple[Schema, Crossing]:
 
 
 def proposed_cuts(usual: tuple[str, str]) -> list[str]:
-    """Return where a number may be cut into four levels, by what is usual."""
+    """Return three cut points for a numeric column: the ends and the middle of its usual range."""
     start, end = map(Fraction, usual)
-    return [_short(value) for value in (start, (start + end) / 2, end)]
+    return [_format_cut(value) for value in (start, (start + end) / 2, end)]
 
 
-def _short(value: Fraction) -> str:
+def _format_cut(value: Fraction) -> str:
     return f"{Decimal(value.numerator) / Decimal(value.denominator):.6g}" if value.denominator > 1 else str(value)
 
 
@@ -255,8 +255,8 @@ def _check(schema: Schema, crossing: Crossing) -> None:
             )
 
 
-def _link(place: Field) -> tuple[dict[str, str], tuple[tuple[str, ...], ...]]:
-    """Read by which words people are known."""
+def _parse_link(place: Field) -> tuple[dict[str, str], tuple[tuple[str, ...], ...]]:
+    """Return the kind of each identifier, and the matching rules."""
     fields = place.mapping(("words", "by"))
     words = {
         word: kind.string("|".join(WORDS), "number, name or date")
@@ -272,7 +272,7 @@ def _link(place: Field) -> tuple[dict[str, str], tuple[tuple[str, ...], ...]]:
     return words, tuple(rules)
 
 
-def _part(fields: Mapping[str, Field], words: Mapping[str, str], rules: Sequence[Sequence[str]]) -> Part:
+def _parse_part(fields: Mapping[str, Field], words: Mapping[str, str], rules: Sequence[Sequence[str]]) -> Part:
     for place in (fields["from"], *(header for _, header in fields["people"].named(_WORD, "a word"))):
         if place.is_text(UNANSWERED):
             raise place.error("still to be answered")
@@ -285,15 +285,14 @@ def _part(fields: Mapping[str, Field], words: Mapping[str, str], rules: Sequence
         raise fields["people"].error(f"this does not identify a person: name the headers of {wanted}")
     return Part(
         fields["from"].word(_TEXT, "the organisation that holds it"),
-        fields["records"].integer(1, _MOST_RECORDS),
+        fields["records"].integer(1, _MAX_RECORDS),
         people,
         tuple(word.word(_TEXT, "text") for word in fields["missing"].sequence()) if "missing" in fields else (),
         fields["name"].word(_TEXT, "a registered name") if "name" in fields else None,
     )
 
 
-def _cuts(place: Field, column: Column) -> tuple[str, ...]:
-    """Read where a number is cut, ascending."""
+def _parse_cuts(place: Field, column: Column) -> tuple[str, ...]:
     if not isinstance(column, Number):
         raise place.error("only a number is cut into levels")
     cuts = tuple(_decimals(place))
@@ -305,5 +304,5 @@ def _cuts(place: Field, column: Column) -> tuple[str, ...]:
 
 
 def _decimals(place: Field) -> Iterator[str]:
-    for number in place.sequence(1, _CUTS):
+    for number in place.sequence(1, _MAX_CUTS):
         yield number.word(r"-?[0-9]{1,15}(\.[0-9]{1,15})?", "a number")

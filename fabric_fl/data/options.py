@@ -1,4 +1,4 @@
-"""What a reader of a file knows that neither the file nor the schema says."""
+"""Reading options: what a table's owner adds to the file and the schema, such as units and header mappings."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from fabric_fl.data.words import folded, without_zeros
 
 T = TypeVar("T")
 
-_ENDS = (".since", ".until")
+_DATE_SUFFIXES = (".since", ".until")
 
 
 def meanings(said: str) -> tuple[str, ...]:
-    """Return what a header stands for: a column, or the ends of several times, as in "age.until,follow-up.since"."""
+    """Split a header's mapping into its targets: a column, or several dates, as in "age.until,follow-up.since"."""
     parts = said.split(",")
-    return tuple(parts) if all(part.endswith(_ENDS) for part in parts) else (said,)
+    return tuple(parts) if all(part.endswith(_DATE_SUFFIXES) for part in parts) else (said,)
 
 
 def column_of(meaning: str) -> str:
-    """Return the column that a header stands for, or one of whose two dates it stands for."""
-    return meaning.rpartition(".")[0] if meaning.endswith(_ENDS) else meaning
+    """Return the column name of a mapping's target, without `.since` or `.until`."""
+    return meaning.rpartition(".")[0] if meaning.endswith(_DATE_SUFFIXES) else meaning
 
 
 def split_pair(text: str, *, at_first: bool = False) -> tuple[str, str]:
@@ -32,11 +32,11 @@ def split_pair(text: str, *, at_first: bool = False) -> tuple[str, str]:
 
     With `at_first`, the right side keeps its backslashes, because it is split again.
     """
-    places = [found.start() for found in re.finditer(r"(?<!\\)=", text)]
-    if not places:
+    positions = [match.start() for match in re.finditer(r"(?<!\\)=", text)]
+    if not positions:
         return "", ""
-    place = places[0 if at_first else -1]
-    left, right = text[:place], text[place + 1 :]
+    position = positions[0 if at_first else -1]
+    left, right = text[:position], text[position + 1 :]
     return left.replace("\\=", "="), right if at_first else right.replace("\\=", "=")
 
 
@@ -45,33 +45,33 @@ def _escaped(name: str) -> str:
 
 
 def and_also(before: str, said: str) -> str:
-    """Return what a header stands for that was said to stand for something already: one date may end two times."""
-    ends = [part for part in (*meanings(before), *meanings(said)) if part.endswith(_ENDS)]
-    return ",".join(dict.fromkeys(ends)) if before and said.endswith(_ENDS) else said
+    """Combine a header's earlier mapping with a new one. Dates accumulate, because one date may serve two durations."""
+    ends = [part for part in (*meanings(before), *meanings(said)) if part.endswith(_DATE_SUFFIXES)]
+    return ",".join(dict.fromkeys(ends)) if before and said.endswith(_DATE_SUFFIXES) else said
 
 
-def _about(key: str) -> str:
+def _column_of_key(key: str) -> str:
     """Return the column that a question's key names; "" if the question is about the whole table."""
     return key.rpartition(":")[0]
 
 
 @dataclass(frozen=True)
 class ReadingOptions:
-    """Answers to what a file leaves open.
+    """Options that resolve what is ambiguous in a table's file.
 
     Attributes:
-        columns: Headers of the file and the schema's columns that they stand for; for a date `age.since`, `age.until`.
+        columns: The schema's column for each header of the file; for a date, `age.since` or `age.until`.
         units: For a column, the unit of its numbers where the file does not say it.
         absent: Columns that the file does not have; all of their values are missing.
-        missing: Words that stand for no value in this file.
+        missing: Words that mean a missing value in this file.
         yes: For a column, the word or words that mean yes in this file, such as 2 where 1 is alive and 2 is dead. One
             other word then means no.
-        no: The same for no.
+        no: For a column, the word or words that mean no in this file.
         levels: For a column, the levels that words of this file mean, such as `{"w": "female"}`.
-        corrections: `wait` where a few values that were corrected since the last study are to count as they were then.
+        corrections: `wait` to use the earlier values of a few records that were corrected since the last analysis.
         decimal: The decimal mark, a point or a comma.
         dates: How 03/04/2020 is read: day-first or month-first; year-first for 20/04/03.
-        encoding: Of a text file, by Python's name.
+        encoding: The encoding of a text file, by Python's name.
         sheet: The name of a workbook's sheet; "*" for all sheets with the same columns, or names separated by "/".
         answers: Answers to the questions that reading a table raises, by key, such as `{"hidden-rows": "exclude"}`.
     """
@@ -92,7 +92,7 @@ class ReadingOptions:
 
     def answers_about(self, name: str) -> dict[str, str]:
         """Return the answers about one column, by what follows its name in their keys."""
-        return {key.rpartition(":")[2]: answer for key, answer in self.answers.items() if _about(key) == name}
+        return {key.rpartition(":")[2]: answer for key, answer in self.answers.items() if _column_of_key(key) == name}
 
     @property
     def answers_about_cells(self) -> dict[str, str]:
@@ -100,7 +100,7 @@ class ReadingOptions:
         return {
             key: answer
             for key, answer in self.answers.items()
-            if not key.endswith((ROWS, f":{ORDER}")) and _about(key) != SAME_PATIENTS
+            if not key.endswith((ROWS, f":{ORDER}")) and _column_of_key(key) != SAME_PATIENTS
         }
 
     @property
@@ -118,11 +118,11 @@ class ReadingOptions:
         )
 
     def to_json(self) -> dict[str, Any]:
-        """Return the fields. Without answers they are those of earlier versions, whose digests approvals hold."""
+        """Return the options as JSON. Empty `answers` are omitted, so that the digests in older approvals match."""
         return {name: value for name, value in asdict(self).items() if value or name != "answers"}
 
     def said(self, column: str, levels: Sequence[str] = ()) -> dict[str, int]:
-        """Return what words of a column were said to mean: 1 for yes, 0 for no, or the number of one of its levels."""
+        """Return the value that the options give each word of a column: 1 for yes, 0 for no, or a level's index."""
         meant = {without_zeros(folded(word)): level for word, level in self.levels.get(column, {}).items()}
         return (
             dict.fromkeys(self.words(self.yes, column), 1)
@@ -142,16 +142,16 @@ class ReadingOptions:
         ]
         words += [
             word
-            for option, said in (("--yes", self.yes), ("--no", self.no))
-            for column, named in said.items()
+            for option, by_column in (("--yes", self.yes), ("--no", self.no))
+            for column, named in by_column.items()
             for each in ([named] if isinstance(named, str) else named)
             for word in (option, f"{column}={_escaped(each)}")
         ]
         words += [
             word
             for column, meant in self.levels.items()
-            for said, level in meant.items()
-            for word in ("--level", f"{_escaped(column)}={said}={_escaped(level)}")
+            for by_column, level in meant.items()
+            for word in ("--level", f"{_escaped(column)}={by_column}={_escaped(level)}")
         ]
         lists = {"--absent": self.absent, "--missing": self.missing}
         words += [word for option, given in lists.items() for value in given for word in (option, value)]
@@ -161,14 +161,14 @@ class ReadingOptions:
         return words
 
     def without(self, columns: Collection[str]) -> ReadingOptions:
-        """Return the options without what is said of these columns."""
+        """Return the options without any that concern these columns."""
 
         def rest(given: Mapping[str, T]) -> dict[str, T]:
-            return {name: said for name, said in given.items() if name not in columns}
+            return {name: value for name, value in given.items() if name not in columns}
 
         left = {
-            header: [name for name in meanings(said) if column_of(name) not in columns]
-            for header, said in self.columns.items()
+            header: [name for name in meanings(value) if column_of(name) not in columns]
+            for header, value in self.columns.items()
         }
         return replace(
             self,
@@ -178,31 +178,31 @@ class ReadingOptions:
             yes=rest(self.yes),
             no=rest(self.no),
             levels=rest(self.levels),
-            answers={key: answer for key, answer in self.answers.items() if _about(key) not in columns},
+            answers={key: answer for key, answer in self.answers.items() if _column_of_key(key) not in columns},
         )
 
     def renamed(self, names: Mapping[str, str]) -> ReadingOptions:
-        """Return the options for a schema whose columns have other names, given by their present ones."""
+        """Return the options for a schema with renamed columns. `names` maps old names to new ones."""
 
-        def moved(given: Mapping[str, T]) -> dict[str, T]:
-            return {names.get(name, name): said for name, said in given.items()}
+        def rename_keys(given: Mapping[str, T]) -> dict[str, T]:
+            return {names.get(name, name): value for name, value in given.items()}
 
         def key_of(key: str) -> str:
-            return names.get(_about(key), _about(key)) + key.removeprefix(_about(key))
+            return names.get(_column_of_key(key), _column_of_key(key)) + key.removeprefix(_column_of_key(key))
 
         return replace(
             self,
             columns={header: names.get(name, name) for header, name in self.columns.items()},
-            units=moved(self.units),
-            yes=moved(self.yes),
-            no=moved(self.no),
-            levels=moved(self.levels),
+            units=rename_keys(self.units),
+            yes=rename_keys(self.yes),
+            no=rename_keys(self.no),
+            levels=rename_keys(self.levels),
             answers={key_of(key): answer for key, answer in self.answers.items()},
         )
 
     @staticmethod
     def words(given: Mapping[str, str | Sequence[str]], column: str) -> list[str]:
-        """Return what `yes` or `no` names for a column, as words are compared."""
+        """Return the words that `yes` or `no` lists for a column, normalised for comparison."""
         words = given.get(column, ())
         return [without_zeros(folded(word)) for word in ([words] if isinstance(words, str) else words)]
 

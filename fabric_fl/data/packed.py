@@ -1,11 +1,10 @@
-"""Packed folders: an organisation's data in files of numpy, of which as much is read as is needed at a time.
+"""Packed folders: an organisation's data as NumPy files, which are read a batch at a time.
 
-`x.npy` and `y.npy` have an element for each example, and so has `weights.npy` where examples count unequally.
-
-Where a table was packed, `x.npy` has a field for each column but the target, with values as `Block` describes them,
-`y.npy` has the target's, and `terms.json` says what they mean. They are not scaled: scaling follows from what everybody
-counts, for which the same folder serves. Where the schema names a `group`, `groups.npy` tells patients or
-machines apart.
+`x.npy` and `y.npy` have one element per example, and so has `weights.npy` if examples are weighted. For a packed table,
+`x.npy` has a field for each column but the target, with values as `Block` describes them, `y.npy` has the target's
+values, and `terms.json` has the schema. The values are not scaled: scaling follows from all organisations' initial
+counts, which are made from the same folder. If the schema names a `group`, `groups.npy` identifies each record's
+patient or machine.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from fabric_fl.data.schemafile import read_schema
 from fabric_fl.data.table import Table
 
 X, Y, WEIGHTS, GROUPS, TERMS = "x.npy", "y.npy", "weights.npy", "groups.npy", "terms.json"
-_AGAIN = "Pack it again: `fabric-fl data pack FILE --task TASK --out FOLDER`."
+_PACK_AGAIN = "Pack it again: `fabric-fl data pack FILE --task TASK --out FOLDER`."
 
 
 class Arrays(NamedTuple):
@@ -35,7 +34,7 @@ class Arrays(NamedTuple):
 
 
 def is_folder(data: Any) -> bool:
-    """Return whether it names a folder, which can only be a packed one."""
+    """Return whether `data` is the path of a folder. Any folder is taken to be a packed one."""
     return isinstance(data, str | Path) and Path(data).is_dir()
 
 
@@ -48,7 +47,7 @@ def open_arrays(folder: Path) -> Arrays:
     """Open the files of a packed folder.
 
     Raises:
-        TableError: One is missing (FL-DATA-FILE), or they are not equally long (FL-DATA-SHAPE).
+        TableError: A file is missing (FL-DATA-FILE), or their lengths differ (FL-DATA-SHAPE).
     """
     if not (folder / X).exists() or not (folder / Y).exists():
         raise TableError(
@@ -70,7 +69,7 @@ def open_table(folder: Path, schema: Schema) -> Table:
     """Return a packed table, whose records stay in their files.
 
     Raises:
-        TableError: The folder holds arrays or a table in other terms (FL-DATA-TYPE), or a file is damaged.
+        TableError: The folder holds arrays or a table with another schema (FL-DATA-TYPE), or a file is damaged.
     """
     x, y, _ = open_arrays(folder)
     if not holds_table(folder):
@@ -81,15 +80,15 @@ def open_table(folder: Path, schema: Schema) -> Table:
         )
     if read_schema(folder / TERMS) != schema:
         message = f"{folder} was packed for a task with another schema"
-        raise TableError(message, code="FL-DATA-TYPE", remedy=_AGAIN)
+        raise TableError(message, code="FL-DATA-TYPE", remedy=_PACK_AGAIN)
     if x.dtype.names != tuple(column.name for column in schema.features) or y.dtype.kind != "i":
-        raise TableError(f"{x.path} does not have the columns of {TERMS}", code="FL-DATA-SHAPE", remedy=_AGAIN)
+        raise TableError(f"{x.path} does not have the columns of {TERMS}", code="FL-DATA-SHAPE", remedy=_PACK_AGAIN)
     groups = None
     if schema.group is not None:
         file = ArrayFile(folder / GROUPS)
         if len(file) != len(x) or file.dtype != np.int64:
             raise TableError(
-                f"{file.path} does not have the same records as {x.path}", code="FL-DATA-SHAPE", remedy=_AGAIN
+                f"{file.path} does not have the same records as {x.path}", code="FL-DATA-SHAPE", remedy=_PACK_AGAIN
             )
         groups = file[:]
     return Table(schema, FileColumns(x, y, schema.target), np.arange(1, len(x) + 1), groups=groups)

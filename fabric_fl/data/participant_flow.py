@@ -1,4 +1,4 @@
-"""How many people were available, excluded and analysed: the one source of these numbers and of their sentences.
+"""The participant flow: how many people were available, excluded and analysed, as numbers and as sentences.
 
 Each person of an organisation's table is analysed, or excluded for the first reason that applies: the plan calls the
 outcome impossible in them, the organisation is too small, a value is missing, or two analyses would otherwise reveal
@@ -34,7 +34,7 @@ ROUNDING = "Numbers with “about” are rounded in each organisation, so that t
 _PROTECTION = "so that two analyses do not reveal single patients"
 _PLANNED = (HELD_OUT, IMPOSSIBLE)  # These exclusions bias no result.
 _ROUNDED_UP = 12
-_MANY = 0.05  # If more than this share was excluded, the result may be biased.
+_BIAS_SHARE = 0.05  # If more than this share was excluded, the result may be biased.
 
 
 @dataclass(frozen=True)
@@ -43,8 +43,8 @@ class Exclusion:
 
     Attributes:
         reason: `TOO_SMALL`, `MISSING`, `HELD_OUT`, `PROTECTED`, `SEVERAL` or `IMPOSSIBLE`.
-        people: How many.
-        column: For `MISSING`, the column without a value; for `IMPOSSIBLE`, that of the level.
+        people: The number of people.
+        column: For `MISSING`, the column without a value; for `IMPOSSIBLE`, the column of the level.
     """
 
     reason: str
@@ -132,7 +132,7 @@ class Flow(Sequence[tuple[str, int]]):
     @property
     def has_many_excluded(self) -> bool:
         """Return whether more than 5 in 100 people are known to be excluded for reasons that can cause bias."""
-        return _lost(self.exclusions) > _MANY * (self.analysed + _lost(self.exclusions))
+        return _lost(self.exclusions) > _BIAS_SHARE * (self.analysed + _lost(self.exclusions))
 
     @property
     def summary(self) -> str:
@@ -215,7 +215,7 @@ class Flow(Sequence[tuple[str, int]]):
 
 @dataclass(frozen=True)
 class OwnFlow:
-    """The exact flow of one organisation. Only `totals` leave it.
+    """The exact participant flow of one organisation. Only `totals` is shared.
 
     Attributes:
         analysed: People with a record in the analysis.
@@ -270,7 +270,7 @@ class OwnFlow:
 
     @classmethod
     def from_json(cls, fields: Mapping[str, Any]) -> Self:
-        """Read what `dataclasses.asdict` makes of it."""
+        """Rebuild a flow from the output of `dataclasses.asdict`."""
         return cls(**{**fields, "exclusions": tuple(Exclusion(**each) for each in fields["exclusions"])})
 
     @property
@@ -311,7 +311,7 @@ def _reasons(columns: Iterable[str], impossible: Iterable[str]) -> tuple[tuple[s
 
 
 def _rounded(count: int, label: str, chance: Chance) -> int:
-    """Return a count as others may read it: right on average, the same each time, and never from 1 to 8."""
+    """Return a count for publication: unbiased, the same each time, and never from 1 to 8."""
     if count >= LEAST:
         return round_to_base_3(count, f"flow {label}", chance)
     return _ROUNDED_UP * (chance(f"flow {label}\n{count}") < count / _ROUNDED_UP)

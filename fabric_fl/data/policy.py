@@ -1,4 +1,4 @@
-"""What a task says of the rule that everybody learns from logs: its actions, and how far it looks ahead."""
+"""The settings of an offline reinforcement-learning task: the policy's actions, discount and reward scale."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ _DECIMAL = r"[0-9]{1,9}(\.[0-9]{1,9})?"
 
 @dataclass(frozen=True)
 class Policy:
-    """A rule that chooses one of some actions.
+    """The specification of a policy, which chooses one of several actions in each state.
 
     Attributes:
-        actions: What people call them; logs number them in this order, from 0.
-        discount: What a reward of the next step counts now, as decimal text below 1.
-        scale: By what rewards are divided before a network learns them, as decimal text.
-        state: What people call the numbers that describe a situation; nothing where the model names files.
+        actions: The actions' names. Logs number them in this order, from 0.
+        discount: The discount factor for the next step's reward, as decimal text below 1.
+        scale: The divisor of rewards during training, as decimal text.
+        state: The names of the numbers that describe a state; empty if the model is given as files.
     """
 
     actions: tuple[str, ...]
@@ -36,16 +36,16 @@ class Policy:
         return Schema(tuple(YesNo(action) for action in self.actions), self.actions[-1])
 
     def to_json(self) -> dict[str, Any]:
-        """Return its fields as a task file has them."""
+        """Return the policy's fields as a task file has them."""
         fields: dict[str, Any] = {"actions": list(self.actions), "discount": self.discount, "scale": self.scale}
         return fields | ({"state": list(self.state)} if self.state else {})
 
 
 def policy_of(place: Field) -> Policy:
-    """Read what stands at this place of a document.
+    """Parse a policy's specification from a field of a YAML or JSON document.
 
     Raises:
-        Exception: As reading a field raises it; it names the field.
+        Exception: The document's own error class, with the name of the invalid field.
     """
     fields = place.mapping(("actions",), ("discount", "scale", "state"))
     actions = _names(fields["actions"], 2)

@@ -1,4 +1,4 @@
-"""The patients that a question is about. Only analyses of the same patients can reveal something about each other."""
+"""The population that a question is about. Only analyses of the same patients can reveal something together."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ class Population:
     """The patients, customers or other people that one or more questions are about.
 
     Attributes:
-        id: The same in all these questions. It is derived from the name in the first one.
-        name: What people read, such as "Acute myeloid leukaemia".
+        id: An ID that all these questions share. It is derived from the name in the first one.
+        name: The display name, such as "Acute myeloid leukaemia".
     """
 
     id: str
@@ -32,7 +32,7 @@ class Population:
         """Return the population with this name. Capitals and punctuation make no difference.
 
         Args:
-            name: What people read.
+            name: The display name.
             taken: IDs of populations that are known to be other people, whatever their names are.
         """
         name = " ".join(name.split())[:120]

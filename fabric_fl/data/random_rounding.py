@@ -1,7 +1,7 @@
-"""Counts that an organisation tells in threes, so that none of them tells of one or two people.
+"""Unbiased random rounding of counts to base 3, so that no published count reveals one or two people.
 
-7 is told as 6 or as 9, right on average. The organisation's private key decides, the same way each time: asking again
-tells nothing more.
+7 is published as 6 or as 9, and is 7 on average. The organisation's private key decides, the same way each time, so
+asking again reveals nothing more.
 """
 
 from __future__ import annotations
@@ -11,54 +11,54 @@ import math
 from collections.abc import Callable, Iterable
 
 Chance = Callable[[str], float]
-"""Returns a number from 0 to 1 for a text: in an organisation always the same one, which nobody else knows."""
+"""A keyed function from a string to a number in [0, 1): repeatable in an organisation, and unpredictable to others."""
 
 
 def round_to_base_3(size: int, label: str, chance: Chance) -> int:
-    """Return a count as others may read it: a multiple of three, right on average.
+    """Round a count to a multiple of three, at random and without bias.
 
     Args:
         size: The exact count.
-        label: Of whom; the same wherever the same people are counted.
-        chance: The organisation's own.
+        label: Identifies the counted group. The same label and count always round the same way.
+        chance: The organisation's keyed random function.
     """
     return 3 * (size // 3 + (chance(f"{label}\n{size}") < size % 3 / 3))
 
 
 def nobody_or_three(size: int, label: str, chance: Chance) -> int:
-    """Return the same where it matters whether there is anybody: 0 is told only for nobody."""
+    """Round a count as `round_to_base_3` does, but round 1 and 2 up to 3, so that 0 always means none."""
     return 3 if 0 < size < 3 else round_to_base_3(size, label, chance)
 
 
 def running(counts: Iterable[int], label: str, chance: Chance) -> list[int]:
-    """Return counts that follow one another in threes: the sum of any neighbours is off by two at most.
+    """Round a series of counts to multiples of three, so that the sum of any consecutive ones is off by two at most.
 
     Args:
-        counts: The exact ones.
-        label: As for `round_to_base_3`.
-        chance: The organisation's own.
+        counts: The exact counts.
+        label: Identifies the series. The same label always gives the same random offset.
+        chance: The organisation's keyed random function.
     """
-    total, told = int(3 * chance(label)), []
+    total, rounded = int(3 * chance(label)), []
     for count in counts:
-        told.append(3 * ((total + count) // 3 - total // 3))
+        rounded.append(3 * ((total + count) // 3 - total // 3))
         total += count
-    return told
+    return rounded
 
 
 def levels_in_threes(values: Iterable[float], label: str, chance: Chance) -> list[int]:
-    """Return the values of a curve as multiples of three, right on average. Equal values stay equal, and in order.
+    """Round the values of a curve to multiples of three, without bias. Equal values stay equal, and order is kept.
 
     Args:
-        values: The exact ones.
-        label: As for `round_to_base_3`.
-        chance: The organisation's own.
+        values: The exact values.
+        label: Identifies the curve. The same label always gives the same random offset.
+        chance: The organisation's keyed random function.
     """
     offset = chance(label)
     return [3 * math.floor(value / 3 + offset) for value in values]
 
 
 def chance_of(key: bytes) -> Chance:
-    """Return the chance of the organisation that has this private key."""
+    """Return the keyed random function (HMAC-SHA256) for an organisation's private key."""
 
     def chance(label: str) -> float:
         digest = hmac.digest(key, f"fabric-fl/count\n{label}".encode(), "sha256")

@@ -1,4 +1,4 @@
-"""What reading a table has to tell its owner."""
+"""The problems, questions, warnings and notes that are collected while a table is read."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from fabric_fl.data.errors import Problem
 
 @dataclass
 class Findings:
-    """What was found so far.
+    """The messages for a table's owner that have been collected so far.
 
     Attributes:
-        problems: What keeps the table from being used.
-        questions: What is open, but does not stop a program.
-        doubts: What may be wrong with the values.
-        notes: How the table was read.
+        problems: Errors that prevent the table from being used.
+        questions: Open questions with an assumed answer, which do not stop a program.
+        doubts: Warnings about values that may be wrong.
+        notes: Notes on how the table was read.
     """
 
     problems: list[Problem] = field(default_factory=list)

@@ -1,7 +1,7 @@
-"""Reading a person's table in the terms of a schema.
+"""The table reader: parse a file, DataFrame or cursor into the columns of a schema.
 
-Nothing is guessed from the data: of all ways to read a file, the one is taken under which most cells are what the
-schema says. Where two ways are equally good and give different values, the reader asks.
+Of all ways to read a file, the reader chooses the one under which most cells fit the schema. If two ways are equally
+good and give different values, it asks the table's owner instead of guessing.
 """
 
 from __future__ import annotations
@@ -78,32 +78,33 @@ from hlf.osutil import portability
 if TYPE_CHECKING:
     from fabric_fl.data.formats.polars_reader import TypedReader
 
-_FIRST_BLOCK, _BLOCK = 2, 10  # parts at a time
+_FIRST_BLOCK, _BLOCK = 2, 10  # The size of a block, in parts of `ROWS_OF_PART` rows.
 _LARGE_BLOCK = 200_000  # Cells at a time in a large text file: each block has a cost, whatever its size.
 _TYPED_BYTES = 4 << 20  # A smaller file is read before polars would be loaded.
 _TYPED_MEMORY = 2 << 30  # With less, polars is not used: it would end the process when memory runs out.
-_LEAD = 100  # a reading with so many more misfits than another one is given up
-_OUTSIDE = 0.05  # of a column's numbers may be implausible, and count as missing
-_LISTED = 20
+_MAX_EXTRA_MISFITS = 100  # A candidate format is dropped once it has this many more invalid cells than the best one.
+_MAX_IMPLAUSIBLE_SHARE = 0.05  # Up to this share of a column's numbers may be implausible; they count as missing.
+_MAX_LISTED_HEADERS = 20
 _ANSWERS = {
     DECIMAL: {",": "a comma, as in 1,5", ".": "a point, as in 1.5"},
     DATES: {"day-first": "the day: 03/04 is in April", "month-first": "the month: 03/04 is in March"},
 }
-_ANY_SHARE = 2  # where half of a row does not fit, it may not be a record
+_SPARSE_ROW_DIVISOR = 2  # A row may not be a record if at least half of its cells are empty or invalid.
 
 Numbers = npt.NDArray[np.int64]
 
 
 @dataclass(frozen=True)
 class Examination:
-    """What was found in a file.
+    """The result of reading a table, with everything that is wrong with it.
 
     Attributes:
-        table: What could be read; None where the columns were not found.
-        problems: What keeps it from being used.
-        notes: What the owner should know, whether it was read or not.
-        unfit: Numbers of rows with a cell that does not fit, where these do not keep the others from being used.
-        questions: What the owner should answer before the table is used. A program that cannot ask reads it anyway.
+        table: The records that could be read; None if the columns were not found.
+        problems: Errors that prevent the table from being used.
+        notes: Notes and warnings for the table's owner, whether it could be read or not.
+        unfit: Numbers of the rows with an invalid cell, if the other rows can still be used.
+        questions: Questions for the owner to answer before the table is used. A program that cannot ask reads it
+            anyway.
     """
 
     table: Table | None
@@ -118,9 +119,9 @@ def read_table(data: Any, schema: Schema, options: ReadingOptions | None = None,
 
     Args:
         data: The table.
-        schema: In whose terms.
-        options: What the table leaves open.
-        folder: Where the table's values are written, so that it may have any size; None for reading into memory.
+        schema: The columns to read.
+        options: Reading options that resolve ambiguities in the table.
+        folder: A folder for the table's values, so that it may have any size; None to read it into memory.
 
     Raises:
         TableError: It does not fit the schema. The message says where, and quotes no value.
@@ -129,7 +130,7 @@ def read_table(data: Any, schema: Schema, options: ReadingOptions | None = None,
 
 
 def read_new_records(data: Any, schema: Schema, options: ReadingOptions | None = None) -> tuple[Table, Mask]:
-    """Read records that are to be predicted, each by itself: one that does not fit says nothing against the others.
+    """Read records for prediction. An invalid cell affects only its own record.
 
     Returns:
         The table, and which of its records have a cell that does not fit. The table's doubts name these cells.
@@ -157,17 +158,17 @@ def examine(
     *,
     each_by_itself: bool = False,
 ) -> Examination:
-    """Read as `read_table` does, and tell all that does not fit.
+    """Read a table as `read_table` does, but return all its problems instead of raising the first ones.
 
     Args:
         data: The table.
-        schema: In whose terms.
-        options: What the table leaves open.
-        folder: Where the table's values are written, so that it may have any size; None for reading into memory.
-        each_by_itself: Whether a record that does not fit says nothing against the others, as where they are predicted.
+        schema: The columns to read.
+        options: Reading options that resolve ambiguities in the table.
+        folder: A folder for the table's values, so that it may have any size; None to read it into memory.
+        each_by_itself: Whether an invalid cell affects only its own record, as in records for prediction.
 
     Raises:
-        TableError: It is not a table, too large, or leaves open how it is to be read.
+        TableError: The data is not a table, is too large, or is ambiguous.
     """
     chosen = options or ReadingOptions()
     _check_options(schema, chosen)
@@ -189,12 +190,12 @@ def examine(
     ]
     if problems:
         return Examination(None, tuple(problems), layout.notes)
-    reading = _Reading(schema, chosen, layout, number, header, folder, each_by_itself=each_by_itself)
+    reading = _RowReader(schema, chosen, layout, number, header, folder, each_by_itself=each_by_itself)
     return reading.run(sheet_question(sheets, layout.sheet) if len(sheets) > 1 else None)
 
 
 def said_twice(name: str, options: Sequence[str]) -> str:
-    """Return what the owner of a file is told that has a column twice."""
+    """Return the message for a column that several headers match, with the `--column` option that chooses each."""
     ways = " or ".join(shlex.join(("--column", option)) for option in options)
     return f"{len(options)} headers stand for {name}; name the right one: {ways}"
 
@@ -202,13 +203,13 @@ def said_twice(name: str, options: Sequence[str]) -> str:
 def reading_as_usual(
     data: Any, schema: Schema, reading: ReadingOptions | None, usual: ReadingOptions | None
 ) -> ReadingOptions:
-    """Return how to read a table whose owner has told before how others are read.
+    """Return a table's reading options, completed from those that its owner gave for earlier tables.
 
     Args:
         data: The table.
-        schema: In whose terms.
-        reading: What is said of this one; it goes first.
-        usual: What was said of others. It holds for headers that this table has, too.
+        schema: The columns to read.
+        reading: The options for this table, which take precedence.
+        usual: The options for earlier tables. They apply to the headers and columns that this table has, too.
 
     Raises:
         TableError: It is not a table, or too large.
@@ -244,7 +245,7 @@ def reading_as_usual(
 
 
 def unread_headers(data: Any, schema: Schema, options: ReadingOptions | None = None) -> list[str]:
-    """Return what stands above the columns of a table that the schema does not name.
+    """Return the headers of a table's columns that the schema does not use.
 
     Raises:
         TableError: As `examine`.
@@ -261,7 +262,7 @@ def unread_headers(data: Any, schema: Schema, options: ReadingOptions | None = N
 def numbered_rows(
     data: Any, schema: Schema, options: ReadingOptions | None = None
 ) -> tuple[Layout, Row, Iterator[tuple[int, Row]]]:
-    """Return how a table is laid out, its header as it stands there, and the rows below it with their numbers.
+    """Return a table's layout, its unchanged header row, and the rows below it with their numbers.
 
     Raises:
         TableError: As `examine`.
@@ -276,13 +277,13 @@ def numbered_rows(
 def layouts_of(
     data: Any, options: ReadingOptions, schema: Schema | None = None, *, any_size: bool = False
 ) -> list[Layout]:
-    """Return the ways in which a file, a DataFrame or a cursor can be seen as a table.
+    """Return the candidate layouts of a file, a DataFrame or a cursor: one for each way to split it into cells.
 
     Args:
         data: The table.
-        options: What it leaves open.
-        schema: Whose words may tell in which encoding a file is.
-        any_size: Whether a text may be larger than what is read into memory.
+        options: Reading options that resolve ambiguities in the table.
+        schema: A schema whose words help to detect a file's encoding.
+        any_size: Whether a text file may exceed the size limit for reading into memory.
 
     Raises:
         TableError: It is not a table.
@@ -319,42 +320,42 @@ def _check_options(schema: Schema, options: ReadingOptions) -> None:
     columns = {column.name: column for column in schema.of_files}
     for name in (*options.units, *options.absent, *options.yes, *options.no, *options.levels):
         if name not in columns and not schema.leaves_out(name):
-            raise _option(f"the schema has no column {name!r}", f"Name one of {', '.join(columns)}.")
+            raise _option_error(f"the schema has no column {name!r}", f"Name one of {', '.join(columns)}.")
     for name in (*options.yes, *options.no):
         column = columns.get(name)
         if column is not None and not isinstance(column, YesNo):
             others = ", ".join(other.name for other in columns.values() if isinstance(other, YesNo))
-            raise _option(
+            raise _option_error(
                 f"{name} is not a yes-no column", f"Name one of {others}." if others else "The schema has none."
             )
         if common := {*options.words(options.yes, name)} & {*options.words(options.no, name)}:
-            raise _option(f"{name}: {common.pop()} cannot mean yes and no", "Leave one of them out.")
+            raise _option_error(f"{name}: {common.pop()} cannot mean yes and no", "Leave one of them out.")
     for name, meant in options.levels.items():
         column = columns.get(name)
         levels = column.answers if isinstance(column, Category) else ()
         if column is not None and (unknown := [level for level in meant.values() if level not in levels]):
             remedy = f"Name one of {', '.join(levels)}." if levels else "Only categories have levels."
-            raise _option(f"{name} has no level {unknown[0]!r}", remedy)
+            raise _option_error(f"{name} has no level {unknown[0]!r}", remedy)
     for name, unit in options.units.items():
         if name not in columns:
             continue
         of_unit = columns[name]
         known = [*conversions(of_unit)] if isinstance(of_unit, Number) else []
         if unit not in known:
-            raise _option(
+            raise _option_error(
                 f"{name} has no unit {unit!r}", f"Name one of {', '.join(known) or 'its units: it has none'}."
             )
     for answer, readings in ((options.decimal, READINGS[DECIMAL]), (options.dates, READINGS[DATES])):
         if answer is not None and answer not in readings:
-            raise _option(f"{answer!r} is not one of the answers", f"Choose {' or '.join(readings)}.")
+            raise _option_error(f"{answer!r} is not one of the answers", f"Choose {' or '.join(readings)}.")
     for key, answer in options.answers.items():
         if not (answers := meanings_of(key)):
-            raise _option(f"no question is called {key!r}", "Copy the option that is printed with the question.")
+            raise _option_error(f"no question is called {key!r}", "Copy the option that is printed with the question.")
         if answer not in answers:
-            raise _option(f"{answer!r} is not an answer to {key}", f"Choose {' or '.join(answers)}.")
+            raise _option_error(f"{answer!r} is not an answer to {key}", f"Choose {' or '.join(answers)}.")
 
 
-def _option(message: str, remedy: str) -> TableError:
+def _option_error(message: str, remedy: str) -> TableError:
     return TableError(message, code="FL-DATA-OPTION", remedy=remedy)
 
 
@@ -369,7 +370,7 @@ def _best(layouts: Sequence[Layout], finder: HeaderFinder, wanted: int) -> tuple
             candidates.append((layout, number, header))
     most = max((len(header.places) for _, _, header in candidates), default=0)
     best = [candidate for candidate in candidates if len(candidate[2].places) == most]
-    # blanks separate columns only where nothing else does
+    # Spaces count as the separator only if no other separator works.
     best = [candidate for candidate in best if not candidate[0].exact] or best
     if not most:
         raise TableError(
@@ -385,11 +386,11 @@ def _best(layouts: Sequence[Layout], finder: HeaderFinder, wanted: int) -> tuple
 
 
 def _missing_column(name: str, row: Row, header: Header) -> Problem:
-    unused = ", ".join(str(row[position]) for position in header.unused[:_LISTED])
+    unused = ", ".join(str(row[position]) for position in header.unused[:_MAX_LISTED_HEADERS])
     return Problem(f"no column for {name}", f"unused headers: {unused}" if unused else "")
 
 
-class _Reading:
+class _RowReader:
     """Read the rows below a header, a block at a time."""
 
     def __init__(
@@ -439,7 +440,7 @@ class _Reading:
             for column in schema.of_files
         ]
         self._positions = {position for place in header.places.values() for position in place.positions.values()}
-        self._continued = _continued(layout, self._positions)
+        self._continued = _merged_continuation_rows(layout, self._positions)
         self._options = options
         levels = (words_of(column) for column in schema.columns if isinstance(column, Category))
         self._totals = Totals([row for row in first if len(row) == self._width], {*map(heading, chain(*levels))})
@@ -456,7 +457,7 @@ class _Reading:
     def run(self, about_sheets: Question | None) -> Examination:
         for numbers, rows in self._blocks():
             self._take(numbers, rows)
-            self._settle(_LEAD)
+            self._settle(_MAX_EXTRA_MISFITS)
         self._settle(1)
         self._settle_year_first()
         self._ask()
@@ -482,7 +483,7 @@ class _Reading:
         return Examination(table, tuple(findings.problems), notes, tuple(sorted(self._unfit)), questions)
 
     def _judge_rows(self, places: Numbers) -> None:
-        """Say which rows are no records, and what a spreadsheet hides or merges."""
+        """Report rows that are not records, and rows and columns that a spreadsheet hides or merges."""
         findings, layout = self._findings, self._layout
         self._account.report(findings)
         if self._wide and self._each_by_itself:
@@ -508,7 +509,7 @@ class _Reading:
                 )
 
     def _values(self, plan: ColumnPlan) -> Integers:
-        """Return the values of a column under the reading that is left, and say what is wrong with them."""
+        """Return a column's values under the remaining candidate format, and report their problems."""
         reading, findings = self._possible[plan.open][0], self._findings
         values, is_asked = plan.strands[reading].parts.whole(), False
         if (meanings := plan.meanings(self._options.missing)) is not None:
@@ -516,12 +517,14 @@ class _Reading:
             values = meanings.settle(values)
             findings.notes += filter(None, [meanings.note()])
         problems = len(findings.problems)
-        if not is_asked:  # otherwise instead of a line for each cell
+        if not is_asked:  # A question about the words replaces the messages about single cells.
             self._judge(plan, reading)
-        is_whole = len(findings.problems) == problems and not self._each_by_itself and not self._schema.is_unanswered
-        for question in plan.questions(values if is_whole else None):
+        can_check_distribution = (
+            len(findings.problems) == problems and not self._each_by_itself and not self._schema.is_unanswered
+        )
+        for question in plan.questions(values if can_check_distribution else None):
             findings.ask(question, plan.column.name)
-        findings.doubts += filter(None, [plan.doubt(values) if is_whole else None])
+        findings.doubts += filter(None, [plan.doubt(values) if can_check_distribution else None])
         self._require_calculated(plan, values)
         return values
 
@@ -587,19 +590,20 @@ class _Reading:
 
     def _take(self, numbers: Numbers, rows: Stretch) -> None:
         taken: list[tuple[ColumnPlan, Sequence[object], dict[str, Block]]] = []
-        odd = np.zeros(len(numbers), np.int64)  # cells of each row that are empty or do not fit, under any reading
+        # Per row, the number of cells that are empty or invalid under every candidate format.
+        unusable = np.zeros(len(numbers), np.int64)
         for plan in self._plans:
             cells = plan.cells(rows, len(numbers))
             blocks = plan.read(rows, cells, self._possible[plan.open])
             taken.append((plan, cells, blocks))
             absent = [block.absent for block in blocks.values() if block.absent is not None]
             if len(absent) == len(blocks) and plan.column is not self._schema.group:
-                odd += np.logical_and.reduce(absent)
-        half = odd * _ANY_SHARE >= len(self._schema.columns)
-        passed = self._exclude(numbers, rows, half, self._repeats_name(taken))
-        self._qualifiers.add(rows, passed)
+                unusable += np.logical_and.reduce(absent)
+        is_sparse = unusable * _SPARSE_ROW_DIVISOR >= len(self._schema.columns)
+        excluded = self._exclude(numbers, rows, is_sparse, self._repeats_name(taken))
+        self._qualifiers.add(rows, excluded)
         is_record = np.ones(len(numbers), np.bool_)
-        is_record[passed] = False
+        is_record[excluded] = False
         numbers = numbers[is_record]
         self._numbers.add(numbers)
         self._account.add_records(numbers)
@@ -608,8 +612,8 @@ class _Reading:
         for plan, cells, blocks in taken:
             for reading, block in blocks.items():
                 quoted = plan.at_fault(rows, cells, reading, block)
-                kept = list(compress(quoted, is_record)) if passed else quoted
-                plan.strands[reading].add(block.without(passed) if passed else block, numbers, kept)
+                kept = list(compress(quoted, is_record)) if excluded else quoted
+                plan.strands[reading].add(block.without(excluded) if excluded else block, numbers, kept)
 
     def _later(self) -> Iterator[Row]:
         """Return the rows after the latest block, without using them up."""
@@ -617,12 +621,12 @@ class _Reading:
         return later
 
     def _repeats_name(self, taken: Sequence[tuple[ColumnPlan, Sequence[object], dict[str, Block]]]) -> Mask:
-        """Return where a column's name stands in it again: that may be a word of a level that takes any."""
+        """Return a mask of the rows that repeat a column's header, which a catch-all level would accept as a value."""
         plan, cells, _ = next((each for each in taken if each[0].place is not None), taken[0])
         names = [self._header_row[position] for position in plan.place.positions.values()] if plan.place else []
         if isinstance(cells, TypedCells):
             return cells.are_in(names)
-        if not any(name in iter(cells) for name in names):  # Nearly no block has one, which this shows faster.
+        if not any(name in iter(cells) for name in names):  # Few blocks repeat a header, and this test is faster.
             return np.zeros(len(cells), np.bool_)
         return np.fromiter((cell in names for cell in cells), np.bool_, len(cells))
 
@@ -638,7 +642,7 @@ class _Reading:
         return sorted(kinds)
 
     def _settle(self, lead: int) -> None:
-        """Give up readings under which so many more cells do not fit than under the best one."""
+        """Drop the candidate formats that have at least `lead` more invalid cells than the best one."""
         for question, answers in self._possible.items():
             if len(answers) == 1:
                 continue
@@ -665,27 +669,27 @@ class _Reading:
                 self._findings.ask(Question(text, "", choices, DATES, first))
 
     def _ask(self) -> None:
-        """Refuse a file that can be read in two ways, with different values."""
+        """Reject a file that can be read in two ways, with different values."""
         for question, answers in self._possible.items():
             plans = [plan for plan in self._plans if plan.open == question]
             for plan in plans:
                 if len(answers) == 1:
                     strand = plan.strands[answers[0]]
                     if strand.unclear and self._is_open(plan, answers[0]):
-                        raise _ambiguous(plan.column.name, question, strand.unclear[0])
+                        raise _ambiguity_error(plan.column.name, question, strand.unclear[0])
                     continue
-                one, other = (plan.strands[answer] for answer in answers)
-                if _are_equal(one, other):
+                first, second = (plan.strands[answer] for answer in answers)
+                if _are_equal(first, second):
                     continue
                 if all(
                     sum(each.strands[answer].misfits for each in self._plans if answer in each.strands)
                     for answer in answers
                 ):
-                    continue  # told as what does not fit
-                raise _ambiguous(plan.column.name, question)
+                    continue  # Both formats leave invalid cells, which are reported instead.
+                raise _ambiguity_error(plan.column.name, question)
 
     def _ask_meaning(self, plan: ColumnPlan, meanings: Meanings, values: Integers) -> bool:
-        """Ask what words of yes and no mean where nobody knows; return whether that was asked."""
+        """Ask which of a column's unknown words mean yes and no. Return whether a question was asked."""
         if left_out := meanings.is_one_left_out():
             if plan.column.name == self._schema.target:
                 self._findings.problems.append(left_out)
@@ -694,7 +698,7 @@ class _Reading:
         question = meanings.question()
         others = np.flatnonzero(values == OTHER)
         if question is None or (self._each_by_itself and plan.strands[NOTHING].misfits == 1):
-            return False  # known, or a typo
+            return False  # The words are known, or the only unknown one is a typo.
         if self._each_by_itself and len(others) == 1:
             row = int(self._numbers.whole()[others[0]])
             self._unfit.add(row)
@@ -708,14 +712,14 @@ class _Reading:
         return self._decimal is None and plan.numbers is not None and mark not in plan.numbers.proven
 
     def _require_calculated(self, plan: ColumnPlan, values: Integers) -> None:
-        """Name a column whose formulas have no results: a program wrote them, and no spreadsheet has calculated yet."""
+        """Report a column with formulas that have no result, because no spreadsheet has calculated them yet."""
         positions = set(plan.place.positions.values()) if plan.place is not None else set()
         if positions & self._layout.uncalculated and ((values == missing_in(values)) | (values == 0)).any():
             text = f"{plan.column.name}: has formulas that have not been calculated yet"
             self._findings.problems.append(Problem(f"{text}; open the file in a spreadsheet and save it"))
 
     def _without_effect(self, plan: ColumnPlan, column: Number, strand: ColumnCandidate) -> Iterator[str]:
-        """Yield what the owner has said of a column that does not hold."""
+        """Yield a warning for each reading option that has no effect on a column."""
         unit = self._options.units.get(column.name)
         if plan.named is not None and unit not in (None, plan.named):
             option = f"--unit {column.name}={unit}"
@@ -767,7 +771,9 @@ class _Reading:
         is_clear = (
             {*fitting}.isdisjoint(units_of(column)) or plan.named is not None or column.name in self._options.units
         )
-        if strand.outside <= count * _OUTSIDE or (self._each_by_itself and is_clear and strand.outside <= strand.given):
+        if strand.outside <= count * _MAX_IMPLAUSIBLE_SHARE or (
+            self._each_by_itself and is_clear and strand.outside <= strand.given
+        ):
             doubts.append(
                 f"{column.name}: {strand.outside} of {count} values are {within} and count as missing (rows {where})"
             )
@@ -802,11 +808,11 @@ def _headings(row: Row) -> list[str]:
 
 
 def _takes_any_word(schema: Schema) -> bool:
-    """Return whether a word that is read wrongly would count as another level, and not be refused."""
+    """Return whether a category has a catch-all level, which would accept a wrongly decoded word."""
     return any(isinstance(column, Category) and "*" in words_of(column) for column in schema.columns)
 
 
-def _ambiguous(column: str, question: str, row: int = 0) -> TableError:
+def _ambiguity_error(column: str, question: str, row: int = 0) -> TableError:
     where = f"row {row}, {column}" if row else column
     open_, answers = {
         DECIMAL: ("is the decimal mark a point or a comma?", "point or comma"),
@@ -821,7 +827,7 @@ def _are_equal(one: ColumnCandidate, other: ColumnCandidate) -> bool:
     return all(a is b or np.array_equal(a, b) for a, b in zip(one.parts, other.parts, strict=True))
 
 
-def _continued(layout: Layout, positions: set[int]) -> set[int]:
+def _merged_continuation_rows(layout: Layout, positions: set[int]) -> set[int]:
     """Return the numbers of the rows in which every cell that is read continues a merged cell: they add no record."""
     if not all(layout.merged.get(position) for position in positions):
         return set()

@@ -1,4 +1,4 @@
-"""What the columns of everybody's tables mean: the terms in which organisations read their own files."""
+"""The schema: the columns, units and levels to which every organisation maps its own table."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from fabric_fl.data.values import Integers, missing_in
 
 Float64 = npt.NDArray[np.float64]
 Scaling = tuple[str, str]
-"""Center and scale of a number, as decimal text."""
+"""The centre and scale that standardise a number, as decimal text."""
 
 CELLS = 64
-"""Into so many equal parts the plausible range of a number is divided."""
+"""The number of equal histogram bins ("cells") into which a numeric column's plausible range is divided."""
 
 LEAST = 10
-"""Rows of which a count tells something, unless the schema says otherwise."""
+"""The default minimum number of records behind a published count."""
 
 SPANS = ("years", "months", "weeks", "days")
 """Units in which the time between two dates can be counted."""
@@ -30,16 +30,16 @@ SPANS = ("years", "months", "weeks", "days")
 
 @dataclass(frozen=True)
 class Column:
-    """One column, whatever it holds. What depends on its kind is asked here.
+    """Base class of a schema's columns. Subclasses implement whatever depends on the column's kind.
 
     A new kind is a subclass; `tests/unit/data/test_every_kind_of_column.py` names each reader that it lacks.
 
     Attributes:
-        joins_rare: Whether answers that few have are counted together, in a cell before the others.
-        name: Its name in the schema, in records and in the exported model.
-        aliases: What else files call it.
-        missing: Words that stand for no value in this column.
-        flagged: Whether a missing value is told to the model, instead of leaving out the row.
+        joins_rare: Whether rare values are counted together, in an extra first bin.
+        name: The column's name in the schema, in records and in the exported model.
+        aliases: Other headers that the column may have in files.
+        missing: Words that mean a missing value in this column.
+        flagged: Whether the model gets a missing-value indicator, instead of the row being excluded.
     """
 
     kind: ClassVar[str]
@@ -51,30 +51,30 @@ class Column:
 
     @property
     def width(self) -> int:
-        """Return how many numbers of the model's input it takes."""
+        """Return the number of model inputs that encode the column."""
         return 1 + self.flagged
 
     @property
     def answers(self) -> tuple[str, ...]:
-        """Return what its values are called, in the order of their numbers; nothing where they are numbers anyway."""
+        """Return the labels of the column's values, in the order of their codes; empty for a numeric column."""
         return ()
 
     @property
     def needs_value(self) -> bool:
-        """Return whether a model says nothing of a record without a value here."""
+        """Return whether a model needs a value in this column to predict for a record."""
         return not self.flagged
 
     @property
     def cells(self) -> int:
-        """Return how many counts tell of its values."""
+        """Return the number of bins in the column's histogram, without that of missing values."""
         return self.joins_rare + len(self.answers)
 
     def cells_of(self, values: npt.NDArray[np.int64]) -> npt.NDArray[np.int64]:
-        """Return in which cell each value is counted. None may be missing."""
+        """Return the histogram bin of each value. No value may be missing."""
         return values + self.joins_rare
 
     def numbers(self, values: Integers, scaling: Scaling | None = None) -> Float64:
-        """Return values as a model computes with them. `scaling` is that of the task's terms, which numbers need."""
+        """Return the values as floats for a model. A numeric column is standardised with the task's `scaling`."""
         return values.astype(np.float64)
 
     def inputs(self, values: Integers, scaling: Scaling | None = None) -> list[Float64]:
@@ -84,11 +84,11 @@ class Column:
         return [*inputs, (~given).astype(np.float64)] if self.flagged else inputs
 
     def written(self, value: int) -> str | bool:
-        """Return a value as records have it."""
+        """Return an encoded value in the form that a written record has."""
         return self.answers[value]
 
     def to_json(self) -> dict[str, Any]:
-        """Return its fields as the schema's file has them, without those that say nothing."""
+        """Return the column as a schema file has it, without empty fields."""
         fields: dict[str, Any] = {"name": self.name, "kind": self.kind}
         if self.aliases:
             fields["aliases"] = list(self.aliases)
@@ -101,17 +101,17 @@ class Column:
 
 @dataclass(frozen=True)
 class Number(Column):
-    """A number in one unit, rounded to so many decimals.
+    """A numeric column with a unit, a plausible range and a fixed number of decimals.
 
     Attributes:
         low: The lowest value that is plausible anywhere, as decimal text.
-        high: The highest.
-        units: Factors that lead from other units to this one, as decimal text or ratios.
-        zeros: What other units show at 0 of this one, as decimal text, where that is not 0: 32 for °F and °C.
+        high: The highest plausible value, as decimal text.
+        units: Factors that convert other units to the column's, as decimal text or ratios.
+        zeros: For a unit with an offset, its value at 0 of the column's unit, as decimal text: 32 for °F and °C.
         since: Headers of a date, or one date (as 2020-03-01), from which the time until `until` is counted.
-        until: The same for the end.
-        usual: Between which values two thirds of them lie by common knowledge, as decimal text.
-        per: For how much of it studies tell a ratio or a difference, as decimal text.
+        until: Headers of a date, or one date, at which that time ends.
+        usual: The range that holds about two thirds of the values by common knowledge, as decimal text.
+        per: The increase for which analyses report a ratio or a difference, as decimal text.
     """
 
     kind: ClassVar[str] = "number"
@@ -135,7 +135,7 @@ class Number(Column):
 
     @property
     def between(self) -> str:
-        """Return from which date to which one it is counted, as who asks calls them; "" where it is not."""
+        """Return "from X to Y" for a duration between two dates, with the creator's names for them; else empty."""
         if not self.since or not self.until:
             return ""
         since, until = (date if isinstance(date, str) else date[0] for date in (self.since, self.until))
@@ -161,7 +161,7 @@ class Number(Column):
         return Fraction(1) if unit is None or unit == self.unit else Fraction(self.units[unit])
 
     def zero(self, unit: str | None) -> Fraction:
-        """Return what is first taken from a value in this unit."""
+        """Return the offset that is subtracted from a value in this unit before it is multiplied by `factor`."""
         return Fraction(self.zeros.get(unit or "", 0))
 
     def to_json(self) -> dict[str, Any]:
@@ -186,7 +186,7 @@ class Number(Column):
 
 @dataclass(frozen=True)
 class YesNo(Column):
-    """Yes or no, in the words of many languages and those that the schema adds."""
+    """A binary column. It accepts yes and no in many languages, and the words that the schema adds."""
 
     kind: ClassVar[str] = "yes-no"
     means_yes: tuple[str, ...] = ()
@@ -209,7 +209,7 @@ class YesNo(Column):
 
 @dataclass(frozen=True)
 class Level:
-    """One of a category's values, with the words for it; the alias ``*`` stands for every other word."""
+    """One level of a category, with its aliases. The alias ``*`` matches every other word."""
 
     name: str
     aliases: tuple[str, ...] = ()
@@ -217,11 +217,11 @@ class Level:
 
 @dataclass(frozen=True)
 class Category(Column):
-    """One of some levels, which the schema lists: a site that lacks one still has its input.
+    """A categorical column, one-hot encoded. The schema lists the levels, so all organisations have the same inputs.
 
     Attributes:
-        levels: These, in their order.
-        join: By level, with which other one studies count it where too few have it.
+        levels: The levels, in order.
+        join: For a level, the other level with which analyses merge it if it has too few records.
     """
 
     kind: ClassVar[str] = "category"
@@ -231,7 +231,7 @@ class Category(Column):
 
     @property
     def width(self) -> int:
-        return len(self.levels)  # a missing value is all zeros
+        return len(self.levels)  # A missing value is encoded as all zeros.
 
     @property
     def answers(self) -> tuple[str, ...]:
@@ -256,7 +256,7 @@ class Category(Column):
 
 @dataclass(frozen=True)
 class Group(Column):
-    """The column that tells patients or machines apart, which may have several records.
+    """The column that identifies a patient or machine, which may have several records.
 
     No model reads it, and its values never leave the organisation.
     """
@@ -274,11 +274,11 @@ class Schema:
     """The columns of a table and which of them is to be predicted.
 
     Attributes:
-        columns: What the model reads, and what it predicts.
-        target: The name of that column.
-        missing: Words that stand for no value in any column.
-        least: No count that leaves an organisation is of fewer rows.
-        group: Whose records belong together; None where each record is of somebody else.
+        columns: The model's features and its target.
+        target: The name of the column to predict.
+        missing: Words that mean a missing value in any column.
+        least: The minimum number of records behind a count that leaves an organisation.
+        group: The column that identifies each record's patient or machine; None if each has one record.
         start: The name of the column with the time from which a record is observed (`from` in a file); None if all
             records are observed from time 0.
     """
@@ -297,26 +297,26 @@ class Schema:
 
     @property
     def width(self) -> int:
-        """Return how many numbers an example has. It follows from the schema alone."""
+        """Return the number of model inputs, which depends only on the schema."""
         return sum(column.width for column in self.features)
 
     @property
     def unscaled(self) -> tuple[str, ...]:
-        """Return the numbers of which the schema does not say what is usual, so that they are scaled by counts."""
+        """Return the names of the numeric columns without a `usual` range, which are scaled by the initial counts."""
         return tuple(column.name for column in self.columns if isinstance(column, Number) and column.usual is None)
 
     @property
     def of_files(self) -> tuple[Column, ...]:
-        """Return all that is read of a file: the columns, and the group's."""
+        """Return all columns that are read from a file, including the group column."""
         return self.columns if self.group is None else (*self.columns, self.group)
 
     @property
     def is_unanswered(self) -> bool:
-        """Return whether it is of new records, whose target nobody knows yet."""
+        """Return whether the schema describes records for prediction, which have no target column."""
         return all(column.name != self.target for column in self.columns)
 
     def leaves_out(self, name: str) -> bool:
-        """Return whether the other records of an organisation have this column, and new ones do not."""
+        """Return whether `name` is the target column that this schema of records for prediction omits."""
         return self.is_unanswered and name == self.target
 
     def column(self, name: str) -> Column:
@@ -336,5 +336,5 @@ class Schema:
 
 
 def canonical(value: Any) -> str:
-    """Return the one JSON text of a value: sorted keys, no spaces, characters as they are."""
+    """Return the canonical JSON text of a value: sorted keys, no spaces, non-ASCII characters unescaped."""
     return json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False, allow_nan=False)

@@ -1,4 +1,4 @@
-"""Reading a schema from its file or from a task, strictly: whoever mistypes a field learns the line."""
+"""Parse and validate a schema from a YAML file or a task. Errors name the file, line and field."""
 
 from __future__ import annotations
 
@@ -22,29 +22,29 @@ _FIELDS = {
     "category": ("levels", "join"),
 }
 UNANSWERED = "???"
-"""Stands in a draft where only people know the answer."""
+"""The placeholder in a drafted schema for a value that a person must fill in."""
 MOST_COLUMNS = 1000
 TOO_WIDE = (
     "Keep the columns that matter. Or take part with arrays, which may have any width: `fabric-fl docs data` says "
     "how, under 'More than 1,000 columns'."
 )
-_MOST_STEPS = 1 << 52  # so that float64 holds every value exactly
+_MAX_STEPS = 1 << 52  # Below this, float64 holds every value exactly.
 
 
 def read_schema(path: Path) -> Schema:
     """Read the schema in a YAML file.
 
     Raises:
-        SchemaError: It names file, line and field.
+        SchemaError: The schema is invalid. The message names file, line and field.
     """
     return schema_of(load(path, SchemaError))
 
 
 def schema_of(root: Field) -> Schema:
-    """Read the schema at this place of a document.
+    """Parse a schema from a field of a YAML or JSON document.
 
     Raises:
-        SchemaError: It names file, line and field.
+        SchemaError: The schema is invalid. The message names file, line and field.
     """
     fields = root.mapping(("columns", "target"), ("missing", "least", "group", "from"))
     columns: list[Column] = []
@@ -80,11 +80,11 @@ def _start(place: Field, columns: list[Column], target: str) -> str:
 
 
 def _group(place: Field, headers: dict[str, str]) -> Group:
-    """Read whose records belong together.
+    """Parse the `group` field: the column that identifies each record's patient or machine.
 
     Args:
-        place: Where the schema says it.
-        headers: Which column each header stands for that is known already.
+        place: The schema's `group` field.
+        headers: The headers that other columns have claimed, each with its column's name.
     """
     fields = place.mapping(("name",), ("aliases",))
     group = Group(fields["name"].word(_TEXT, "a name"), _words(fields, "aliases"))
@@ -100,10 +100,10 @@ def _group(place: Field, headers: dict[str, str]) -> Group:
 
 
 def column_of(place: Field) -> Column:
-    """Read one column.
+    """Parse the definition of one column.
 
     Raises:
-        SchemaError: It names file, line and field.
+        SchemaError: The definition is invalid. The message names file, line and field.
     """
     fields = place.mapping(("name", "kind"), (*_COMMON, *(name for names in _FIELDS.values() for name in names)))
     name = fields["name"].word(_TEXT, "a name")
@@ -125,7 +125,9 @@ def column_of(place: Field) -> Column:
             raise place.error("the same word means yes and no")
         return column
     known = _levels(place, fields)
-    return Category(name, aliases, missing, flagged, known, _joined(fields["join"], known) if "join" in fields else {})
+    return Category(
+        name, aliases, missing, flagged, known, _parse_join(fields["join"], known) if "join" in fields else {}
+    )
 
 
 def _number(
@@ -158,8 +160,8 @@ def _number(
         unit=fields["unit"].word(_TEXT, "a unit") if "unit" in fields else None,
         units={unit: ratio(factor) for unit, factor in units.items()},
         decimals=fields["decimals"].integer(0, 9) if "decimals" in fields else 0,
-        since=_moment(fields, "since"),
-        until=_moment(fields, "until"),
+        since=_date_or_headers(fields, "since"),
+        until=_date_or_headers(fields, "until"),
         zeros=zeros,
         usual=_usual(fields["usual"], fields) if "usual" in fields else None,
         per=_per(fields["per"]) if "per" in fields else None,
@@ -167,7 +169,7 @@ def _number(
     low, high = column.bounds
     if low >= high:
         raise fields["high"].error("expected more than low")
-    if max(-low, high) >= _MOST_STEPS:
+    if max(-low, high) >= _MAX_STEPS:
         raise place.error("its largest value has more than 15 digits with these decimals")
     if units and column.unit is None:
         raise fields["units"].error("`unit` is missing: name the unit into which the factors convert")
@@ -184,7 +186,7 @@ def _number(
 
 
 def _usual(place: Field, fields: dict[str, Field]) -> tuple[str, str]:
-    """Return between which values two thirds of a number's lie."""
+    """Parse `usual`: the range that holds two thirds of a numeric column's values."""
     if not place.is_list:
         raise place.error("expected two numbers, the range of two thirds of the values, such as [20, 60]")
     start, end = (number.word(_DECIMAL, "a number") for number in place.sequence(2, 2))
@@ -195,15 +197,15 @@ def _usual(place: Field, fields: dict[str, Field]) -> tuple[str, str]:
 
 
 def _per(place: Field) -> str:
-    """Return for how much of a number ratios are told."""
+    """Parse `per`: the increase for which ratios are reported."""
     text = place.word(_DECIMAL, "a number above 0, such as 5 for ratios per 5 years")
     if Fraction(text) <= 0:
         raise place.error("expected a number above 0, such as 5 for ratios per 5 years")
     return text
 
 
-def _joined(place: Field, levels: tuple[Level, ...]) -> dict[str, str]:
-    """Return with which level another one is counted where too few have it."""
+def _parse_join(place: Field, levels: tuple[Level, ...]) -> dict[str, str]:
+    """Parse `join`: for a level, the other level with which it is merged if it has too few records."""
     names = {level.name for level in levels}
     joined = {}
     for name, other in place.named(_TEXT, "the name of a level"):
@@ -214,12 +216,12 @@ def _joined(place: Field, levels: tuple[Level, ...]) -> dict[str, str]:
 
 
 def ratio(factor: str) -> str:
-    """Return a factor that Fraction takes: 1/1.609344 as a ratio of whole numbers."""
+    """Return a unit factor in a form that `Fraction` accepts: 1/1.609344 becomes a ratio of integers."""
     upper, _, lower = factor.partition("/")
     return str(Fraction(upper) / Fraction(lower)) if lower else factor
 
 
-def _moment(fields: dict[str, Field], name: str) -> tuple[str, ...] | str | None:
+def _date_or_headers(fields: dict[str, Field], name: str) -> tuple[str, ...] | str | None:
     if name not in fields:
         return None
     if fields[name].is_list:
@@ -256,7 +258,7 @@ def _words(fields: dict[str, Field], name: str) -> tuple[str, ...]:
 
 
 def claim_headers(place: Field, column: Column, taken: dict[str, str]) -> None:
-    """Note which headers stand for a column; refuse one that stands for another one, too."""
+    """Add a column's headers to `taken`, and reject any that another column has claimed."""
     for name in {*map(heading, headers_of(column))}:
         if taken.setdefault(name, column.name) != column.name:
             raise place.error(f"the header {name!r} stands for {taken[name]!r} too")

@@ -1,4 +1,4 @@
-"""What a task says of everybody's data: the schema, and constants by which numbers are scaled."""
+"""A task's data specification: the schema, the initial counts, and the scaling constants that follow from them."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ Array = npt.NDArray[np.float32]
 
 @dataclass(frozen=True)
 class DataSpec:
-    """The schema on which the participants of a task agreed, and what they counted together.
+    """The schema on which a task's organisations agreed, with their combined initial counts and the analysis plan.
 
     Attributes:
-        counts: Totals of all organisations, by column; None where nobody has counted.
-        counted: The task in which they counted.
-        policy: The rule that is learnt from logs, whose columns are its actions; None where tables are learnt from.
-        crossing: Whose each column is; None where everybody has all of them.
-        plan: What the participants were asked; None where nobody wrote it down.
+        counts: The combined histograms of all organisations, by column; None if there are no initial counts.
+        counted: The ID of the task that produced the initial counts.
+        policy: The policy of an offline reinforcement-learning task, whose actions are the columns; else None.
+        crossing: The owner of each column in a linked analysis; None if every organisation has all columns.
+        plan: The analysis plan; None if the task has none.
     """
 
     schema: Schema
@@ -63,31 +63,33 @@ class DataSpec:
 
     @classmethod
     def from_text(cls, text: str) -> DataSpec:
-        """Read what a task's record holds.
+        """Parse the `data` text of a task's record on the ledger.
 
         Raises:
-            SchemaError: It is of another form, or its constants do not follow from its counts.
+            SchemaError: The text is malformed, or its scaling constants do not follow from its counts.
         """
         try:
             fields = json.loads(text)
-            counts, scaling, counted, rule, asked = (
+            counts, scaling, counted, policy_json, plan_json = (
                 fields.pop(name, None) for name in ("counts", "scaling", "counted", "policy", "plan")
             )
         except (ValueError, AttributeError, RecursionError) as error:
             raise SchemaError("the task's data is not a JSON object") from error
-        plan = None if asked is None else plan_of(loads(canonical(asked), "the task's plan", SchemaError))
+        plan = None if plan_json is None else plan_of(loads(canonical(plan_json), "the task's plan", SchemaError))
         if "parts" in fields:
             joint, crossing = crossing_of(loads(canonical(fields), "the task's data", CrossingFileError))
             return cls(joint, crossing=crossing, plan=plan)
         schema = schema_of(loads(canonical(fields), "the task's data", SchemaError))
-        policy = None if rule is None else policy_of(loads(canonical(rule), "the task's policy", SchemaError))
+        policy = (
+            None if policy_json is None else policy_of(loads(canonical(policy_json), "the task's policy", SchemaError))
+        )
         if policy is not None and policy.schema != schema:
             raise SchemaError("the task's columns are not the actions of its policy")
         if counts is None and scaling is None and counted is None:
             return cls(schema, policy=policy, plan=plan)
         if not isinstance(counted, str | None):
             raise SchemaError("the task's data does not name the task of its initial counts")
-        terms = cls(schema, _counts(schema, counts), counted, policy, plan=plan)
+        terms = cls(schema, _parse_counts(schema, counts), counted, policy, plan=plan)
         if scaling != {name: list(pair) for name, pair in terms.scaling.items()}:
             raise SchemaError(
                 "the task's scaling does not follow from its counts",
@@ -98,7 +100,7 @@ class DataSpec:
 
     @cached_property
     def scaling(self) -> dict[str, tuple[str, str]]:
-        """Center and scale of each number, as decimal text."""
+        """The centre and scale of each numeric column, as decimal text."""
         return {
             column.name: constants(column, self.counts) for column in self.schema.columns if isinstance(column, Number)
         }
@@ -110,7 +112,7 @@ class DataSpec:
 
     @property
     def uncounted(self) -> DataSpec:
-        """The terms of the task in which data is counted: the columns, and the plan to which people agree there."""
+        """The specification for the task of the initial counts: schema, actions and plan, without counts."""
         return DataSpec(
             self.schema, policy=None if self.policy is None else Policy(self.policy.actions), plan=self.plan
         )
@@ -132,12 +134,12 @@ class DataSpec:
 
     @property
     def unanswered(self) -> Schema:
-        """The schema of new records, whose target nobody knows yet."""
+        """The schema of records for prediction, which have no target column."""
         return replace(self.schema, columns=self.schema.features)
 
     @property
     def needed(self) -> tuple[str, ...]:
-        """Columns without whose values a network says nothing of a record."""
+        """The names of the columns in which a network needs a value to predict for a record."""
         return tuple(column.name for column in self.schema.features if column.needs_value)
 
     def table_of(
@@ -146,15 +148,15 @@ class DataSpec:
         needed: Collection[str] | None = None,
         reading: ReadingOptions | None = None,
     ) -> Table:
-        """Return one record, written as in anybody's file, as a table without its target.
+        """Parse one record for prediction, whose values are written as in a file, into a table with one row.
 
         Args:
-            record: Its values by column.
-            needed: Columns that must have a value; all that the model reads, unless it is told of missing ones.
-            reading: Of the organisation's own file: what it says of a header holds where the record has this header.
+            record: The record's values, by header.
+            needed: Columns that must have a value; by default the property `needed`.
+            reading: The reading options of the organisation's own file. They apply to the headers that the record has.
 
         Raises:
-            TableError: It lacks a column, has one too many, or a value that does not fit.
+            TableError: The record lacks a column, has an unknown one, or has an invalid value.
         """
         names = list(record)
         row = [record[name] for name in names]
@@ -162,7 +164,7 @@ class DataSpec:
         from fabric_fl.data.parsing.header import HeaderFinder
         from fabric_fl.data.reader import read_table
 
-        options = _of_headers(reading or ReadingOptions(), names)
+        options = _options_for_headers(reading or ReadingOptions(), names)
         unknown = HeaderFinder(self.schema, options).read(names).unused
         if unknown:
             raise TableError(
@@ -179,8 +181,8 @@ class DataSpec:
         return table
 
 
-def _of_headers(reading: ReadingOptions, names: Collection[str]) -> ReadingOptions:
-    """Return what a file's reader knows of these headers alone."""
+def _options_for_headers(reading: ReadingOptions, names: Collection[str]) -> ReadingOptions:
+    """Return the reading options that apply to a record with only these headers."""
     known = set(map(heading, names))
     columns = {header: column for header, column in reading.columns.items() if heading(header) in known}
     units = {column: unit for column, unit in reading.units.items() if column in columns.values()}
@@ -196,10 +198,10 @@ def _of_headers(reading: ReadingOptions, names: Collection[str]) -> ReadingOptio
 
 
 def read_terms(path: Path) -> DataSpec:
-    """Read a file with a schema, or with the terms of a task as its record holds them.
+    """Read a data specification from a schema file, or from a file with a task's `data` as the ledger has it.
 
     Raises:
-        SchemaError: It names file, line and field.
+        SchemaError: The file is invalid. The message names file, line and field.
     """
     root = load(path, SchemaError)
     text = read_text(path)
@@ -207,7 +209,7 @@ def read_terms(path: Path) -> DataSpec:
     return DataSpec.from_text(text) if written else DataSpec(schema_of(root))
 
 
-def _counts(schema: Schema, counts: Any) -> Counts:
+def _parse_counts(schema: Schema, counts: Any) -> Counts:
     names = [column.name for column in schema.columns]
     if not isinstance(counts, dict) or sorted(counts) != sorted(names):
         raise SchemaError("the task's counts do not match its columns")

@@ -1,4 +1,4 @@
-"""Whose record it is: patients and machines by a fingerprint, so that no name or number of theirs is kept."""
+"""Recognise columns of patient or machine IDs, and replace each ID by a hash (its fingerprint)."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from fabric_fl.data.words import NOTHING, heading, without_zeros, word_of
 T = TypeVar("T")
 
 HIGHEST = 1 << 63
-"""Fingerprints lie evenly from 0 to below this."""
-_NAMELESS = 20  # of the most frequent cells may say that there is no name
-_MEMORY = 200_000  # cells whose fingerprint is remembered
+"""Fingerprints are uniformly distributed from 0 up to this bound, which is excluded."""
+_TOP_CELLS = 20  # So many of the most frequent cells are checked for words that mean a missing ID.
+_CACHE_SIZE = 200_000
 _ID = r" ?(id|ids|nr|no|num|number|nummer|code|key|identifier|pseudonym)"
 _PERSON = (
     "patient|patienten|patientin|pat|subject|person|participant|proband|probanden|individual|client|customer|kunden?"
@@ -36,12 +36,12 @@ _RANKS = (
     re.compile(rf"\b(case|fall|record|study|studien?){_ID}\b|id|(住院|门诊|門診|就诊|登记)[号號]|[编編][号號]"),
     re.compile(_THING),
 )
-"""Headers that tell patients or machines apart; the first kind is the likeliest."""
-_MOST = 1 << 20  # different cells, after which no more are looked at
-_PLAIN = r"[^\W\d_][\w.-]*( [\w.-]+)*"  # needs no quotation marks in YAML
-_REPEATED = 0.05  # of the records at least must be of somebody who has others
-_NOBODY = int(np.iinfo(np.int64).min)
-_ROUNDED = -1  # stands for a number that has lost digits; no fingerprint is negative
+"""Patterns for the headers of ID columns, from the most to the least likely."""
+_MAX_DISTINCT = 1 << 20  # Counting stops after this many distinct cells.
+_PLAIN = r"[^\W\d_][\w.-]*( [\w.-]+)*"  # Such a header needs no quotation marks in YAML.
+_MIN_REPEATED_SHARE = 0.05  # IDs count as repeated if at least this share of the records repeats an earlier ID.
+_MISSING_ID = int(np.iinfo(np.int64).min)
+_ROUNDED = -1  # Marks an ID that has lost digits. No fingerprint is negative.
 _SCIENTIFIC = re.compile(r"[0-9](?:[.,]([0-9]+))?e\+?([1-9][0-9])")
 ROUNDED = (
     "is a long number that a spreadsheet has rounded, so that different patients get the same one: export the table "
@@ -51,37 +51,37 @@ ROUNDED = (
 
 
 def rank(header: str) -> int | None:
-    """Return how likely a column with this header tells patients or machines apart, 0 for most; None for not at all."""
+    """Return how likely a header is that of a patient or machine ID: 0 for most likely, None for not at all."""
     words = heading(header)
-    for place, names in enumerate(_RANKS):
+    for index, names in enumerate(_RANKS):
         if any(match.group() == words or (match.re.groups and match[1]) for match in names.finditer(words)):
-            return place
+            return index
     return None
 
 
 def is_identity(header: str) -> bool:
-    """Return whether a column with this header says who or which one it is, and not of what kind."""
+    """Return whether a header names an individual's ID, such as "device id", and not a kind, such as "device"."""
     return rank(header) in range(len(_RANKS) - 1)
 
 
 def chosen(headers: Mapping[T, str]) -> T | None:
-    """Return which of these headers most likely tells patients or machines apart; None where none does."""
-    ranks = {place: found for place, header in headers.items() if (found := rank(header)) is not None}
+    """Return the key of the header that is most likely that of a patient or machine ID; None if there is none."""
+    ranks = {key: header_rank for key, header in headers.items() if (header_rank := rank(header)) is not None}
     return min(ranks, key=ranks.__getitem__, default=None)
 
 
 def are_repeated(counts: Counter[T]) -> bool:
-    """Return whether cells tell apart who has several records, by how often each of them stands there."""
+    """Return whether enough IDs are repeated to treat the records as grouped. `counts` has the records per ID."""
     records = counts.total()
-    return len(counts) > 1 and records - len(counts) >= _REPEATED * records > 0
+    return len(counts) > 1 and records - len(counts) >= _MIN_REPEATED_SHARE * records > 0
 
 
 class Unnamed:
-    """A column that seems to tell patients or machines apart, in a file whose schema names none.
+    """Counts the records per ID in a likely ID column of a file whose schema names no `group`.
 
     Args:
-        position: Of its cells in a row.
-        header: What stands above it.
+        position: The column's index in a row.
+        header: The column's header.
     """
 
     def __init__(self, position: int, header: str) -> None:
@@ -91,18 +91,18 @@ class Unnamed:
 
     @classmethod
     def among(cls, row: Sequence[object], unused: Iterable[int]) -> Self | None:
-        """Return the likeliest of the columns of which the schema names none; None where none is likely.
+        """Return the most likely ID column among those that the schema does not use; None if there is none.
 
         Args:
-            row: The file's header.
-            unused: Positions of these columns.
+            row: The file's header row.
+            unused: Indices of the columns that the schema does not use.
         """
         position = chosen({position: str(row[position]) for position in unused})
         return None if position is None else cls(position, str(row[position]))
 
     def add(self, cells: Iterable[object]) -> None:
-        """Look at the next records."""
-        if len(self._counts) < _MOST:
+        """Count the IDs of the next records."""
+        if len(self._counts) < _MAX_DISTINCT:
             self._counts.update(cells)
 
     @property
@@ -110,14 +110,14 @@ class Unnamed:
         """Return how many records each patient or machine has."""
         are_single = self._counts.total() == len(self._counts)  # Then the first are the most common, without a search.
         for cell, _ in (
-            [*islice(self._counts.items(), _NAMELESS)] if are_single else self._counts.most_common(_NAMELESS)
+            [*islice(self._counts.items(), _TOP_CELLS)] if are_single else self._counts.most_common(_TOP_CELLS)
         ):
             if word_of(cell) in NOTHING | {""}:
                 del self._counts[cell]
         return self._counts
 
     def doubt(self) -> str | None:
-        """Return what the file's owner should know; None where each record is of somebody else."""
+        """Return a warning if IDs are repeated; else None."""
         if not are_repeated(self.counts):
             return None
         return (
@@ -133,12 +133,12 @@ def group_line(header: str) -> str:
 
 
 class GroupCells:
-    """Read the cells of the column that tells patients or machines apart.
+    """Converts the cells of a patient or machine ID column to fingerprints.
 
     The same patient has the same fingerprint in every file, also where a spreadsheet made 17 or 17.0 of 0017.
 
     Args:
-        missing: Folded words that name nobody.
+        missing: Folded words that mean a missing ID.
     """
 
     def __init__(self, missing: frozenset[str]) -> None:
@@ -149,10 +149,10 @@ class GroupCells:
         return np.fromiter(map(self._known.__getitem__, cells), np.int64, len(cells))
 
     def read(self, seen: Sequence[Integers]) -> Block:
-        """Return what was seen of some cells and of the next ones."""
+        """Join consecutive results of `glance` into a block, in which rounded IDs are marked as invalid."""
         prints = np.concatenate(seen)
         rounded = prints == _ROUNDED
-        return Block(np.where(rounded, _NOBODY, prints), rounded) if rounded.any() else Block(prints)
+        return Block(np.where(rounded, _MISSING_ID, prints), rounded) if rounded.any() else Block(prints)
 
 
 def is_rounded(cell: object) -> bool:
@@ -177,12 +177,12 @@ class _Fingerprints(dict[object, int]):
         if word.isdecimal():
             word = word.lstrip("0") or "0"
         if word in self._missing:
-            fingerprint = _NOBODY
+            fingerprint = _MISSING_ID
         elif is_rounded(cell):
             fingerprint = _ROUNDED
         else:
             digest = hashlib.sha256(f"fabric-fl/group/v1\0{word}".encode()).digest()
             fingerprint = int.from_bytes(digest[:8], "big") >> 1
-        if len(self) < _MEMORY:
+        if len(self) < _CACHE_SIZE:
             self[cell] = fingerprint
         return fingerprint

@@ -1,4 +1,4 @@
-"""An organisation's records in the schema's terms."""
+"""An organisation's table after reading: one array of integer-encoded values for each column of the schema."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ from fabric_fl.data.values import Integers, Mask, missing_in
 Value = str | bool | None
 
 STRETCH = 1 << 16
-"""Records that are looked at together."""
+"""The number of records that are loaded into memory at a time."""
 
 
 @dataclass(frozen=True)
 class Table:
-    """What was read of a file. Columns outside the schema were never kept.
+    """The records that were read from a file. Columns outside the schema are never kept.
 
     Attributes:
-        schema: In whose terms.
-        values: By column, one integer a record, as `Block` says; of a packed folder, read when they are asked for.
-        rows: Where each record stood, as a spreadsheet counts.
-        notes: What the owner should know of the reading, without values.
-        doubts: Those notes that say what may be wrong with the values.
-        groups: Of each record a fingerprint of its patient or machine, int64 `[n]`, the same in every table of the
-            organisation; the lowest integer where the record names nobody. None where the schema names no `group`. They
-            stay in the house: see `by_group`.
-        questions: What the owner has not answered yet. Each is also among the doubts.
+        schema: The schema with which the file was read.
+        values: By column, one integer per record, encoded as `Block` describes. A packed folder's are read on demand.
+        rows: Each record's row number in the file, as a spreadsheet counts.
+        notes: Messages for the owner about how the table was read. They quote no values.
+        doubts: The notes that warn of values that may be wrong.
+        groups: The fingerprint of each record's patient or machine, int64 `[n]`, the same in every table of the
+            organisation; the lowest integer for a missing ID. None if the schema names no `group`. Fingerprints never
+            leave the organisation: see `by_group`.
+        questions: Questions that the owner has not answered yet. Each is also among the doubts.
         has_periods: Whether a patient's records are successive periods of time, each with a start and a stop.
     """
 
@@ -59,21 +59,21 @@ class Table:
         return np.asarray(values != missing_in(values))
 
     def complete(self) -> Mask:
-        """Return which records lack nothing that the model needs: others are left out."""
+        """Return a mask of the complete records: those with every value that the model needs."""
         if isinstance(self.values, FileColumns):
             return np.concatenate([stretch.complete() for stretch in self.stretches()] or [np.zeros(0, np.bool_)])
-        whole = self.given(self.schema.target)
+        is_complete = self.given(self.schema.target)
         for column in self.schema.features:
             if column.needs_value:
-                whole &= self.given(column.name)
-        return whole
+                is_complete &= self.given(column.name)
+        return is_complete
 
     def by_group(self) -> npt.NDArray[np.int64]:
         """Return for each record the number of its patient or machine, from 0 without gaps, `[n]`.
 
-        A record that names nobody has a number of its own, and so has every record where the schema names no `group`.
+        A record without an ID gets its own number, and so does every record if the schema names no `group`.
 
-        Example: to add up a column `x` of numbers within each patient first, whose records may stand anywhere::
+        Example: to sum a column `x` within each patient, whose records need not be adjacent::
 
             sums = np.bincount(table.by_group(), weights=x)  # [patients]
 
@@ -86,14 +86,14 @@ class Table:
         if self.groups is None:
             return np.arange(len(self))
         known, numbers = np.unique(self.groups, return_inverse=True)
-        alone = self.groups == missing_in(self.groups)
-        if alone.any():
-            numbers = numbers - 1  # the lowest integer came first
-            numbers[alone] = np.arange(len(known) - 1, len(known) - 1 + np.count_nonzero(alone))
+        has_no_id = self.groups == missing_in(self.groups)
+        if has_no_id.any():
+            numbers = numbers - 1  # The sentinel for a missing ID sorted first.
+            numbers[has_no_id] = np.arange(len(known) - 1, len(known) - 1 + np.count_nonzero(has_no_id))
         return np.asarray(numbers, np.int64)
 
     def take(self, chosen: Mask | npt.NDArray[np.int64] | slice) -> Table:
-        """Return these records alone."""
+        """Return a table of the records that `chosen` selects, by mask, indices or slice."""
         if isinstance(self.values, FileColumns):
             values: Mapping[str, Integers] = self.values.take(chosen)
         else:
@@ -102,7 +102,7 @@ class Table:
         return replace(self, values=values, rows=self.rows[chosen], groups=groups)
 
     def stretches(self) -> Iterator[Table]:
-        """Yield the records in their order, so few at a time that they fit into memory."""
+        """Yield the table in consecutive chunks of `STRETCH` records, each loaded into memory."""
         for start in range(0, len(self), STRETCH):
             yield self.take(slice(start, start + STRETCH)).in_memory()
 
@@ -118,14 +118,14 @@ class Table:
             for stretch in self.stretches():
                 yield from stretch.records()
             return
-        words = {column.name: _Words(column, missing_in(self.values[column.name])) for column in self.schema.columns}
+        words = {column.name: _Decoder(column, missing_in(self.values[column.name])) for column in self.schema.columns}
         columns = [(name, self.values[name]) for name in words]
         for index in range(len(self)):
             yield {name: words[name][int(values[index])] for name, values in columns}
 
 
-class _Words(dict[int, Value]):
-    """What the values of a column are called."""
+class _Decoder(dict[int, Value]):
+    """Decodes a column's integer values into the form that written records have."""
 
     def __init__(self, column: Column, missing: int) -> None:
         self._column = column

@@ -1,4 +1,4 @@
-"""What becomes of the cells of one column in one stretch of rows."""
+"""The integer encoding of parsed cells: blocks of one column's values, and the sentinel for a missing value."""
 
 from __future__ import annotations
 
@@ -15,14 +15,16 @@ Mask = npt.NDArray[np.bool_]
 
 @dataclass(frozen=True)
 class Block:
-    """Values as integers: numbers in steps of their last decimal, yes and no as 1 and 0, levels by their index.
+    """One column's parsed values for a block of rows, encoded as integers.
+
+    Numbers count in steps of their last decimal, yes and no are 1 and 0, and levels are their index.
 
     Attributes:
-        values: One a row; `missing_in` their type where there is none.
-        misfits: Where a cell is not what the schema says; None for nowhere.
-        outside: Where a number is not plausible, which counts as missing; None for nowhere.
-        unclear: Where another decimal mark would give another plausible number; None for nowhere.
-        rounded: The values that rounding changes, as they are before; None where it changes none.
+        values: One value per row; `missing_in(values)` for a missing one.
+        misfits: A mask of the cells that are invalid under the schema; None if there are none.
+        outside: A mask of the implausible numbers, which count as missing; None if there are none.
+        unclear: A mask of the cells that another decimal mark makes another plausible number; None if there are none.
+        rounded: The original values of the numbers that rounding changed; None if it changed none.
     """
 
     values: Integers
@@ -33,12 +35,12 @@ class Block:
 
     @cached_property
     def absent(self) -> Mask | None:
-        """Where there is no value; None for nowhere."""
+        """A mask of the missing values; None if there are none."""
         are_missing = self.values == missing_in(self.values)
         return are_missing if are_missing.any() else None
 
     def without(self, rows: list[int]) -> Block:
-        """Return it without these rows."""
+        """Return the block without the rows at these indices."""
         misfits, outside, unclear = (
             None if part is None else np.delete(part, rows) for part in (self.misfits, self.outside, self.unclear)
         )
@@ -46,7 +48,7 @@ class Block:
 
 
 def missing_in(values: Integers) -> int:
-    """Return what stands for no value in an array of this type."""
+    """Return the sentinel for a missing value in this array: the lowest integer of its type."""
     return _lowest(values.dtype)
 
 
@@ -56,7 +58,7 @@ def _lowest(kind: np.dtype[Any]) -> int:
 
 
 def smallest_type(low: int, high: int) -> np.dtype[np.signedinteger[Any]]:
-    """Return the smallest type for these values and for none."""
+    """Return the smallest integer type that holds `low` to `high`, and the sentinel for a missing value below them."""
     for kind in (np.int8, np.int16, np.int32):
         if np.iinfo(kind).min < low and high <= np.iinfo(kind).max:
             return np.dtype(kind)

@@ -1,4 +1,4 @@
-"""Words as people write them: what counts as the same, and which of them say yes or no."""
+"""Word lists for reading tables in several languages: yes, no, missing values, and headers of personal data."""
 
 from __future__ import annotations
 
@@ -33,30 +33,30 @@ def _words(text: str) -> frozenset[str]:
 
 YES = _words("1 yes y true t ja j wahr oui o vrai sí si s verdadero vero sim verdadeiro waar 是 有")
 NO = _words("0 no n false f nein falsch non faux falso não nao nee onwaar 否 无 無")
-"""In the languages whose spreadsheets write them."""
+"""The words for yes and no, in the languages in which spreadsheets write them."""
 
 ERRORS = _words(
     "#n/a #div/0! #ref! #value! #name? #num! #null! #spill! #calc! #nv #wert! #bezug! #zahl! #valeur! #nom? #nombre! "
     "#nul! #n/d #¡div/0! #¡ref! #¡valor! #¿nombre? #¡num! #¡nulo! #valor! #nome? #núm! #nulo! #valore! #rif! #nullo! "
     "#n/b #deel/0! #verw! #waarde! #naam? #getal! #leeg! #н/д #дел/0! #ссылка! #знач! #имя? #число! #пусто!"
 )
-"""What spreadsheets show where a formula failed, so that there is no value."""
+"""The error values of failed spreadsheet formulas, which count as missing."""
 
 NOTHING = _words(
     ". - -- ? na n/a n.a. nan null unknown unk missing unbekannt k.a. ka nd n.d. inconnu desconocido sconosciuto "
     "不详 未知 不明"
 )
-"""What people write where they have no value."""
+"""Words that people commonly write for a missing value."""
 
 PERSONAL = _words(
     "id ids mrn ssn nhs name names surname firstname lastname vorname nachname nom prénom nombre apellido email mail "
     "phone telephone telefon address adresse street strasse straße zip postcode plz patientid patientennummer "
     "fallnummer insurance versichertennummer birthday geburtsdatum geburtstag dob"
 )
-"""What stands above columns that may tell who somebody is."""
+"""Words in the headers of columns that may identify a person."""
 
 BIRTHDAYS = _words("birth birthday birthdate born dob geburt geburtsdatum geburtstag geboren naissance nacimiento")
-"""What stands above dates of birth."""
+"""Words in the headers of dates of birth."""
 
 
 _PERSONAL_IN_CHINESE = re.compile(

@@ -1,4 +1,4 @@
-"""The values of a column as they are read, one stretch of rows after another: in memory, or in a file."""
+"""Append-only buffers for a column's values while a table is read: in memory, or in a file."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ import numpy as np
 
 from fabric_fl.data.values import Integers
 
-_WAITING = 1 << 16  # bytes that are written at once
-_AT_ONCE = 1 << 18  # values that are read at once
+_BYTES_PER_WRITE = 1 << 16
+_VALUES_PER_READ = 1 << 18
 
 
 class Parts:
-    """Values in memory."""
+    """An in-memory buffer of one column's values."""
 
     def __init__(self) -> None:
         self._parts: list[Integers] = []
 
     def add(self, part: Integers) -> None:
-        """Take the values of the next rows."""
+        """Append the values of the next rows."""
         self._parts.append(part)
 
     def __len__(self) -> int:
@@ -36,10 +36,10 @@ class Parts:
 
 
 class PartsOnDisk(Parts):
-    """Values in a file, for tables that are larger than the memory.
+    """A buffer of one column's values in a file, for tables that are larger than memory.
 
     Args:
-        folder: Where the file is made. Whoever names the folder removes it.
+        folder: The folder for the file. The caller removes it.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -51,11 +51,11 @@ class PartsOnDisk(Parts):
     def add(self, part: Integers) -> None:
         if not len(part):
             return
-        self._kind = part.dtype  # the same for all of a column
+        self._kind = part.dtype  # All parts of a column have the same type.
         self._parts.append(part)
         self._count += len(part)
         self._waiting += part.nbytes
-        if self._waiting >= _WAITING:
+        if self._waiting >= _BYTES_PER_WRITE:
             self._write()
 
     def __len__(self) -> int:
@@ -63,7 +63,7 @@ class PartsOnDisk(Parts):
 
     def __iter__(self) -> Iterator[Integers]:
         whole = self.whole()
-        return (whole[start : start + _AT_ONCE] for start in range(0, len(whole), _AT_ONCE))
+        return (whole[start : start + _VALUES_PER_READ] for start in range(0, len(whole), _VALUES_PER_READ))
 
     def whole(self) -> Integers:
         self._write()
@@ -78,5 +78,5 @@ class PartsOnDisk(Parts):
 
 
 def new_parts(folder: Path | None) -> Parts:
-    """Return where a column's values go: into a file of this folder, or into memory."""
+    """Return an empty buffer for a column's values: in a file of `folder`, or in memory if that is None."""
     return Parts() if folder is None else PartsOnDisk(folder)

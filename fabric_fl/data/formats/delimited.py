@@ -1,4 +1,4 @@
-"""Tables in text files, as spreadsheets and programs write them: Python's csv, after the encoding is known."""
+"""Read CSV and other delimited text files with Python's `csv`, after detecting the encoding."""
 
 from __future__ import annotations
 
@@ -29,23 +29,23 @@ MAX_LINE = 1 << 20  # characters
 _BLOCK = 1 << 16  # characters
 _SEPARATORS = {"commas": ",", "semicolons": ";", "tabs": "\t", "vertical bars": "|", "blanks": BLANKS}
 _MANY_ZEROS = re.compile("\0{5,}")
-_SEPARATED = re.compile(r"[;|,]$")  # where cells end so, blanks separate nothing
+_SEPARATED = re.compile(r"[;|,]$")  # If cells end like this, spaces are not the separator.
 
 
 def text_layouts(
     path: Path, encoding: str | None = None, known: str = "", *, any_size: bool = False, by_line: bool = False
 ) -> list[Layout]:
-    """Return the file as a table with each separator.
+    """Return the candidate layouts of a text file, one for each separator that may apply.
 
     Args:
         path: The file.
-        encoding: Its encoding; None for finding it out.
-        known: A text with words that may stand there, such as the schema.
-        any_size: Whether it may be larger than what is read into memory.
+        encoding: The file's encoding; None to detect it.
+        known: Text with words that the file may contain, such as the schema. It helps to detect the encoding.
+        any_size: Whether the file may exceed `MAX_BYTES`, the limit for reading into memory.
         by_line: Whether each line is a row, so that a quotation mark which it does not close is part of the text.
 
     Raises:
-        TableError: It is too large, or no text.
+        TableError: The file is too large, or is not text.
     """
     size = path.stat().st_size
     if size > MAX_BYTES and not any_size:
@@ -55,9 +55,9 @@ def text_layouts(
             remedy="Pack it once, which needs little memory: `fabric-fl data pack FILE --task TASK --out FOLDER`. "
             "Then name the folder instead of the file.",
         )
-    chosen = _encoding(path, known) if encoding is None else _named(encoding)
-    told = told_of(chosen.guess)
-    notes = () if told is None else (told,)
+    chosen = _detect_encoding(path, known) if encoding is None else _explicit_encoding(encoding)
+    note = told_of(chosen.guess)
+    notes = () if note is None else (note,)
     layouts: list[Layout] = []
     errors: list[TableError] = []
     for name, separator in _SEPARATORS.items():
@@ -66,24 +66,24 @@ def text_layouts(
         head: list[Row] = []
         try:
             head.extend(islice(rows(), HEAD))
-        except TableError as error:  # with another separator the quotation marks stand elsewhere
+        except TableError as error:  # Quotation marks may be valid with another separator.
             errors.append(error)
         if separator == BLANKS and any(_SEPARATED.search(str(cell)) for row in head for cell in row):
             continue
-        if head:  # where this is the right one, reading all of it tells the error again
+        if head:  # If this layout is chosen, reading all its rows raises the error again.
             if _has_row_names(head):
-                head, rows = [["", *head[0]], *head[1:]], partial(_named_rows, rows)
+                head, rows = [["", *head[0]], *head[1:]], partial(_with_row_name_header, rows)
             exact = separator == BLANKS
             layouts.append(
                 Layout(f"a text with {name}", head, rows, exact=exact, notes=notes, text=None if exact else text)
             )
     if errors and not layouts:
         raise errors[0]
-    return _without_words(layouts)
+    return _drop_false_space_layout(layouts)
 
 
-def _without_words(layouts: list[Layout]) -> list[Layout]:
-    """Leave out the layout with blanks where these stand between words, and something else between the cells."""
+def _drop_false_space_layout(layouts: list[Layout]) -> list[Layout]:
+    """Drop the space-separated layout if the spaces are between words, and another separator is between cells."""
     separated = [layout for layout in layouts if not layout.exact and header_row(layout) is not None]
     if any(layout.name == "a text with tabs" for layout in separated):
         return [layout for layout in layouts if not layout.exact]
@@ -100,7 +100,7 @@ def _is_even(layout: Layout) -> bool:
 
 
 def _has_row_names(head: list[Row]) -> bool:
-    """Return whether it is R's write.table: rows begin with a name or number, above which the header has no cell."""
+    """Return whether the rows begin with a name or number that has no header cell, as R's `write.table` writes them."""
     header, *rows = [row for row in head if row]
     if not rows or any(len(row) != len(header) + 1 for row in rows):
         return False
@@ -109,19 +109,19 @@ def _has_row_names(head: list[Row]) -> bool:
     return numbered or (len({*names}) == len(names) > 1 and not any(re.match(r"[-+.,\d]|$", name) for name in names))
 
 
-def _named_rows(rows: Callable[[], Iterator[Row]]) -> Iterator[Row]:
+def _with_row_name_header(rows: Callable[[], Iterator[Row]]) -> Iterator[Row]:
     """Yield the rows with an empty cell above the rows' names."""
     lines = rows()
     yield ["", *next(lines)]
     yield from lines
 
 
-def _named(encoding: str) -> Encoding:
+def _explicit_encoding(encoding: str) -> Encoding:
     """Return the encoding that the file's owner has named; some programs mix UTF-8 with Windows-1252."""
     return Encoding(encoding, OR_WINDOWS if encoding.startswith("utf-8") else "replace")
 
 
-def _encoding(path: Path, known: str) -> Encoding:
+def _detect_encoding(path: Path, known: str) -> Encoding:
     if not path.stat().st_size:
         raise TableError(f"{path.name} is empty", remedy="Export it again.")
     encoding = encoding_of(path, known)
@@ -226,11 +226,11 @@ def _blocks(file: TextIO, path: Path) -> Iterator[Iterable[str]]:
 
 
 def _lines(file: TextIO, path: Path) -> Iterator[str]:
-    """Yield the lines as the program wrote them, without what a power cut left."""
+    """Yield the file's lines, without the NUL bytes that a power cut can leave."""
     line = ""
     while part := file.readline(MAX_LINE):
         line += part
-        if len(part) == MAX_LINE:  # perhaps because zeros stand there
+        if len(part) == MAX_LINE:  # The line may be this long only because of NUL bytes.
             line = _MANY_ZEROS.sub("\0" * 4, line)
         if len(line) >= MAX_LINE:
             raise TableError(

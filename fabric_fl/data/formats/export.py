@@ -1,4 +1,4 @@
-"""Tables and formulas for spreadsheets. Users' text stays text, although a spreadsheet would compute with some of it.
+"""Write CSV files, workbooks and formulas for spreadsheets, with users' text escaped against formula injection.
 
 A workbook opens correctly in every country. A CSV file does only if its separator and decimal mark are the reader's.
 """
@@ -19,10 +19,10 @@ from typing import IO, Any
 from fabric_fl.errors import FabricFLError
 
 XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
-_MOST_ROWS, _LONGEST_NAME = 1_048_576, 31  # of a sheet
+_MAX_ROWS, _LONGEST_NAME = 1_048_576, 31  # Excel's limits for a sheet.
 _FORMATS = {datetime: "yyyy-mm-dd hh:mm", date: "yyyy-mm-dd", time: "hh:mm:ss", timedelta: "[h]:mm:ss"}
-_PLACE = r"\[@\[(?:'.|[^]'])*\]\]"
-_IN_FORMULA = re.compile(rf'IF\(({_PLACE})="",([^,]+),\1\)|{_PLACE}|"[^"]*"|(\.)')
+_COLUMN_REFERENCE = r"\[@\[(?:'.|[^]'])*\]\]"
+_IN_FORMULA = re.compile(rf'IF\(({_COLUMN_REFERENCE})="",([^,]+),\1\)|{_COLUMN_REFERENCE}|"[^"]*"|(\.)')
 
 _FORMULA = ("=", "+", "-", "@", "\t", "\r", "\n")
 """Characters that make a spreadsheet take a cell for a formula."""
@@ -73,8 +73,8 @@ def write_workbook(file: Path | IO[bytes], sheets: Mapping[str, Iterable[Iterabl
         for number, (name, rows) in enumerate(sheets.items(), 1):
             sheet = book.add_worksheet(name if len(name) <= _LONGEST_NAME else f"{name[: _LONGEST_NAME - 4]}~{number}")
             for index, row in enumerate(rows):
-                if index == _MOST_ROWS:
-                    message = f"a workbook holds at most {_MOST_ROWS:,} rows"
+                if index == _MAX_ROWS:
+                    message = f"a workbook holds at most {_MAX_ROWS:,} rows"
                     raise FabricFLError(message, code="FL-OUTPUT-FILE", remedy="Write a CSV file instead.")
                 for position, cell in enumerate(row):
                     _write_cell(sheet, (index, position), cell, formats)

@@ -1,4 +1,4 @@
-"""Writing a table into a packed folder: once, in parts, so that it may be larger than the memory."""
+"""Write a table into a packed folder, a chunk at a time, so that it may be larger than memory."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ def pack_table(data: Any, schema: Schema, folder: Path, options: ReadingOptions 
 
     Args:
         data: A file, a DataFrame, or a database cursor after its query.
-        schema: What the columns mean.
-        folder: The folder to make, which nobody else can read.
-        options: What the table leaves open.
+        schema: The columns to read.
+        folder: The folder to create. Only the current user can read it.
+        options: Reading options that resolve ambiguities in the table.
 
     Returns:
-        The packed table, with what its owner should know of the reading.
+        The packed table, with the notes, warnings and questions from reading it.
 
     Raises:
         TableError: It does not fit the schema.
@@ -44,13 +44,13 @@ def pack_table(data: Any, schema: Schema, folder: Path, options: ReadingOptions 
         raise TableError(f"{data} is a folder", code="FL-DATA-FILE", remedy="Name the table that is to be packed.")
     if not schema.features:
         raise TableError("a table needs at least two columns to be packed", remedy="Name the file itself.")
-    with _new_folder(folder) as place:
-        scratch = place / "parts"
+    with _atomic_folder(folder) as staging:
+        scratch = staging / "parts"
         scratch.mkdir()
         table = read_table(data, schema, options, scratch)
         kinds = [(column.name, table.values[column.name].dtype) for column in schema.features]
         target = table.values[schema.target]
-        with ArrayWriter(place / X, np.dtype(kinds)) as x, ArrayWriter(place / Y, target.dtype) as y:
+        with ArrayWriter(staging / X, np.dtype(kinds)) as x, ArrayWriter(staging / Y, target.dtype) as y:
             for stretch in table.stretches():
                 rows = np.empty(len(stretch), x.dtype)
                 for name, _ in kinds:
@@ -58,10 +58,10 @@ def pack_table(data: Any, schema: Schema, folder: Path, options: ReadingOptions 
                 x.append(rows)
                 y.append(stretch.values[schema.target])
         if table.groups is not None:
-            with ArrayWriter(place / GROUPS, np.dtype(np.int64)) as groups:
+            with ArrayWriter(staging / GROUPS, np.dtype(np.int64)) as groups:
                 for stretch in table.stretches():
                     groups.append(np.asarray(stretch.groups))
-        (place / TERMS).write_text(DataSpec(schema).to_text(), encoding="utf-8")
+        (staging / TERMS).write_text(DataSpec(schema).to_text(), encoding="utf-8")
         notes, doubts, questions = table.notes, table.doubts, table.questions
         del table, target
         shutil.rmtree(scratch)
@@ -69,22 +69,22 @@ def pack_table(data: Any, schema: Schema, folder: Path, options: ReadingOptions 
 
 
 @contextmanager
-def _new_folder(folder: Path) -> Iterator[Path]:
-    """Give an empty folder to write to, which gets its own name when that was done; otherwise nothing is left."""
-    place = folder.with_name(f".{secrets.token_hex(8)}-{folder.name}")
+def _atomic_folder(folder: Path) -> Iterator[Path]:
+    """Yield a temporary folder that is renamed to `folder` on success, and removed on failure."""
+    staging = folder.with_name(f".{secrets.token_hex(8)}-{folder.name}")
     try:
         if folder.exists():
             raise _unwritable(folder, "it exists already")
-        place.mkdir(mode=0o700)
-        yield place
-        for file in place.iterdir():
+        staging.mkdir(mode=0o700)
+        yield staging
+        for file in staging.iterdir():
             sync(file)
-        place.rename(folder)
+        staging.rename(folder)
         sync(folder.parent)
     except OSError as error:
         raise _unwritable(folder, error.strerror or str(error)) from error
     finally:
-        shutil.rmtree(place, ignore_errors=True)
+        shutil.rmtree(staging, ignore_errors=True)
 
 
 def _unwritable(folder: Path, why: str) -> FabricFLError:

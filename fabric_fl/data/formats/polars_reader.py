@@ -1,4 +1,4 @@
-"""The rows of a large text file, split and converted a column at a time by polars, if it is installed.
+"""A fast reader for large text files, which splits and converts a column at a time with polars.
 
 polars decides nothing. It gets only lines that Python's `csv` would split in the same way, and its cells go through
 the same checks in blocks of the same size. So values, messages and questions do not depend on it.
@@ -22,7 +22,7 @@ from fabric_fl.data.values import Mask
 
 _CELLS = 500_000  # Cells that are converted at once, unless one block has more.
 _MOST_BLOCKS = 10
-_LONGEST = 1 << 16  # Characters of a line. Python's csv rejects a cell of twice as many.
+_MAX_LINE = 1 << 16  # Characters of a line. Python's csv rejects a cell of twice as many.
 
 Floats = npt.NDArray[np.float64]
 
@@ -45,7 +45,7 @@ class TypedReader:
         """Yield blocks of `size` rows, after the first `skipped` rows of the file."""
         count = size * min(max(_CELLS // (size * self._width), 1), _MOST_BLOCKS)
         with self._text.opened(skipped) as file:
-            lines = iter(partial(file.readline, min(2048 + 64 * self._width, _LONGEST)), "")
+            lines = iter(partial(file.readline, min(2048 + 64 * self._width, _MAX_LINE)), "")
             self._position, self._number = file.tell(), skipped
             while (frame := self._frame(list(islice(lines, count)))) is not None:
                 self._position, self._number = file.tell(), self._number + frame.height
@@ -68,14 +68,14 @@ class TypedReader:
 
     def _frame(self, lines: list[str]) -> pl.DataFrame | None:
         separator = self._text.separator
-        data = _plain("".join(lines).encode(), separator.encode(), len(lines), self._width) if lines else None
+        data = _unquoted_lines("".join(lines).encode(), separator.encode(), len(lines), self._width) if lines else None
         if data is None:
             return None
         header = f"{separator.join(self._schema)}\n".encode()  # Without it, polars would look for a BOM or for gzip.
         return pl.read_csv(header + data, separator=separator, quote_char=None, schema=self._schema).fill_null("")
 
 
-def _plain(data: bytes, separator: bytes, count: int, width: int) -> bytes | None:
+def _unquoted_lines(data: bytes, separator: bytes, count: int, width: int) -> bytes | None:
     """Return lines without quotation marks and without blanks before cells; None unless each is a row of this width.
 
     A quoted cell that contains a separator, a quotation mark or a line break is left to Python's `csv`.

@@ -1,4 +1,4 @@
-"""Which part of a workbook is the table: one sheet or several, such as one for each month, and its marked rows."""
+"""Choose a workbook's sheets, join those with the same columns, and ask about hidden or struck-out rows."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from fabric_fl.data.parsing.header import distinct_names, headed_layout, header_
 from fabric_fl.data.words import heading
 
 _MARKS = {HIDDEN_ROWS: "hidden in the sheet, by hand or by a filter", STRUCK_ROWS: "struck out in the sheet"}
-_ABOVE = Skipped("")  # a title or header of a later sheet
+_ABOVE = Skipped("")  # Replaces a title or header row of a later sheet.
 
 
 def sheet_question(names: Sequence[str], assumed: str = "") -> Question:
@@ -31,15 +31,17 @@ def marked_rows_question(key: str, marked: int, rows: int) -> Question:
 
 def like_sheets(layouts: Sequence[Layout]) -> list[Layout]:
     """Return the sheet with most columns and those that have more than half of its columns, each once."""
-    widest = set(_names(headed_layout(layouts)[0]))
-    like = [layout for layout in layouts if layout.sheet and len(widest & {*_names(layout)}) * 2 > len(widest)]
+    widest = set(_header_positions(headed_layout(layouts)[0]))
+    like = [
+        layout for layout in layouts if layout.sheet and len(widest & {*_header_positions(layout)}) * 2 > len(widest)
+    ]
     return [
         next(layout for layout in like if layout.sheet == name) for name in dict.fromkeys(each.sheet for each in like)
     ]
 
 
 def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
-    """Return one table of the sheets that have the same columns, in any order. Their rows are numbered through.
+    """Return one table of the sheets that have the same columns, in any order. Rows are numbered continuously.
 
     Args:
         layouts: The sheets.
@@ -55,9 +57,11 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
     header: dict[str, object] = {}
     for sheet in sheets:
         header |= {
-            name: sheet.head[header_row(sheet) or 0][at] for name, at in _names(sheet).items() if name not in header
+            name: sheet.head[header_row(sheet) or 0][at]
+            for name, at in _header_positions(sheet).items()
+            if name not in header
         }
-    places = [[_names(sheet).get(name) for name in header] for sheet in sheets]
+    places = [[_header_positions(sheet).get(name) for name in header] for sheet in sheets]
 
     def rows() -> Iterator[Row]:
         for index, (sheet, positions) in enumerate(zip(sheets, places, strict=True)):
@@ -99,8 +103,8 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
     )
 
 
-def _names(layout: Layout) -> dict[str, int]:
-    """Return the positions of a sheet's columns, by their headers as they are compared."""
+def _header_positions(layout: Layout) -> dict[str, int]:
+    """Return the index of each column of a sheet, by its normalised header."""
     number = header_row(layout)
     names = [] if number is None else distinct_names(layout.head[number])
     return {heading(name): position for position, name in enumerate(names) if heading(name)}

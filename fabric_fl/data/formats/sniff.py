@@ -1,4 +1,4 @@
-"""Files of other programs that hold tables: known by their content, and named with the way to a CSV."""
+"""Recognise unsupported file formats (Stata, SPSS, Parquet and others) by content, and say how to export a CSV."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from pathlib import Path
 
 from fabric_fl.data.errors import TableError
 
-_START = 1 << 16  # bytes that are looked at
+_SNIFFED_BYTES = 1 << 16
 _PANDAS = "With Python: pandas.{read}({name!r}).to_csv('table.csv', index=False)."
-# without an encoding, text becomes b'yes'
+# Without an encoding, pandas returns text as bytes, such as b'yes'.
 _PANDAS_TEXT = "With Python: pandas.{{read}}({{name!r}}, encoding='{encoding}').to_csv('table.csv', index=False)."
 _STATA = re.compile(rb"<stata_dta>|[\x69-\x73][\x01\x02]\x01\x00")
 _IN_SAS = "In SAS: proc export data=NAME outfile='table.csv' dbms=csv; run; "
@@ -55,22 +55,24 @@ _KINDS = (
 
 
 def refuse_other_kinds(path: Path) -> None:
-    """Refuse a file that is neither a text with a table nor a workbook, by its name among people.
+    """Reject a file in a known format that is neither delimited text nor a workbook, and name that format.
 
     Raises:
-        TableError: FL-DATA-KIND, with the way to a CSV.
+        TableError: FL-DATA-KIND, with instructions for exporting a CSV file.
         OSError: The file cannot be read.
     """
     with path.open("rb") as file:
-        start = file.read(_START)
+        start = file.read(_SNIFFED_BYTES)
     if start.startswith(b"PK\x03\x04"):
         _refuse_archive(path)
         return
     for pattern, name, remedy, read in _KINDS:
         if pattern.match(start):
-            raise _other(path, name, remedy.format(read=read, name=path.name))
+            raise _unsupported(path, name, remedy.format(read=read, name=path.name))
     if _SHEET_XML.search(start[:4096]):
-        raise _other(path, "a workbook in the XML of Excel 2003", "Open it in a spreadsheet and save it as .xlsx.")
+        raise _unsupported(
+            path, "a workbook in the XML of Excel 2003", "Open it in a spreadsheet and save it as .xlsx."
+        )
 
 
 def holds_arrays(path: Path) -> bool:
@@ -84,32 +86,32 @@ def holds_arrays(path: Path) -> bool:
     return (
         path.suffix.lower() in (".npz", ".npy")
         or start == b"\x93NUMPY"
-        or (start.startswith(b"PK\x03\x04") and any(name.endswith(".npy") for name in _names(path)))
+        or (start.startswith(b"PK\x03\x04") and any(name.endswith(".npy") for name in _archive_names(path)))
     )
 
 
 def _refuse_archive(path: Path) -> None:
-    names = _names(path)
+    names = _archive_names(path)
     if any(name.endswith(".npy") for name in names):
-        raise _other(path, "a file with numpy's arrays", "Give the trainer the arrays, or name the table itself.")
+        raise _unsupported(path, "a file with numpy's arrays", "Give the trainer the arrays, or name the table itself.")
     if any(name.startswith("word/") for name in names):
-        raise _other(path, "a text document", "Copy its table into a spreadsheet, and save that as .xlsx.")
+        raise _unsupported(path, "a text document", "Copy its table into a spreadsheet, and save that as .xlsx.")
     if any(name.startswith("Index/") for name in names):
-        raise _other(path, "a document of Apple's Numbers", "In Numbers: File, Export to, CSV.")
+        raise _unsupported(path, "a document of Apple's Numbers", "In Numbers: File, Export to, CSV.")
     is_workbook = any(name in ("[Content_Types].xml", "content.xml") for name in names)
     if not is_workbook and any(name.lower().endswith((".csv", ".txt", ".tsv", ".xlsx", ".xls")) for name in names):
-        raise _other(path, "a ZIP archive", "Unpack it, and name the table in it.")
+        raise _unsupported(path, "a ZIP archive", "Unpack it, and name the table in it.")
 
 
-def _names(path: Path) -> list[str]:
+def _archive_names(path: Path) -> list[str]:
     try:
         with zipfile.ZipFile(path) as archive:
             return archive.namelist()
     except (zipfile.BadZipFile, OSError, ValueError):
-        return []  # whoever reads it says that it is damaged
+        return []  # The workbook reader reports a damaged archive.
 
 
-def _other(path: Path, name: str, remedy: str) -> TableError:
+def _unsupported(path: Path, name: str, remedy: str) -> TableError:
     return TableError(
         f"{path.name} is {name}, and tables are read from CSV and workbooks", code="FL-DATA-KIND", remedy=remedy
     )

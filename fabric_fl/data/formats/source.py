@@ -1,6 +1,6 @@
-"""One way to see a source as rows of cells: a sheet of a workbook, a text with one separator, a program's table.
+"""Layouts: a common view of a workbook's sheet, a text file, a DataFrame or a database cursor as rows of cells.
 
-A program's table is a DataFrame, or a database cursor after its query. Rows are read a stretch at a time, as columns.
+Rows are read a block (`Stretch`) at a time, and transposed into columns.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ Row = Sequence[object]
 Columns = Sequence[Sequence[object]]
 
 HEAD = 50
-"""Rows among which the header is looked for."""
+"""The number of leading rows that are searched for the header."""
 ROWS_OF_PART = 200
-"""Rows that are turned together: few enough to stay in the processor's cache, and not to be searched for garbage."""
-_FETCHED = 5000  # rows at a time
+"""Rows that are transposed together: few enough to stay in the CPU cache, and out of the garbage collector's scans."""
+_ROWS_PER_FETCH = 5000
 
 
 class Skipped(list[object]):
@@ -65,10 +65,10 @@ class Text(Protocol):
 
     @property
     def size(self) -> int:
-        """Bytes of the file."""
+        """The file's size in bytes."""
 
     def opened(self, skipped: int) -> AbstractContextManager[TextIO]:
-        """Open the file, and read past so many rows."""
+        """Open the file, positioned after its first `skipped` rows."""
 
     def rows(self, position: int, number: int) -> Iterator[Row]:
         """Yield the rows from a position that `tell` has returned, before which there are `number` rows."""
@@ -76,17 +76,17 @@ class Text(Protocol):
 
 @dataclass(frozen=True)
 class Layout:
-    """Rows that can be read from the start; those of a cursor only once.
+    """One way to split a source into rows of cells. The rows can be read repeatedly, except those of a cursor.
 
     Attributes:
-        name: What a person would call it.
+        name: A description for messages, such as "a text with commas".
         head: The first rows.
-        rows: Starts reading all of them.
+        rows: A function that returns an iterator over all rows.
         first: The number that a person sees beside the first row.
-        explicit: Whether the first row is the header, whatever stands in it.
+        explicit: Whether the first row is always the header.
         exact: Whether a row with more or fewer cells than the header is not a row of this table.
         uncalculated: Positions of cells in a row that are formulas without a result.
-        notes: What its owner should know of how it was opened.
+        notes: Messages for the owner about how the source was opened.
         sheet: The name of the sheet, if it is one sheet of a workbook.
         marked_rows: By the key of their question, the numbers of hidden and of struck-out rows that are read.
         hidden_columns: Positions of the cells in a row that a spreadsheet hides.
@@ -110,12 +110,12 @@ class Layout:
 
     @property
     def has_commas(self) -> bool:
-        """Return whether a spreadsheet wrote it that has commas before decimals: then it separates by semicolons."""
+        """Return whether decimal commas are likely, because the file is separated by semicolons."""
         return self.name == "a text with semicolons"
 
 
 def frame_layout(data: Any) -> Layout | None:
-    """Return the table that a DataFrame (of pandas or polars) or a cursor is; None where it is neither."""
+    """Return the layout of a pandas or polars DataFrame, or of a cursor; None for anything else."""
     if is_frame(data):
         header: Row = [str(name) for name in data.columns]
         return _layout("a DataFrame", header, data)
@@ -126,7 +126,7 @@ def frame_layout(data: Any) -> Layout | None:
 
 def _layout(name: str, header: Row, data: Any) -> Layout:
     def rows() -> Iterator[Row]:
-        return chain([header], map(_plain, _records(data)))
+        return chain([header], map(_native_row, _records(data)))
 
     return Layout(name, [header], rows, first=0, explicit=True)
 
@@ -136,31 +136,31 @@ def _records(data: Any) -> Iterator[Any]:
         return iter(data.itertuples(index=False, name=None))
     if hasattr(data, "iter_rows"):
         return iter(data.iter_rows())
-    return chain.from_iterable(iter(lambda: data.fetchmany(_FETCHED), []))
+    return chain.from_iterable(iter(lambda: data.fetchmany(_ROWS_PER_FETCH), []))
 
 
-def _plain(row: Any) -> Row:
+def _native_row(row: Any) -> Row:
     """Return the row in Python's own types."""
-    return [_KINDS[type(cell)](cell) for cell in row]
+    return [_CONVERTERS[type(cell)](cell) for cell in row]
 
 
-class _Kinds(dict[type, Callable[[Any], object]]):
-    """How cells of each type become Python's own."""
+class _Converters(dict[type, Callable[[Any], object]]):
+    """By type, the function that converts a cell to one of Python's own types."""
 
     def __missing__(self, kind: type) -> Callable[[Any], object]:
-        if kind.__name__ in ("NAType", "NaTType"):  # what libraries write for no value
-            conversion: Callable[[Any], object] = _nothing
-        elif kind is bytes:  # such as pandas.read_sas gives without an encoding
+        if kind.__name__ in ("NAType", "NaTType"):  # These are pandas' missing values.
+            conversion: Callable[[Any], object] = _to_none
+        elif kind is bytes:  # pandas.read_sas returns bytes if it has no encoding.
             conversion = _decoded
-        elif kind.__name__ == "datetime64":  # whose nanoseconds Python's own do not have
-            conversion = _moment
+        elif kind.__name__ == "datetime64":  # Python's datetime has no nanoseconds.
+            conversion = _to_datetime
         else:
-            conversion = _own if hasattr(kind, "item") else _same
+            conversion = _numpy_item if hasattr(kind, "item") else _same
         self[kind] = conversion
         return conversion
 
 
-def _nothing(_: Any) -> None:
+def _to_none(_: Any) -> None:
     return None
 
 
@@ -168,11 +168,11 @@ def _same(cell: Any) -> object:
     return cell
 
 
-def _own(cell: Any) -> object:
+def _numpy_item(cell: Any) -> object:
     return cell.item()
 
 
-def _moment(cell: Any) -> object:
+def _to_datetime(cell: Any) -> object:
     return cell.astype("datetime64[us]").item()
 
 
@@ -180,7 +180,7 @@ def _decoded(cell: bytes) -> str:
     return cell.decode("utf-8", OR_WINDOWS)
 
 
-_KINDS = _Kinds()
+_CONVERTERS = _Converters()
 
 
 def columns_of(rows: Iterable[Row]) -> Columns:
@@ -189,7 +189,7 @@ def columns_of(rows: Iterable[Row]) -> Columns:
 
 
 class _Cells(Sequence[object]):
-    """Cells that are put into one list only when one of them is asked for: most columns of numbers never need it."""
+    """A column's cells, joined into one list only when one is indexed. Most numeric columns never need that."""
 
     def __init__(self, parts: Sequence[Sequence[object]]) -> None:
         self._parts = parts
@@ -233,13 +233,13 @@ class TypedCells(Sequence[object]):
 
 
 class Stretch:
-    """Some rows, as the columns of a few of them and of the next ones."""
+    """A block of consecutive rows, stored as parts that each hold the columns of a few rows."""
 
     def __init__(self, parts: Sequence[Columns]) -> None:
         self._parts = parts
 
     def column(self, position: int) -> Sequence[object]:
-        """Return the cells at this place of each row."""
+        """Return the cells of the column at this index."""
         return _Cells([part[position] for part in self._parts])
 
     def rows(self) -> Iterator[tuple[object, ...]]:

@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 MAX_CELLS = 20_000_000
 MAX_BYTES = 512 << 20
 _OLE = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"
-_CALLED = {HIDDEN_ROWS: "hidden rows", STRUCK_ROWS: "struck-out rows"}
-_MEMORY = 20_000  # numbers of a column whose cell is remembered
+_ROW_LABELS = {HIDDEN_ROWS: "hidden rows", STRUCK_ROWS: "struck-out rows"}
+_CACHE_SIZE = 20_000
 
 
 def is_workbook(start: bytes) -> bool:
-    """Return whether a file that begins with these bytes is one, or claims to be."""
+    """Return whether a file that begins with these bytes is a ZIP or OLE container, as workbooks are."""
     return start.startswith((b"PK\x03\x04", _OLE))
 
 
@@ -48,8 +48,9 @@ def sheet_layouts(path: Path, wanted: str | None = None, *, excluded: Collection
     if path.stat().st_size > MAX_BYTES:
         raise _too_large(path)
     try:
-        book = None if zipfile.is_zipfile(path) else calamine.load_workbook(path)  # first: it recognises a password
-        seen = appearances(path, MAX_CELLS)
+        # An OLE file is opened first, because calamine recognises a password.
+        book = None if zipfile.is_zipfile(path) else calamine.load_workbook(path)
+        styles = appearances(path, MAX_CELLS)
         book = book or calamine.load_workbook(path)
         sheets = [sheet for sheet in book.sheets_metadata if sheet.typ == calamine.SheetTypeEnum.WorkSheet]
         names = [sheet.name for sheet in sheets if sheet.visible == calamine.SheetVisibleEnum.Visible]
@@ -70,7 +71,7 @@ def sheet_layouts(path: Path, wanted: str | None = None, *, excluded: Collection
             code="FL-DATA-FILE",
             remedy="Open it in a spreadsheet and save it as .xlsx.",
         ) from error
-    return [_Sheet(sheet, seen.get(name, Appearance()), excluded).layout(name) for name, sheet in chosen]
+    return [_Sheet(sheet, styles.get(name, Appearance()), excluded).layout(name) for name, sheet in chosen]
 
 
 class _Sheet:
@@ -132,23 +133,23 @@ class _Sheet:
         if units:
             rows = _with_units(rows, units)
         if self._merged:
-            rows = _filled(rows, self._merged)
+            rows = _fill_merged_cells(rows, self._merged)
         if skipped := {
-            row: Skipped(_CALLED[key]) for key in _CALLED if key in self._excluded for row in self._marked[key]
+            row: Skipped(_ROW_LABELS[key]) for key in _ROW_LABELS if key in self._excluded for row in self._marked[key]
         }:
             return (skipped.get(index, row) for index, row in enumerate(rows))
         return rows
 
 
 class _Quantities(dict[float, Quantity]):
-    """Numbers as a format with a unit shows them, each made once."""
+    """A cache of numbers as a number format with a unit shows them."""
 
     def __init__(self, unit: str) -> None:
         self._unit = unit
 
     def __missing__(self, number: float) -> Quantity:
         shown = Quantity(float(f"{number * 100:.15g}") if self._unit == "%" else number, self._unit)
-        if len(self) < _MEMORY:
+        if len(self) < _CACHE_SIZE:
             self[number] = shown
         return shown
 
@@ -164,7 +165,7 @@ def _with_units(
         yield row
 
 
-def _filled(rows: Iterator[list[object]], merged: dict[int, list[range]]) -> Iterator[list[object]]:
+def _fill_merged_cells(rows: Iterator[list[object]], merged: dict[int, list[range]]) -> Iterator[list[object]]:
     """Yield the rows, with the value of a merged cell in each row that continues it."""
     starts = defaultdict(list)
     for position, ranges in merged.items():

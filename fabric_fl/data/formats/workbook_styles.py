@@ -24,7 +24,7 @@ from fabric_fl.data.parsing.units import is_common_unit
 
 MAX_XML = 1 << 30  # bytes of a sheet when unpacked
 _CHUNK = 1 << 20
-_MOST_COLUMNS = 16_384
+_MAX_COLUMNS = 16_384
 _TRUE = ("1", "true")
 _PERCENT_FORMATS = {"9": "0%", "10": "0.00%"}  # built into every workbook
 
@@ -40,7 +40,7 @@ _UNUSUAL = tuple(
         (rb'<c (?!r="[A-Z]{1,3}[0-9]{1,7}"(?: s="|(?: t="\w+")?/?>))', rb'<row(?! r="|B)', rb"<c>", rb":c[ >]"),
     )
 )
-"""Rows and cells that are not written as spreadsheets write them, with the place first and then the style."""
+"""Patterns for rows and cells that differ from spreadsheets' usual XML, which has the reference and then the style."""
 _COLUMN, _ROW_NUMBER = re.compile(rb'<c r="([A-Z]+)'), re.compile(rb'<c r="[A-Z]+([0-9]+)')
 _LAYOUT_TAG = re.compile(rb"<(col|mergeCell|row(?=[^>]*(?:hidden=.[1t]|ht=.0[\"']))) ([^>]*)>")
 _ATTRIBUTE = re.compile(r"(\w+)=[\"']([^\"']*)")
@@ -71,7 +71,7 @@ class Appearance:
         units: By column and by the unit that a number format shows, such as %, the rows of these cells.
         merged: The rows and the first column of each merged cell.
         hidden_rows: Rows that are hidden by hand or by a filter.
-        hidden_columns: Likewise.
+        hidden_columns: Columns that are hidden.
         struck: By row, the columns of the cells that are struck out.
         uncalculated: Columns that have formulas without a result.
     """
@@ -91,10 +91,10 @@ def appearances(path: Path, most_cells: int) -> dict[str, Appearance]:
 
     Raises:
         TooLargeError: A sheet has more than `most_cells` cells, according to its own description.
-        ValueError: The file is damaged. So it is with the errors of zipfile and expat.
+        ValueError: The file is damaged. Errors of zipfile and expat mean the same.
     """
     if not zipfile.is_zipfile(path):
-        return _of_xls(path)  # which has at most 65,536 rows of 256 cells
+        return _of_xls(path)  # An .xls sheet has at most 65,536 rows of 256 cells.
     with zipfile.ZipFile(path) as archive:
         parts = {part.filename.lower(): part for part in archive.infolist()}
         if any(part.file_size > MAX_XML for name, part in parts.items() if name.endswith((".xml", ".bin"))):
@@ -145,7 +145,7 @@ def _of_xlsx(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipInfo]) -> 
         tags: list[tuple[str, Attributes]] = []
         if name in parts:
             with archive.open(parts[name]) as file:
-                _parse(file, lambda tag, attributes: tags.append((_local(tag), attributes)))
+                _parse(file, lambda tag, attributes: tags.append((_local_name(tag), attributes)))
         return tags
 
     book, styles = elements("xl/workbook.xml"), elements("xl/styles.xml")
@@ -155,7 +155,7 @@ def _of_xlsx(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipInfo]) -> 
     zeros = any(attributes.get("fullCalcOnLoad") in _TRUE for _, attributes in book)
     sheets = {}
     for attributes in (attributes for tag, attributes in book if tag == "sheet"):
-        target = targets.get(next((value for key, value in attributes.items() if _local(key) == "id"), ""), "")
+        target = targets.get(next((value for key, value in attributes.items() if _local_name(key) == "id"), ""), "")
         name = posixpath.normpath(posixpath.join("xl", target)).lstrip("/").lower()
         if (part := parts.get(name) or parts.get(target.lower())) is None:
             raise ValueError("a sheet is missing")
@@ -163,7 +163,7 @@ def _of_xlsx(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipInfo]) -> 
     return sheets
 
 
-def _local(name: str) -> str:
+def _local_name(name: str) -> str:
     return name.rpartition(":")[2]
 
 
@@ -217,24 +217,26 @@ class _XlsxSheet:
         with open_part() as file:
             for text in _whole_rows(file):
                 formulas = _FORMULA.findall(text) if b"<f" in text or b":f" in text else ()
-                uncalculated |= {_index(column.decode()) for column, result in formulas if self._zeros or not result}
+                uncalculated |= {
+                    _column_index(column.decode()) for column, result in formulas if self._zeros or not result
+                }
                 is_usual = is_usual and not any(pattern.search(text) for pattern in _UNUSUAL)
                 if is_usual:
                     self._scan(text)
         if not is_usual:
             self._sheet, self._row = Appearance(), -1
             with open_part() as file:
-                _parse(file, lambda tag, attributes: self._start(_local(tag), attributes))
+                _parse(file, lambda tag, attributes: self._start(_local_name(tag), attributes))
         self._sheet.uncalculated = uncalculated
         return self._sheet
 
     def _scan(self, text: bytes) -> None:
         sheet = self._sheet
         if columns := set(_COLUMN.findall(text)):
-            sheet.width = max(sheet.width, *(_index(column.decode()) + 1 for column in columns))
+            sheet.width = max(sheet.width, *(_column_index(column.decode()) + 1 for column in columns))
             sheet.height = max(sheet.height, *map(int, set(_ROW_NUMBER.findall(text))))
         for column, row, style in self._styled.findall(text) if self._units or self._struck else ():
-            self._note_style(int(row) - 1, _index(column.decode()), style.decode())
+            self._note_style(int(row) - 1, _column_index(column.decode()), style.decode())
         if any(word in text for word in (b"hidden=", b"<mergeCell ", b' ht="0"', b"<col ")):
             for tag, attributes in _LAYOUT_TAG.findall(text):
                 self._start(tag.decode(), dict(_ATTRIBUTE.findall(attributes.decode(errors="replace"))))
@@ -249,7 +251,7 @@ class _XlsxSheet:
         sheet = self._sheet
         if tag == "c":
             place = _REFERENCE.fullmatch(attributes.get("r", ""))
-            row, self._column = (int(place[2]) - 1, _index(place[1])) if place else (self._row, self._column + 1)
+            row, self._column = (int(place[2]) - 1, _column_index(place[1])) if place else (self._row, self._column + 1)
             sheet.height, sheet.width = max(sheet.height, row + 1), max(sheet.width, self._column + 1)
             self._note_style(row, self._column, attributes.get("s", "0"))
         elif tag == "row":
@@ -257,10 +259,10 @@ class _XlsxSheet:
             if attributes.get("hidden") in _TRUE or attributes.get("ht") == "0":
                 sheet.hidden_rows.append(range(self._row, self._row + 1))
         elif tag == "col" and (attributes.get("hidden") in _TRUE or attributes.get("width") == "0"):
-            first, last = (min(int(attributes.get(end, 1)), _MOST_COLUMNS) for end in ("min", "max"))
+            first, last = (min(int(attributes.get(end, 1)), _MAX_COLUMNS) for end in ("min", "max"))
             sheet.hidden_columns.update(range(max(first - 1, 0), last))
         elif tag == "mergeCell" and len(ends := _REFERENCE.findall(attributes.get("ref", ""))) == 2:
-            sheet.merged.append((range(int(ends[0][1]) - 1, int(ends[1][1])), _index(ends[0][0])))
+            sheet.merged.append((range(int(ends[0][1]) - 1, int(ends[1][1])), _column_index(ends[0][0])))
 
 
 def _whole_rows(file: IO[bytes]) -> Iterator[bytes]:
@@ -274,8 +276,8 @@ def _whole_rows(file: IO[bytes]) -> Iterator[bytes]:
     yield rest
 
 
-@lru_cache(_MOST_COLUMNS)
-def _index(letters: str) -> int:
+@lru_cache(_MAX_COLUMNS)
+def _column_index(letters: str) -> int:
     """Return the index of a column, 0 for A."""
     number = 0
     for letter in letters:
@@ -284,7 +286,7 @@ def _index(letters: str) -> int:
 
 
 class _OdsDocument:
-    """Follow an OpenDocument file, in which one element may stand for a million equal cells or rows."""
+    """XML handlers that collect an .ods file's appearance. One element may represent a million equal cells or rows."""
 
     def __init__(self, most_cells: int) -> None:
         self.sheets: dict[str, Appearance] = {}
@@ -303,17 +305,17 @@ class _OdsDocument:
         if name in ("table:table-cell", "table:covered-table-cell"):
             self._start_cell(attributes)
         elif name == "table:table-row":
-            self._rows = _next(self._rows.stop, attributes.get("table:number-rows-repeated", "1"))
+            self._rows = _repeated_range(self._rows.stop, attributes.get("table:number-rows-repeated", "1"))
             self._columns, self._width, self._units, self._struck = range(0), 0, [], []
             if attributes.get("table:visibility", "visible") != "visible":
                 self._sheet.hidden_rows.append(self._rows)
         elif name == "table:table-column":
-            columns = _next(self._declared, attributes.get("table:number-columns-repeated", "1"))
+            columns = _repeated_range(self._declared, attributes.get("table:number-columns-repeated", "1"))
             self._declared = columns.stop
             if attributes.get("table:default-cell-style-name") in self._struck_styles:
                 self._struck_columns.append(columns)
             if attributes.get("table:visibility", "visible") != "visible":
-                self._sheet.hidden_columns.update(columns[:_MOST_COLUMNS] if columns.start < _MOST_COLUMNS else ())
+                self._sheet.hidden_columns.update(columns[:_MAX_COLUMNS] if columns.start < _MAX_COLUMNS else ())
         elif name == "table:table":
             self._sheet = self.sheets[attributes.get("table:name", "")] = Appearance()
             self._rows, self._declared, self._struck_columns = range(0), 0, []
@@ -323,7 +325,7 @@ class _OdsDocument:
             self._struck_styles.add(self._style)
 
     def _start_cell(self, attributes: Attributes) -> None:
-        self._columns = _next(self._columns.stop, attributes.get("table:number-columns-repeated", "1"))
+        self._columns = _repeated_range(self._columns.stop, attributes.get("table:number-columns-repeated", "1"))
         kind = attributes.get("office:value-type")
         self._is_number = kind == "float"
         if kind is None:
@@ -337,7 +339,7 @@ class _OdsDocument:
         if kind == "percentage":
             self._units.append((self._columns, "%"))
         if spanned := attributes.get("table:number-rows-spanned"):
-            self._sheet.merged.append((_next(self._rows.start, spanned), self._columns.start))
+            self._sheet.merged.append((_repeated_range(self._rows.start, spanned), self._columns.start))
 
     def text(self, shown: str) -> None:
         is_plain = not self._is_number or shown[-1:].isdigit()
@@ -357,7 +359,7 @@ class _OdsDocument:
                 sheet.struck[row] = [column for some in self._struck for column in some]
 
 
-def _next(start: int, count: str) -> range:
+def _repeated_range(start: int, count: str) -> range:
     return range(start, start + max(1, int(count)))
 
 
@@ -399,7 +401,7 @@ def _xls_sheet(stream: bytes, start: int, units: Mapping[int, str], struck: Coll
     sheet, cells = Appearance(), _CELLS if struck else _NUMBERS if units else ()
     for kind, at, size in _records(stream, start, {_ROW, _COLINFO, _MERGECELLS, *cells}):
         if kind in _CELLS:
-            words = _words(size // 2 if kind == _MULRK else 4).unpack_from(stream, at)
+            words = _uint16_struct(size // 2 if kind == _MULRK else 4).unpack_from(stream, at)
             for column, style in enumerate(words[2:-1:3], words[1]):
                 if style in units and kind in _NUMBERS:
                     sheet.units[column, units[style]].append(words[0])
@@ -418,5 +420,5 @@ def _xls_sheet(stream: bytes, start: int, units: Mapping[int, str], struck: Coll
 
 
 @lru_cache(512)
-def _words(count: int) -> struct.Struct:
+def _uint16_struct(count: int) -> struct.Struct:
     return struct.Struct(f"<{count}H")

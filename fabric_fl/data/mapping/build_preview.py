@@ -1,4 +1,4 @@
-"""Look at an organisation's own table in the terms of a schema: match its columns, read it, and list what is open."""
+"""Build a table's preview for its owner: match its columns to a schema, read it, and list the open questions."""
 
 from __future__ import annotations
 
@@ -44,12 +44,13 @@ from fabric_fl.data.schema import Category, Column, Level, Number, Schema, YesNo
 from fabric_fl.data.table import Table
 from fabric_fl.data.words import NO, YES, folded, is_birthday, word_of
 
-_LARGE = 200 << 20  # bytes of a text whose values are written to the disk
-_COUNTED = 100_000  # records whose words are counted
-_FIRST = 3  # records that are shown
-_LOOKED_AT, _MOST = 200, 0.9  # words of a column, and the share of them that makes it one of dates
-_MOST_DATES = 20  # columns whose pairs are offered
-_MOST_LEVELS = 6  # in a summary
+_LARGE_FILE_BYTES = 200 << 20  # The values of a larger file are buffered on disk.
+_COUNTED_RECORDS = 100_000  # Words are counted in this many records.
+_SHOWN_RECORDS = 3
+# A column holds dates if more than this share of its first distinct words are dates.
+_SAMPLED_WORDS, _DATE_SHARE = 200, 0.9
+_MAX_DATES = 20  # Pairs are offered from at most this many date columns.
+_MAX_LEVELS = 6  # A summary has at most this many entries for levels.
 _DATE_AS_NUMBER = re.compile(r"[0-9]{5}|([0-9]{1,2}[./-])?(19|20)[0-9]{2}(-[0-9]{2})?")
 _ABOUT_FILE = {"decimal": "Which decimal mark does {} use?", "dates": "What comes first in the dates of {}?"}
 _CORRECT = "Correct your file and choose it again. Your answers are kept."
@@ -57,14 +58,14 @@ _CORRECT = "Correct your file and choose it again. Your answers are kept."
 
 @dataclass(frozen=True)
 class Known:
-    """How an earlier table had a column. Its key is the column's name; `NAME.since` or `NAME.until` for a date.
+    """A column's mapping in an earlier table, keyed by the column's name, or `NAME.since` or `NAME.until` for a date.
 
     Attributes:
         header: The column's header in that table.
         yes: Words that meant yes there.
         no: Words that meant no.
         unit: The unit of its numbers; empty for the schema's own.
-        levels: What its words meant.
+        levels: The level that each of its words meant.
     """
 
     header: str
@@ -75,33 +76,35 @@ class Known:
 
 
 def look(data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, Known] | None = None) -> TablePreview:
-    """Return how a table is understood.
+    """Return a preview of how a table maps to a schema, with the questions that are still open.
 
     Args:
         data: The file.
-        schema: In whose terms it is read.
-        said: What its owner has said so far.
-        known: By column, how an earlier table had it.
+        schema: The columns to read.
+        said: The reading options that the table's owner has given so far.
+        known: Each column's mapping in an earlier table.
 
     Raises:
         TableError: It is not a table.
     """
     with TemporaryDirectory() as folder:
-        return _Looking(data, schema, said, known or {}).run(Path(folder) if data.stat().st_size > _LARGE else None)[0]
+        return _PreviewBuilder(data, schema, said, known or {}).run(
+            Path(folder) if data.stat().st_size > _LARGE_FILE_BYTES else None
+        )[0]
 
 
 def look_and_read(data: Path, schema: Schema, said: ReadingOptions) -> tuple[TablePreview, Table | None]:
     """Return what `look` returns, and the records; None instead of these if a question must be answered first."""
-    return _Looking(data, schema, said, {}).run(None)
+    return _PreviewBuilder(data, schema, said, {}).run(None)
 
 
-class _Looking:
+class _PreviewBuilder:
     """One table, with its columns matched to those of a schema."""
 
     def __init__(self, data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, Known]) -> None:
         self._data = data
         self._schema = schema
-        self._own = {column.header: column for column in own_columns(data, said, _COUNTED)}
+        self._own = {column.header: column for column in own_columns(data, said, _COUNTED_RECORDS)}
         self._chosen = {header: name for header, name in said.columns.items() if header in self._own}
         for header, end in self._known_ends(said, known):
             self._chosen[header] = and_also(self._chosen.get(header, ""), end)
@@ -110,7 +113,7 @@ class _Looking:
         self._headers = {name: header for header, name in columns.items()}
         proposed = {name: each for name, each in known.items() if columns.get(each.header) == name}
         for column in schema.columns:
-            if explained := _explained(column, self._headers.get(column.name, "")):
+            if explained := _from_legend(column, self._headers.get(column.name, "")):
                 proposed.setdefault(column.name, explained)
         self._reading = _applicable(_with_proposals(replace(said, columns=columns), proposed, schema), schema)
 
@@ -139,10 +142,10 @@ class _Looking:
         if not needs and complete < self._schema.least:
             needs = [self._too_few(complete)]
         about = {need.column for need in needs}
-        seen = TablePreview(
+        preview = TablePreview(
             lines=[self._line(column, table, about) for column in self._schema.of_files],
             headers=[*self._own],
-            dates=[header for header, own in self._own.items() if _are_dates(own, also_numbers=True)][:_MOST_DATES],
+            dates=[header for header, own in self._own.items() if _are_dates(own, also_numbers=True)][:_MAX_DATES],
             needs=needs,
             replies=dict(in_sentences(self._reading, self._headers)),
             notes=notes,
@@ -150,7 +153,7 @@ class _Looking:
             complete=complete,
             reading=self._reading,
         )
-        return seen, table
+        return preview, table
 
     def _known_ends(self, said: ReadingOptions, known: Mapping[str, Known]) -> list[tuple[str, str]]:
         """Return the dates between which an earlier table's times were counted, as header and meaning."""
@@ -166,11 +169,11 @@ class _Looking:
         return known_ends
 
     def _settled(self, said: ReadingOptions) -> set[str]:
-        """Return the columns whose place is chosen."""
+        """Return the names of the columns that the owner has mapped or marked as absent."""
         return {*said.absent, *(column_of(meaning) for each in self._chosen.values() for meaning in meanings(each))}
 
     def _matched(self, said: ReadingOptions, known: Mapping[str, Known]) -> dict[str, Match]:
-        """Return what is proposed for the columns whose place is not chosen."""
+        """Return the proposed match for each column that is not mapped yet."""
         settled = {*self._settled(said), *self._ends}
         taken = {*self._chosen, *(header for ends in self._ends.values() for header in ends.values())}
         free = [column for header, column in self._own.items() if header not in taken]
@@ -338,7 +341,7 @@ def _with_values(line: Line, table: Table) -> Line:
     unit = f" {column.unit}" if isinstance(column, Number) and column.unit else ""
     first = [
         _written(column, int(value)) + unit if is_given else "missing"
-        for value, is_given in zip(values[:_FIRST], given[:_FIRST], strict=True)
+        for value, is_given in zip(values[:_SHOWN_RECORDS], given[:_SHOWN_RECORDS], strict=True)
     ]
     known, middle = np.asarray(values[given], np.int64), None
     if not len(known):
@@ -352,8 +355,8 @@ def _with_values(line: Line, table: Table) -> Line:
     else:
         counts = zip(column.answers, np.bincount(known, minlength=len(column.answers)).tolist(), strict=False)
         parts = [f"{answer}: {count:,}" for answer, count in counts][:: -1 if isinstance(column, YesNo) else 1]
-        if len(parts) > _MOST_LEVELS:
-            parts[_MOST_LEVELS - 1 :] = [f"{len(parts) - _MOST_LEVELS + 1} more"]
+        if len(parts) > _MAX_LEVELS:
+            parts[_MAX_LEVELS - 1 :] = [f"{len(parts) - _MAX_LEVELS + 1} more"]
     parts += [f"missing: {len(given) - len(known):,}"] * (len(known) < len(given))
     return replace(line, first=first, summary=", ".join(parts), middle=middle)
 
@@ -362,7 +365,7 @@ def _written(column: Column, value: int) -> str:
     return column.answers[value] if column.answers else str(column.written(value))
 
 
-def _explained(column: Column, header: str) -> Known | None:
+def _from_legend(column: Column, header: str) -> Known | None:
     """Return what the legend in a header says about a column's words; None if it says nothing that fits."""
     legend = {code: folded(meaning) for code, meaning in split_legend(header)[1].items()}
     if isinstance(column, Category):
@@ -374,15 +377,15 @@ def _explained(column: Column, header: str) -> Known | None:
 
 
 def _with_proposals(said: ReadingOptions, proposed: Mapping[str, Known], schema: Schema) -> ReadingOptions:
-    """Return what was said, completed by what earlier tables and legends propose."""
+    """Return the owner's reading options, completed by proposals from earlier tables and headers' legends."""
     units = ReadingOptions(units={name: each.unit for name, each in proposed.items() if each.unit})
-    unsaid = {name: each for name, each in proposed.items() if name not in said.yes and name not in said.no}
+    unanswered = {name: each for name, each in proposed.items() if name not in said.yes and name not in said.no}
     levels = {name: each.levels for name, each in proposed.items()}
     return replace(
         said,
         units={**units.for_another_table(schema).units, **said.units},
-        yes={name: each.yes for name, each in unsaid.items()} | dict(said.yes),
-        no={name: each.no for name, each in unsaid.items()} | dict(said.no),
+        yes={name: each.yes for name, each in unanswered.items()} | dict(said.yes),
+        no={name: each.no for name, each in unanswered.items()} | dict(said.no),
         levels=levels | {name: meant and {**levels.get(name, {}), **meant} for name, meant in said.levels.items()},
     )
 
@@ -407,6 +410,6 @@ def _applicable(reading: ReadingOptions, schema: Schema) -> ReadingOptions:
 
 def _are_dates(own: Own, *, also_numbers: bool = False) -> bool:
     """Return whether most cells of a column are dates; with `also_numbers`, years and numbers of days count too."""
-    words = [*islice(own.words, _LOOKED_AT)]
+    words = [*islice(own.words, _SAMPLED_WORDS)]
     dates = [word for word in words if is_date(word) or (also_numbers and _DATE_AS_NUMBER.fullmatch(word))]
-    return len(dates) > _MOST * len(words)
+    return len(dates) > _DATE_SHARE * len(words)

@@ -1,4 +1,4 @@
-"""What one organisation brings to a cross-industry task, drafted from its table for its people to correct."""
+"""Draft one organisation's part of a linked analysis from its table, for a person to correct."""
 
 from __future__ import annotations
 
@@ -12,26 +12,26 @@ from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.schemafile import UNANSWERED
 from fabric_fl.data.words import heading
 
-_PEOPLE = {
+_IDENTIFIER_HEADERS = {
     "insured": r"(sv|social security|insurance|versicherten?|sozialversicherungs?|nhs|ssn|insured)"
     r"( ?(number|no|nr|nummer|id))?|svnr|ssn",
     "family": r"(family|last|sur)( ?name)?|nach ?name|familien ?name|nom|apellidos?",
     "first": r"(first|given)( ?names?)?|vor ?name|prénom|nombre",
     "born": r"(date of )?birth( ?(date|day))?|born|dob|geburts ?(datum|tag)|geboren( am)?",
 }
-"""How headers are called that tell who somebody is, by the words that docs/crossing.md uses for them."""
-_ROOM = 1.2  # times as many records may come until the task begins
+"""Patterns for the headers of identifiers, by the names that docs/crossing.md uses for them."""
+_GROWTH_FACTOR = 1.2  # The table may grow by this factor until the task begins.
 
 
 @dataclass(frozen=True)
 class PartDraft:
-    """A part that people still have to read.
+    """A drafted part file of a linked analysis, which a person must still review.
 
     Attributes:
         owner: The registered name of the organisation that holds it.
-        records: So many at most.
-        people: Headers that tell who somebody is, by word.
-        schema: The columns.
+        records: The maximum number of records that the organisation contributes.
+        people: The header of each identifier's column, by identifier name.
+        schema: The draft of the other columns.
     """
 
     owner: str
@@ -42,7 +42,7 @@ class PartDraft:
 
     @property
     def questions(self) -> list[str]:
-        """Return what only people know."""
+        """Return descriptions of the values that a person must still fill in."""
         asked = ["the organisation that holds it"] if self.owner == UNANSWERED else []
         asked += ["which header identifies a person"] if UNANSWERED in self.people.values() else []
         return asked + [f"what is plausible for {name}" for name in self.schema.questions]
@@ -60,13 +60,13 @@ class PartDraft:
 
 
 def draft_part(data: Any, target: str | None, owner: str | None, options: ReadingOptions | None = None) -> PartDraft:
-    """Draft what an organisation brings.
+    """Draft an organisation's part of a linked analysis from its table.
 
     Args:
-        data: Its table.
-        target: The header of what is to be predicted, where this organisation has it.
-        owner: Its registered name; None where nobody knows it yet.
-        options: What the table leaves open.
+        data: The organisation's table.
+        target: The header of the column to predict, if this organisation has it.
+        owner: The organisation's registered name; None if it is not known yet.
+        options: Reading options that resolve ambiguities in the table.
 
     Raises:
         TableError: It is not a table, or has no such column.
@@ -74,17 +74,17 @@ def draft_part(data: Any, target: str | None, owner: str | None, options: Readin
     schema = draft_schema(data, target, options)
     people = {
         word: header
-        for word, pattern in _PEOPLE.items()
+        for word, pattern in _IDENTIFIER_HEADERS.items()
         for header in headers_of(data, options)
         if re.fullmatch(pattern, heading(header))
     }
-    telling = {heading(header): header for header in people.values() if header != schema.target}
+    identifiers = {heading(header): header for header in people.values() if header != schema.target}
     schema = replace(
         schema,
-        columns=[column for column in schema.columns if heading(column["name"]) not in telling],
-        left_out={**schema.left_out, **dict.fromkeys(telling.values(), "it identifies a person")},
+        columns=[column for column in schema.columns if heading(column["name"]) not in identifiers],
+        left_out={**schema.left_out, **dict.fromkeys(identifiers.values(), "it identifies a person")},
     )
-    records = round(count_records(data, options) * _ROOM)
+    records = round(count_records(data, options) * _GROWTH_FACTOR)
     columns = [_with_cuts(column, schema) for column in schema.columns]
     return PartDraft(
         owner or UNANSWERED, int(float(f"{records:.1e}")) or 1, people or {"insured": UNANSWERED}, schema, columns
@@ -92,7 +92,7 @@ def draft_part(data: Any, target: str | None, owner: str | None, options: Readin
 
 
 def _with_cuts(column: Mapping[str, Any], schema: SchemaDraft) -> dict[str, Any]:
-    """Return a column with the levels that a number is cut into; what is predicted stays a number."""
+    """Return a numeric column with cut points at its quartiles. The target gets a `usual` range instead."""
     fields = dict(column)
     if fields["kind"] != "number":
         return fields

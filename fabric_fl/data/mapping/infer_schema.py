@@ -1,7 +1,7 @@
-"""A schema drafted from one organisation's file, for its people to correct.
+"""Schema inference: draft a schema from one organisation's file, for a person to correct.
 
-No value of the file goes into the draft but the words of categories that enough records share. Ranges are common
-knowledge; where nobody knows one, the draft asks.
+The only values of the file in the drafted schema are category levels that enough records share. Plausible ranges come
+from common knowledge; if none is known, the draft has a placeholder.
 """
 
 from __future__ import annotations
@@ -78,12 +78,12 @@ from fabric_fl.data.words import (
 from fl_device.totals import begins_totals
 
 _LIMITS = "<>≤≥"
-_MOST_ROWS = 50_000
-_CODES = 6  # whole numbers of so few kinds are codes for something, unless the column is a known number
-_LEVELS = 40
-_LONG = 10**13  # whole numbers with so many digits identify something, and measure nothing
-_WRITTEN = 4  # decimals that people write; more of them come out of a calculation
-_ODD = 0.02  # of the cells may be something else: totals, a remark, a row of units
+_MAX_ROWS = 50_000
+_MAX_CODES = 6  # Integers with at most this many distinct values are category codes, unless the measure is known.
+_MAX_LEVELS = 40
+_MIN_IDENTIFIER = 10**13  # Integers from this size on are identifiers, not measurements.
+_MAX_TYPED_DECIMALS = 4  # People write at most this many decimals; more come from a calculation.
+_STRAY_SHARE = 0.02  # This share of a column's cells may be something else: totals, a remark, a row of units.
 _NUMBERED = re.compile(
     r"(patient|case|subject|record|fall|rownames|row|unnamed|index)( ?(no|nr|number|nummer|id|[0-9]+))?"
 )
@@ -92,7 +92,7 @@ DATES = "dates; the time between two of them can be a column: see since and unti
 PERSONAL = "it may identify a person"
 COUNTS = "it counts the records that each row stands for"
 YES_NO, NUMBER, CATEGORY, DATE = KINDS = ("yes-no", "number", "category", "date")
-"""What a column can be."""
+"""The kinds that a user can choose for a column."""
 
 Numbers = Counter[Decimal]
 Q = TypeVar("Q", int, Decimal)
@@ -100,19 +100,19 @@ Q = TypeVar("Q", int, Decimal)
 
 @dataclass(frozen=True)
 class SchemaDraft:
-    """A schema that people still have to read.
+    """A drafted schema, which a person must still review.
 
     Attributes:
         columns: Fields of each column, as the schema's file has them.
         target: The column to be predicted.
-        missing: Words of the file that stand for no value.
-        left_out: Headers that the schema does not name, and why.
-        notes: What the owner of the file should know.
-        group: The header of the column that tells patients or machines apart, where some have several records.
-        quarters: Where the values of each number fall into quarters, with two digits.
-        around: A range around each number's values, rounded outwards to 1, 2 or 5 and zeros.
-        codes: Of a column that somebody has called one of yes and no, its two words, where nobody knows which is yes.
-        with_unit: The numbers whose unit the file names.
+        missing: Words in the file that mean a missing value.
+        left_out: The reason why a column is not in the schema, by header.
+        notes: Messages for the file's owner.
+        group: The header of the patient or machine ID column, if some IDs have several records.
+        quarters: The quartiles of each numeric column, rounded to two significant digits.
+        around: A range around each numeric column's values, rounded outwards to 1, 2 or 5 times a power of ten.
+        codes: For a column that the user declared yes-no, its two words and their counts, if yes is not known yet.
+        with_unit: Names of the columns whose unit the file gives.
         headers: By column, its header in the file.
     """
 
@@ -130,7 +130,7 @@ class SchemaDraft:
 
     @property
     def questions(self) -> list[str]:
-        """Return the names of the columns whose range nobody knows."""
+        """Return the names of the columns whose plausible range a person must still fill in."""
         return [column["name"] for column in self.columns if UNANSWERED in column.values()]
 
     def to_yaml(self) -> str:
@@ -158,29 +158,31 @@ def draft_schema(
 
     Args:
         data: The table.
-        target: The header of the column that is to be predicted; None where another organisation has it.
-        options: What the file leaves open.
-        kinds: By header, which of `KINDS` a column is that would be taken for another one.
+        target: The header of the column to predict; None if another organisation has it.
+        options: Reading options that resolve ambiguities in the file.
+        kinds: By header, one of `KINDS` that overrides the column's inferred kind.
 
     Raises:
         TableError: It is not a table, has no such column, or none that could be predicted.
     """
     options = options or ReadingOptions()
-    sheet = _read(data, options, target=target)
+    sheet = _profile_table(data, options, target=target)
     mark = options.decimal or _decimal_mark(sheet.cells) or (COMMA if sheet.layout.has_commas else POINT)
-    chosen = None if target is None else sheet.names[_find(sheet, target)]
-    said = {sheet.names[_find(sheet, name)]: options.said(name) for name in (*options.yes, *options.no)}
-    chosen_kinds = {sheet.names[_find(sheet, name)]: kind for name, kind in (kinds or {}).items()}
+    chosen = None if target is None else sheet.names[_column_index(sheet, target)]
+    word_meanings = {
+        sheet.names[_column_index(sheet, name)]: options.said(name) for name in (*options.yes, *options.no)
+    }
+    chosen_kinds = {sheet.names[_column_index(sheet, name)]: kind for name, kind in (kinds or {}).items()}
     drafts: dict[str, dict[str, Any]] = {}
     left_out: dict[str, str] = {}
     repeated: dict[str, str] = {}
-    nothing, claimed, notes = set[str](), set[str](), list(sheet.notes)
-    # first the target, which keeps its name where another column has it too
+    missing_words, claimed, notes = set[str](), set[str](), list(sheet.notes)
+    # The target comes first, so that it keeps its name if another column has the same one.
     for name, column in sorted(zip(sheet.names, sheet.cells, strict=True), key=lambda pair: pair[0] != chosen):
         unused = None if name == chosen or name in chosen_kinds else sheet.unused.get(name)
         drafted = unused or column.drafted(
             mark,
-            said.get(name, {}),
+            word_meanings.get(name, {}),
             is_told=options.decimal is not None,
             is_target=name == chosen,
             kind=chosen_kinds.get(name, ""),
@@ -196,7 +198,7 @@ def draft_schema(
             continue
         claimed |= headers
         drafts[name] = drafted
-        nothing |= column.nothing
+        missing_words |= column.nothing
         notes += column.notes
     if chosen is not None and chosen in left_out:
         raise TableError(
@@ -249,40 +251,40 @@ def draft_schema(
     ]
     sources = {fields["name"]: header for header, fields in drafts.items()}
     return SchemaDraft(
-        columns, schema.target, sorted(nothing), left_out, notes, group, quarters, around, codes, named, sources
+        columns, schema.target, sorted(missing_words), left_out, notes, group, quarters, around, codes, named, sources
     )
 
 
 def _column(fields: Mapping[str, Any]) -> Column:
-    """Return a drafted column as far as its headers go."""
+    """Return a stand-in for a drafted column, with only the fields that determine its headers."""
     if fields["kind"] != "number":
         return YesNo(fields["name"])
     return Number(fields["name"], unit=fields.get("unit"), units=dict.fromkeys(fields.get("units", ()), "1"))
 
 
 def headers_of(data: Any, options: ReadingOptions | None = None) -> list[str]:
-    """Return what stands above the columns of a table.
+    """Return the headers of a table's columns, made unique.
 
     Raises:
         TableError: It is not a table.
     """
-    return _read(data, options or ReadingOptions(), most=0).names
+    return _profile_table(data, options or ReadingOptions(), most=0).names
 
 
-class _Cells:
-    """One column of the file.
+class _ColumnProfile:
+    """The value counts of one column of the file, from which its definition is drafted.
 
     Attributes:
-        header: What stands above it.
-        nothing: Its words for no value.
-        notes: What its owner should know.
-        quarters: As in `SchemaDraft`; none where it is no number, or the file has another unit than the schema.
-        around: Likewise.
+        header: The column's header, with the unit of its cells if they have one.
+        nothing: The words for a missing value that occur in the column.
+        notes: Messages for the file's owner.
+        quarters: As in `SchemaDraft`; empty if the column is not numeric, or has another unit than the schema.
+        around: As in `SchemaDraft`; None if the column is not numeric.
         codes: As in `SchemaDraft`.
     """
 
     def __init__(self, header: str, counts: Counter[object], missing: Sequence[str] = ()) -> None:
-        """Look at a column's cells, each with the number of records that have it."""
+        """Profile a column from its distinct cells, each with the number of records that have it."""
         no_value = NOTHING | {without_zeros(folded(word)) for word in missing}
         self.nothing = set[str]()
         self.notes: list[str] = []
@@ -290,7 +292,7 @@ class _Cells:
         self.around: tuple[str, str] | None = None
         self.codes: tuple[tuple[str, int], ...] = ()
         self._counts: Counter[str] = Counter()
-        self._spelled: dict[str, object] = {}  # for each word, as most cells have it
+        self._spelled: dict[str, object] = {}  # The most frequent spelling of each word.
         counts = _with_currency_behind(_with_hours(counts))
         words = {cell: without_zeros(word_of(cell)) for cell in counts}
         if sum(counts[cell] for cell, word in words.items() if word[-1:].isdigit()) * 4 > counts.total():
@@ -325,7 +327,7 @@ class _Cells:
         numbers: dict[str, Numbers] = {mark: Counter() for mark in MARKS}
         proofs, is_open = Counter[str](), False
         for word, count in self._counts.items():
-            is_text = isinstance(self._spelled[word], str)  # what a workbook has as a number is one already
+            is_text = isinstance(self._spelled[word], str)  # A workbook's numeric cell has no decimal mark to guess.
             values = {mark: number_in(word.lstrip(_LIMITS), mark if is_text else POINT) for mark in MARKS}
             given = {mark: value for mark, value in values.items() if value is not None}
             for mark, value in given.items():
@@ -337,12 +339,12 @@ class _Cells:
 
     @property
     def proofs(self) -> Counter[str]:
-        """How many cells are numbers with one decimal mark alone."""
+        """For each decimal mark, the number of cells that are valid numbers only with that mark."""
         return self._read[1]
 
     @property
     def is_repeated(self) -> bool:
-        """Whether some words stand in several records."""
+        """Whether enough words are repeated for the column to group records."""
         return are_repeated(self._counts)
 
     def drafted(
@@ -351,10 +353,10 @@ class _Cells:
         """Return the column's fields, or why it is left out.
 
         Args:
-            mark: What stands before decimals in this file, as far as one can see.
-            said: What its owner has said that words mean, 1 for yes and 0 for no.
-            is_told: Whether its owner has said so.
-            is_target: Whether it is to be predicted.
+            mark: The file's most likely decimal mark.
+            said: The meanings that the owner gave to words: 1 for yes and 0 for no.
+            is_told: Whether the owner specified the decimal mark.
+            is_target: Whether this is the column to predict.
             kind: The kind that the user has chosen; "" if there is none.
         """
         if not self._given:
@@ -379,19 +381,19 @@ class _Cells:
         numbers = self._numbers(mark, is_told=is_told)
         known = plausible(self.header)
         if numbers is None or (
-            known is None and len(self._counts) <= _CODES and all(number == int(number) for number in numbers)
+            known is None and len(self._counts) <= _MAX_CODES and all(number == int(number) for number in numbers)
         ):
             return self._category(fields, is_target)
-        if known is None and len(self._counts) == self._given > LEAST and _follow_each_other(numbers):
+        if known is None and len(self._counts) == self._given > LEAST and _are_consecutive(numbers):
             return "it numbers the records"
-        if not is_target and min(numbers) >= _LONG and all(number == int(number) for number in numbers):
+        if not is_target and min(numbers) >= _MIN_IDENTIFIER and all(number == int(number) for number in numbers):
             return PERSONAL
         return fields | {"kind": "number"} | self._range(numbers, known) | self._flag(is_target)
 
     def _chosen(
         self, kind: str, mark: str, said: Mapping[str, int], *, is_told: bool, is_target: bool
     ) -> dict[str, Any] | str:
-        """Return the fields of a column of a kind that somebody has chosen, or why it cannot be one."""
+        """Return the column's fields for the kind that the user chose, or why it cannot be of that kind."""
         fields: dict[str, Any] = {"name": self._name}
         if kind == DATE:
             return DATES if any(map(self._is_date, self._spelled.items())) else "none of its cells is a date"
@@ -407,7 +409,7 @@ class _Cells:
         return fields | {"kind": kind} | self._range(numbers, plausible(self.header)) | self._flag(is_target)
 
     def _meanings(self, said: Mapping[str, int]) -> dict[str, list[str]]:
-        """Return the words that mean yes and no here and not everywhere.
+        """Return `means_yes` and `means_no`: the column's words for yes and no, other than the common ones.
 
         Raises:
             TableError: The file's owner has left open what one of them means.
@@ -431,7 +433,7 @@ class _Cells:
 
     def _are_dates(self) -> bool:
         some = [*islice(self._spelled.items(), 200)]
-        return sum(map(self._is_date, some)) > len(some) * (1 - _ODD)
+        return sum(map(self._is_date, some)) > len(some) * (1 - _STRAY_SHARE)
 
     @staticmethod
     def _is_date(spelled: tuple[str, object]) -> bool:
@@ -440,12 +442,12 @@ class _Cells:
         return isinstance(cell, date | time) or is_date(word)
 
     def _numbers(self, mark: str, *, is_told: bool) -> Numbers | None:
-        """Return the numbers, with the decimal mark that most cells have; None where this is not a column of them."""
+        """Return the numbers, read with the decimal mark that fits most cells; None if the column is not numeric."""
         numbers, proofs, is_open = self._read
         taken = max(MARKS, key=lambda each: (numbers[each].total(), each == mark))
         best = numbers[taken]
         odd = self._given - best.total()
-        if odd > max(2, _ODD * self._given) or best.total() <= 2:
+        if odd > max(2, _STRAY_SHARE * self._given) or best.total() <= 2:
             return None
         if limits := sum(count for word, count in self._counts.items() if word[0] in _LIMITS):
             self.notes.append(
@@ -462,7 +464,7 @@ class _Cells:
     def _category(self, fields: dict[str, Any], is_target: bool) -> dict[str, Any] | str:
         common = {word: count for word, count in self._counts.items() if count >= LEAST}
         rare = len(self._counts) - len(common)
-        if not common or len(common) > _LEVELS or sum(common.values()) * 2 < self._given:
+        if not common or len(common) > _MAX_LEVELS or sum(common.values()) * 2 < self._given:
             return "free text, or too many different words"
         if len(common) == 1 and not rare:
             return "it is the same in nearly all records"
@@ -482,8 +484,8 @@ class _Cells:
 
     def _range(self, numbers: Numbers, known: Plausible | None) -> dict[str, Any]:
         decimals = _decimals(numbers)
-        self.quarters = _quarters(numbers)
-        self.around = _around(numbers)
+        self.quarters = _quartiles(numbers)
+        self.around = _outer_range(numbers)
         unknown = {"low": UNANSWERED, "high": UNANSWERED, "decimals": decimals}
         of_header = ({"unit": self._unit} if self._unit else {}) | unknown
         if known is None:
@@ -494,31 +496,34 @@ class _Cells:
         fitting = [unit for unit in ([named] if named else [known.unit, *known.units]) if _fits(numbers, known, unit)]
         if not fitting:
             return unknown
-        unit, spread = fitting[0], {"low": _plain(known.low), "high": _plain(known.high), "decimals": decimals}
+        unit, spread = (
+            fitting[0],
+            {"low": _yaml_number(known.low), "high": _yaml_number(known.high), "decimals": decimals},
+        )
         about: dict[str, Any] = {"unit": known.unit} if known.unit else {}
         if known.units:
             about["units"] = {
-                other: {"factor": _plain(factor), "zero": _plain(known.zeros[other])}
+                other: {"factor": _yaml_number(factor), "zero": _yaml_number(known.zeros[other])}
                 if other in known.zeros
-                else _plain(factor)
+                else _yaml_number(factor)
                 for other, factor in known.units.items()
             }
         if unit != known.unit:
             self.quarters = []
             spread["decimals"] = max(decimals, 1)
         if named is None and (unit != known.unit or len(fitting) > 1):
-            self.notes.append(_which_unit(self._name, known.unit, fitting))
+            self.notes.append(_unit_note(self._name, known.unit, fitting))
         return about | spread
 
 
-def _quarters(numbers: Numbers) -> list[str]:
-    """Return where the numbers fall into quarters, with two digits, so that no value of the file is told."""
+def _quartiles(numbers: Numbers) -> list[str]:
+    """Return the quartiles, rounded to two significant digits so that they reveal no exact value of the file."""
     rounded = {Decimal(f"{_quantile(numbers, share):.1e}") for share in (0.25, 0.5, 0.75)}
     return [f"{value:f}" for value in sorted(rounded)]
 
 
-def _around(numbers: Numbers) -> tuple[str, str]:
-    """Return a range that holds the numbers with room to spare; a few that are far off are mistakes, and not in it."""
+def _outer_range(numbers: Numbers) -> tuple[str, str]:
+    """Return a range that holds the numbers with a margin. A few extreme outliers are taken for mistakes."""
 
     def outwards(share: float, end: Decimal) -> str:
         usual = _quantile(numbers, share)
@@ -530,7 +535,7 @@ def _around(numbers: Numbers) -> tuple[str, str]:
     return (f"-{outwards(0.005, low)}" if low < 0 else "0", outwards(0.995, high) if high > 0 else "0")
 
 
-def _which_unit(name: str, unit: str | None, fitting: Sequence[str | None]) -> str:
+def _unit_note(name: str, unit: str | None, fitting: Sequence[str | None]) -> str:
     others = " or ".join(str(other) for other in fitting if other != unit)
     option = shlex.quote(f"{name}={next(other for other in fitting if other != unit)}")
     if unit in fitting:
@@ -544,33 +549,35 @@ def count_records(data: Any, options: ReadingOptions | None = None) -> int:
     Raises:
         TableError: It is not a table.
     """
-    return _read(data, options or ReadingOptions(), most=sys.maxsize >> 1).records
+    return _profile_table(data, options or ReadingOptions(), most=sys.maxsize >> 1).records
 
 
 @dataclass(frozen=True)
-class _Found:
-    """A table as it stands in its file.
+class _TableProfile:
+    """The profile of a table as its file has it, before any schema.
 
     Attributes:
-        layout: How it is laid out.
+        layout: The chosen layout.
         header: The row with the columns' names.
-        names: Of the columns, each of them once.
-        cells: Below each name.
-        records: How many records were read.
-        notes: What the table's owner should know of its sheets and rows.
-        unused: By name, why a column is no feature whatever its cells are.
+        names: The columns' names, made unique.
+        cells: The profile of each column.
+        records: The number of records that were read.
+        notes: Messages for the table's owner about its sheets and rows.
+        unused: By name, the reason why a column cannot be a feature, whatever its cells are.
     """
 
     layout: Layout
     header: Row
     names: list[str]
-    cells: list[_Cells]
+    cells: list[_ColumnProfile]
     records: int
     notes: list[str]
     unused: dict[str, str]
 
 
-def _read(data: Any, options: ReadingOptions, most: int = _MOST_ROWS, target: str | None = None) -> _Found:
+def _profile_table(
+    data: Any, options: ReadingOptions, most: int = _MAX_ROWS, target: str | None = None
+) -> _TableProfile:
     layouts = layouts_of(data, options)
     layout, number = headed_layout(layouts)
     header = layout.head[number]
@@ -601,12 +608,12 @@ def _read(data: Any, options: ReadingOptions, most: int = _MOST_ROWS, target: st
             counts[cell] += weight * times
         name = " ".join(str(header[place]).split())
         unit = f" ({units[place]})" if is_common_unit(units.get(place, "")) and split_header(name)[1] is None else ""
-        cells.append(_Cells(name + unit, +counts, options.missing))
+        cells.append(_ColumnProfile(name + unit, +counts, options.missing))
     if COUNTS in unused.values() and ROWS not in options.answers:
         question = counts_question(names[counted or 0])
         notes.append(f"{question.text} The draft assumes that it does. {question.remedy}")
     why = {names[place]: unused[place] for place in places if place in unused}
-    return _Found(layout, header, [names[place] for place in places], cells, len(rows), notes, why)
+    return _TableProfile(layout, header, [names[place] for place in places], cells, len(rows), notes, why)
 
 
 def _records(rows: Iterable[Row], header: Row) -> list[list[object]]:
@@ -614,7 +621,7 @@ def _records(rows: Iterable[Row], header: Row) -> list[list[object]]:
     width = len(header)
     even = [[*row[:width], *[""] * (width - len(row))] for row in rows if not _is_no_record(row, header)]
     labels = [_label_of_totals(row) for row in even]
-    # Without a schema, no value is known to be implausible: a row whose label no other row has may be such a one.
+    # Without a schema, no value is known to be implausible. Instead, a row with a unique label may be a total.
     single = {label for label, count in Counter(labels).items() if label and count == 1}
     sparse = {
         index: [heading(word_of(cell)) for cell in row]
@@ -662,7 +669,7 @@ def _label_of_totals(row: Row) -> str:
 
 
 def _unit_in_cells(words: Counter[str]) -> str:
-    """Return the unit that stands behind most numbers of a column; "" where none does, or several do."""
+    """Return the unit that follows most numbers of a column; "" if there is none, or there are several."""
     units = Counter[str]()
     for word, count in words.items():
         units[unit_behind(word)] += count
@@ -671,8 +678,8 @@ def _unit_in_cells(words: Counter[str]) -> str:
     return unit if is_common_unit(unit) and not others and count * 2 > words.total() else ""
 
 
-def _find(found: _Found, target: str) -> int:
-    """Return which column is to be predicted."""
+def _column_index(found: _TableProfile, target: str) -> int:
+    """Return the index of the column with the header `target`."""
     for index, (name, column) in enumerate(zip(found.names, found.cells, strict=True)):
         if heading(target) in map(heading, (name, column.header, without_unit(column.header))):
             return index
@@ -683,13 +690,13 @@ def _find(found: _Found, target: str) -> int:
     )
 
 
-def _decimal_mark(columns: Sequence[_Cells]) -> str | None:
-    """Return the mark that stands before decimals in this file; None where no cell says it."""
+def _decimal_mark(columns: Sequence[_ColumnProfile]) -> str | None:
+    """Return the file's decimal mark; None if no cell shows which it is."""
     proofs = sum((column.proofs for column in columns), Counter[str]())
     return proofs.most_common(1)[0][0] if proofs else None
 
 
-def _follow_each_other(numbers: Numbers) -> bool:
+def _are_consecutive(numbers: Numbers) -> bool:
     return all(later - earlier == 1 for earlier, later in pairwise(sorted(numbers)))
 
 
@@ -699,14 +706,14 @@ def _decimals(numbers: Numbers) -> int:
     for number, count in numbers.items():
         lengths[max(0, -int(number.normalize().as_tuple().exponent))] += count
     most = _quantile(lengths, 0.99)
-    if most <= _WRITTEN:
+    if most <= _MAX_TYPED_DECIMALS:
         return most
     spread = _quantile(numbers, 0.75) - _quantile(numbers, 0.25)
     return next((decimals for decimals in range(1, 9) if spread.scaleb(decimals) >= 1000), 9)
 
 
 def _quantile(values: Counter[Q], share: float) -> Q:
-    """Return the value below which so many of them lie."""
+    """Return a quantile of counted values."""
     left = share * values.total()
     for value in sorted(values):
         left -= values[value]
@@ -722,7 +729,7 @@ def _fits(numbers: Numbers, known: Plausible, unit: str | None) -> bool:
     return sum(count for number, count in numbers.items() if low <= number <= high) >= 0.95 * numbers.total()
 
 
-def _plain(text: str) -> Any:
+def _yaml_number(text: str) -> Any:
     """Return a number as YAML writes it without quotes; a ratio stays text."""
     return text if "/" in text else float(text) if "." in text else int(text)
 

@@ -1,7 +1,7 @@
-"""Which column of somebody's table is meant by each column of a schema: by names and values together.
+"""Fuzzy matching of a table's columns to those of a schema, by header and values together.
 
-People keep their own headers. `HeaderFinder` knows those that a schema names; others are guessed here, for a person to
-look at. A guess counts as one that fits only where both name and values say so, and no other name comes near.
+Organisations keep their own headers. `HeaderFinder` recognises those that a schema lists; others are guessed here, for
+a person to review. A guess is confident only if both header and values agree, and no other header comes close.
 """
 
 from __future__ import annotations
@@ -27,16 +27,16 @@ from fabric_fl.data.reader import layouts_of
 from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
 from fabric_fl.data.words import NOTHING, heading, word_of
 
-_ROWS = 500  # that are looked at
-_NAMED = 0.55  # below which nothing is proposed: values alone are wrong seven times of eight
-_FITS, _PLAUSIBLE, _LEAD = 0.9, 0.5, 0.15
-"""How well names and values agree in a guess that nobody has to look at, and how much worse all other names do."""
-_GUESSED = 0.6
-"""How well names agree that share a word which stands above no other column, such as cd4."""
-_ALL = 0.95  # of the cells: some are mistakes
-_SHORT = 3  # letters of a word that say nothing inside another word
+_SAMPLED_ROWS = 500
+_MIN_NAME_SCORE = 0.55  # Below this, no match is proposed: matches by values only are wrong seven times out of eight.
+_SURE_NAME_SCORE, _SURE_VALUE_SCORE, _SURE_LEAD = 0.9, 0.5, 0.15
+"""A confident match needs this name score, this value score, and this lead over every other name score."""
+_UNIQUE_WORD_SCORE = 0.6
+"""The name score of two columns that share a word which no other column has, such as cd4."""
+_NEARLY_ALL = 0.95  # This share of the cells counts as all, because some cells are mistakes.
+_SHORT = 3  # Words of at most this length are not matched inside other words.
 
-_SAME = """
+_SYNONYMS = """
 sex gender geschlecht sexe sexo sesso geslacht
 smoker smoke smoking smokes raucher rauchen tobacco fumeur fumador
 death dead died deceased mortality verstorben tod décès muerte
@@ -48,18 +48,18 @@ treatment treat trt rx arm therapy behandlung traitement
 diabetes diabetic zuckerkrankheit
 hypertension bluthochdruck hypertonie
 """
-"""Words that mean the same above a column, a line each, beside those that `plausible` knows."""
+"""Synonyms in headers, one group per line, in addition to those that `plausible` knows."""
 
 
 @dataclass(frozen=True)
 class Match:
-    """The own column that is proposed for one of the schema's.
+    """The table's column that is proposed for one column of the schema.
 
     Attributes:
-        header: What stands above it; None where no column comes near.
-        fits: Whether name and values leave no doubt. Somebody should look at any other.
-        name: How well the names agree, from 0 to 1.
-        values: The same for the values.
+        header: The proposed column's header; None if no column is similar enough.
+        fits: Whether the match is confident. A person should review any other.
+        name: The similarity of the names, from 0 to 1.
+        values: How well the values fit the schema's column, from 0 to 1.
     """
 
     header: str | None = None
@@ -70,11 +70,11 @@ class Match:
 
 @dataclass(frozen=True)
 class Own:
-    """One column of somebody's table.
+    """A sample of one column of the organisation's own table.
 
     Attributes:
-        header: What stands above it, the same for no other one.
-        cells: The first ones.
+        header: The column's header, made unique within the table.
+        cells: The column's cells in the first rows.
     """
 
     header: str
@@ -82,7 +82,7 @@ class Own:
 
     @cached_property
     def words(self) -> Counter[str]:
-        """Return the words of its cells, without those that stand for no value."""
+        """Return the count of each word in the cells, without the words for a missing value."""
         return Counter(word for cell in self.cells if (word := word_of(cell)) and word not in NOTHING)
 
     @cached_property
@@ -91,7 +91,7 @@ class Own:
         return [cell for cell in self.cells if word_of(cell) in self.words]
 
 
-def own_columns(data: Any, options: ReadingOptions | None = None, rows: int = _ROWS) -> list[Own]:
+def own_columns(data: Any, options: ReadingOptions | None = None, rows: int = _SAMPLED_ROWS) -> list[Own]:
     """Return the columns of a table, with the cells of its first rows.
 
     Raises:
@@ -106,12 +106,12 @@ def own_columns(data: Any, options: ReadingOptions | None = None, rows: int = _R
 
 
 def matches(own: Sequence[Own], columns: Sequence[Column], known: Mapping[str, str] | None = None) -> dict[str, Match]:
-    """Return what is proposed for each column of a schema.
+    """Return the proposed match for each column of a schema, by its name.
 
     Args:
         own: The table's columns.
-        columns: The schema's.
-        known: By name in a schema, the header that stood for it in an earlier table. It holds where this one has it.
+        columns: The schema's columns.
+        known: By column name, its header in an earlier table. That header is matched if this table has it too.
     """
     headers = {column.header for column in own}
     matched = {
@@ -127,22 +127,24 @@ def matches(own: Sequence[Own], columns: Sequence[Column], known: Mapping[str, s
         if column.name not in matched
         for each in free
     }
-    for name, header in _telling(columns, free) & scores.keys():
+    for name, header in _pairs_with_unique_word(columns, free) & scores.keys():
         names, values = scores[name, header]
-        if values >= _PLAUSIBLE:
-            scores[name, header] = max(names, _GUESSED), values
+        if values >= _SURE_VALUE_SCORE:
+            scores[name, header] = max(names, _UNIQUE_WORD_SCORE), values
     for name, header in sorted(scores, key=lambda pair: (-_total(scores[pair]), pair)):
         names, values = scores[name, header]
-        if name in matched or header in taken or names < _NAMED:
+        if name in matched or header in taken or names < _MIN_NAME_SCORE:
             continue
         rivals = (score[0] for pair, score in scores.items() if (pair[0] == name) != (pair[1] == header))
-        fits = names >= _FITS and values >= _PLAUSIBLE and names - max(rivals, default=0.0) >= _LEAD
+        fits = (
+            names >= _SURE_NAME_SCORE and values >= _SURE_VALUE_SCORE and names - max(rivals, default=0.0) >= _SURE_LEAD
+        )
         matched[name] = Match(header, fits, names, values)
         taken.add(header)
     return {column.name: matched.get(column.name, Match()) for column in columns}
 
 
-def _telling(columns: Sequence[Column], own: Sequence[Own]) -> set[tuple[str, str]]:
+def _pairs_with_unique_word(columns: Sequence[Column], own: Sequence[Own]) -> set[tuple[str, str]]:
     """Return the names and headers that share a word which no other column has."""
     named = _by_word((column.name, _words(column.name)) for column in columns)
     headed = _by_word((each.header, _words(each.header)) for each in own)
@@ -151,12 +153,12 @@ def _telling(columns: Sequence[Column], own: Sequence[Own]) -> set[tuple[str, st
 
 
 def _by_word(columns: Iterable[tuple[str, Sequence[str]]]) -> dict[str, set[str]]:
-    """Return the columns that have each word; those that mean the same are one, and short ones say nothing."""
+    """Return the columns that have each word. Synonyms count as one word, and short words are ignored."""
     named: dict[str, set[str]] = {}
     for column, words in columns:
         for word in words:
             if len(word) > _SHORT or not word.isalpha():
-                named.setdefault(_groups().get(word, word), set()).add(column)
+                named.setdefault(_canonical_synonyms().get(word, word), set()).add(column)
     return named
 
 
@@ -165,29 +167,31 @@ def _total(score: tuple[float, float]) -> float:
 
 
 def _score(column: Column, own: Own) -> tuple[float, float]:
-    """Return how well names and values agree; nothing where the values cannot be those of the column."""
-    return max(_alike(name, own.header) for name in (column.name, *column.aliases)), _values(column, own)
+    """Return the name score and the value score of a possible match, each from 0 to 1."""
+    return max(_header_similarity(name, own.header) for name in (column.name, *column.aliases)), _value_score(
+        column, own
+    )
 
 
-def _values(column: Column, own: Own) -> float:
+def _value_score(column: Column, own: Own) -> float:
     """Return how well a table's cells agree with what the schema says of a column, from 0 to 1."""
     words, total = own.words, own.words.total()
     if not total:
         return 0.0
     if isinstance(column, Number):
         unit, _ = unit_in(own.header, conversions(column))
-        return max(_number_values(column, own.given, unit, mark) for mark in MARKS)
+        return max(_number_score(column, own.given, unit, mark) for mark in MARKS)
     if isinstance(column, Group):
         return 0.5
     assert isinstance(column, YesNo | Category)
     known = words_of(column)
     named = sum(count for word, count in words.items() if word in known) / total
     if isinstance(column, YesNo):
-        return 1.0 if named > _ALL else 0.5 if len(words) == 2 else 0.0
+        return 1.0 if named > _NEARLY_ALL else 0.5 if len(words) == 2 else 0.0
     return named or (0.3 if abs(len(words) - len(column.levels)) <= 1 else 0.0)
 
 
-def _number_values(column: Number, cells: Sequence[object], unit: str | None, mark: str) -> float:
+def _number_score(column: Number, cells: Sequence[object], unit: str | None, mark: str) -> float:
     reader = NumberCells(column, frozenset(), unit)
     block = reader.read(cells, mark, reader.glance(cells))
     bad = np.zeros(len(cells), np.bool_)
@@ -203,12 +207,12 @@ def _number_values(column: Number, cells: Sequence[object], unit: str | None, ma
     values = block.values[~bad].astype(np.float64)
     own_low, own_high = np.quantile(values, (1 / 6, 5 / 6))
     width = max(high - low, own_high - own_low) or 1.0
-    together = max(0.0, min(high, own_high) - max(low, own_low)) / width
-    return float(inside * (0.4 + 0.6 * min(1.0, together * 1.6)))
+    overlap = max(0.0, min(high, own_high) - max(low, own_low)) / width
+    return float(inside * (0.4 + 0.6 * min(1.0, overlap * 1.6)))
 
 
-def _alike(one: str, other: str) -> float:
-    """Return how likely two headers name the same, from 0 to 1."""
+def _header_similarity(one: str, other: str) -> float:
+    """Return the similarity of two headers, from 0 to 1."""
     first, second = _words(one), _words(other)
     if first == second:
         return 1.0
@@ -217,16 +221,16 @@ def _alike(one: str, other: str) -> float:
     if same_measure(split_ending(one)[0], split_ending(other)[0]):
         return 0.95
     short, long = sorted((first, second), key=len)
-    matched = [max(_word_alike(word, each) for each in long) for word in short]
+    matched = [max(_word_similarity(word, each) for each in long) for word in short]
     share = sum(matched) / len(matched)
     return share * (1 if len(short) == len(long) else 0.85)
 
 
 @cache
-def _word_alike(one: str, other: str) -> float:
+def _word_similarity(one: str, other: str) -> float:
     if one == other:
         return 1.0
-    if _groups().get(one, one) == _groups().get(other, other):
+    if _canonical_synonyms().get(one, one) == _canonical_synonyms().get(other, other):
         return 0.95
     short, long = sorted((one, other), key=len)
     if len(short) > _SHORT and long.startswith(short):
@@ -238,8 +242,8 @@ def _word_alike(one: str, other: str) -> float:
 
 
 @cache
-def _groups() -> dict[str, str]:
-    return {word: line.split()[0] for line in _SAME.strip().splitlines() for word in line.split()}
+def _canonical_synonyms() -> dict[str, str]:
+    return {word: line.split()[0] for line in _SYNONYMS.strip().splitlines() for word in line.split()}
 
 
 @cache

@@ -1,4 +1,4 @@
-"""A table as the program understands it, and what only its owner can say. It quotes cells: show it to the owner only.
+"""The preview of a mapped table, with its open questions. It quotes cells: show it to the table's owner only.
 
 `build_preview.look` makes a `TablePreview` for the analyst or data manager. `replies.replied` applies their replies.
 """
@@ -17,7 +17,7 @@ from fabric_fl.data.schema import SPANS, Category, Column, Number, YesNo
 FITS, CHECK, ASKED, LACKS = "fits", "look here", "asked above", "which one?"
 """The states of a column, as `data match` prints them."""
 ABSENT = "-"
-"""Is chosen instead of a header for a column that the table does not have."""
+"""The value that a form sends instead of a header for a column that the table does not have."""
 
 
 @dataclass(frozen=True)
@@ -25,9 +25,9 @@ class Option:
     """One possible reply.
 
     Attributes:
-        value: What a form sends.
-        text: What people read.
-        hint: What helps to choose, such as how many records have a word.
+        value: The value that the form sends.
+        text: The label that people read.
+        hint: Help for choosing, such as how many records have a word.
     """
 
     value: str
@@ -37,15 +37,15 @@ class Option:
 
 @dataclass(frozen=True)
 class Need:
-    """Something that only a person can say or correct.
+    """An open question or problem that the table's owner must answer or correct.
 
     Attributes:
         field: The form field that takes the reply, such as `yes.died`; empty if something else must be corrected.
         text: The question, or what is wrong.
-        why: More about it, or the remedy.
+        why: An explanation, or the remedy.
         options: The possible replies; none if the reply is a text or a column.
         column: The schema's column that it is about; empty if it is about the whole table.
-        sentence: The same for a terminal: with the options of a command, and without cells.
+        sentence: The message for a terminal, which names command options and quotes no cells.
         chosen: The reply that was given or is proposed; empty while it is open.
         stays: Whether it is still shown after it is answered.
     """
@@ -78,14 +78,14 @@ class Line:
     """One column of the schema, and where the table has it.
 
     Attributes:
-        column: What the schema says of it.
+        column: The column's definition in the schema.
         header: The table's own column; empty if there is none.
         dates: The headers of the two dates between which it is counted; none if it is not.
         state: `FITS`, `CHECK`, `ASKED` or `LACKS`.
-        why: What to check.
+        why: A short reason to check the mapping, such as "a guess".
         first: Its values in the first records, as read.
         summary: All its values in a few words, such as "yes 99, no 97".
-        middle: Where the middle two thirds of a number's values begin, their median, and where they end.
+        middle: The 1/6 quantile, the median and the 5/6 quantile of a numeric column.
         units: The units that its numbers can have, first the one in which they are read unless its owner names one.
     """
 
@@ -117,18 +117,18 @@ class Line:
 
 @dataclass(frozen=True)
 class TablePreview:
-    """A table in the terms of a schema.
+    """A preview of how a table maps to a schema, with what its owner must still answer.
 
     Attributes:
-        lines: One for each column of the schema.
-        headers: The table's own columns.
-        dates: Those that may hold dates.
-        needs: What keeps the table from being used.
-        replies: What its owner has said about it, in sentences, by the value of the field `undo` that withdraws each.
-        notes: What its owner should know.
-        records: How many it has.
-        complete: How many lack no value that is needed.
-        reading: How it was read, with all that was guessed or remembered.
+        lines: The mapping of each column of the schema.
+        headers: The headers of the table's own columns.
+        dates: The headers of the columns that may hold dates.
+        needs: The open questions and problems that prevent the table from being used.
+        replies: The owner's replies as sentences, each by the value of the form field `undo` that withdraws it.
+        notes: Messages for the owner about how the table was read.
+        records: The number of records.
+        complete: The number of records that have every required value.
+        reading: The reading options that were used, including guessed and remembered ones.
     """
 
     lines: Sequence[Line] = ()

@@ -14,7 +14,11 @@ from fabric_fl.data.options import ReadingOptions, and_also, meanings
 from fabric_fl.errors import FabricFLError
 
 _FIELD = re.compile(r"([a-z]+)[.:](.+)", re.DOTALL)
-_OF_FILE = {"decimal": "The decimal mark is “{}”", "dates": "Dates are read {}", "sheet": "The sheet “{}” is read"}
+_FILE_OPTION_SENTENCES = {
+    "decimal": "The decimal mark is “{}”",
+    "dates": "Dates are read {}",
+    "sheet": "The sheet “{}” is read",
+}
 
 
 def by_kind(fields: Mapping[str, str]) -> dict[str, dict[str, str]]:
@@ -90,7 +94,9 @@ def in_sentences(reading: ReadingOptions, headers: Mapping[str, str]) -> Iterato
         yield f"words.{name}", f"In “{headers.get(name, name)}”, {words}"
     yield from ((f"missing.{word}", f"“{word}” counts as missing") for word in reading.missing)
     yield from ((f"answer.{key}", meaning) for key, meaning in reading.meanings_of_answers.items())
-    yield from ((name, text.format(value)) for name, text in _OF_FILE.items() if (value := getattr(reading, name)))
+    yield from (
+        (name, text.format(value)) for name, text in _FILE_OPTION_SENTENCES.items() if (value := getattr(reading, name))
+    )
 
 
 def _undone(reading: ReadingOptions, reply: str) -> ReadingOptions:
@@ -102,13 +108,13 @@ def _undone(reading: ReadingOptions, reply: str) -> ReadingOptions:
         return replace(reading, missing=tuple(word for word in reading.missing if word != key))
     if kind == "answer":
         return replace(reading, answers={each: answer for each, answer in reading.answers.items() if each != key})
-    nothing: dict[str, Any] = {kind: None} if kind in _OF_FILE else {}
+    nothing: dict[str, Any] = {kind: None} if kind in _FILE_OPTION_SENTENCES else {}
     return replace(reading, **nothing)
 
 
 def _with_sources(before: ReadingOptions, given: Mapping[str, Mapping[str, str]]) -> ReadingOptions:
     """Return the options with the headers that a form has chosen. A column that moves loses its other replies."""
-    sources: dict[str, dict[str, str]] = {}  # by column, what each header stands for
+    sources: dict[str, dict[str, str]] = {}  # By column, the mapping of each header.
     for role in ("since", "until"):
         for name, header in given.get(role, {}).items():
             sources.setdefault(name, {})[header] = f"{name}.{role}"

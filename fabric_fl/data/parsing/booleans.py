@@ -1,6 +1,7 @@
-"""What the words of a column of yes and no mean in one file, where neither the schema nor common use tells it.
+"""Resolve which words of a yes-no column mean yes, if neither the schema nor common usage says so.
 
-Many registries write 1 for alive and 2 for dead. Nobody guesses: the file's owner is asked, and answers with `--yes`.
+Many registries write 1 for alive and 2 for dead. The reader never guesses: it asks the file's owner, who answers with
+`--yes`.
 """
 
 from __future__ import annotations
@@ -17,21 +18,21 @@ from fabric_fl.data.errors import MEANING, Problem
 from fabric_fl.data.parsing.categories import OTHER, is_code
 from fabric_fl.data.values import Integers, missing_in
 
-_SHORT = re.compile(r"-?[0-9]{1,2}")
-"""Such a code tells nothing of anybody, and may stand in a log."""
-_MOST = 6  # words that are asked about together; more of them are mistakes
+_SHORT_CODE = re.compile(r"-?[0-9]{1,2}")
+"""Such a short code reveals nothing about a person, and can be logged."""
+_MAX_ASKED_WORDS = 6  # More distinct words than this are taken for mistakes, and not asked about.
 
 
 @dataclass(frozen=True)
 class Meanings:
-    """What each word means that a column has in one file.
+    """The words of a yes-no column in one file, sorted by whether their meaning is known.
 
     Attributes:
-        name: The column's.
-        known: Words that mean yes, 1, or no, 0.
+        name: The column's name.
+        known: The words with a known meaning: 1 for yes, 0 for no.
         unknown: Words that mean neither.
-        left_out: Words that the file's owner has called no value.
-        said: What the file's owner has said that words mean.
+        left_out: Words that the file's owner has declared missing.
+        said: The meanings that the file's owner has given to words.
     """
 
     name: str
@@ -44,13 +45,13 @@ class Meanings:
     def of(
         cls, name: str, codes: Mapping[str, int | None], said: Mapping[str, int], called: Collection[str] = ()
     ) -> Self:
-        """Return the meanings that `WordCells` tells.
+        """Build the meanings from the result of `WordCells.meanings`.
 
         Args:
-            name: The column's.
-            codes: By word.
-            said: What the file's owner has said that words mean.
-            called: Words that the file's owner has called no value.
+            name: The column's name.
+            codes: The code of each word; None for a missing value.
+            said: The meanings that the file's owner has given to words.
+            called: Words that the file's owner has declared missing.
         """
         return cls(
             name,
@@ -62,8 +63,9 @@ class Meanings:
 
     @property
     def opposite(self) -> int | None:
-        """Return what the one unknown word means: the opposite of what was said, if no other word does; or None."""
-        if self.known and not self.known.keys() & self.said.keys():  # what was said is of another file, or misspelt
+        """Return the implied meaning of the only unknown word: the opposite of all the others; else None."""
+        # The owner's words are from another file, or misspelt.
+        if self.known and not self.known.keys() & self.said.keys():
             return None
         answers = {*self.known.values(), *self.said.values()}
         return 1 - answers.pop() if self.said and len(self.unknown) == len(answers) == 1 else None
@@ -76,40 +78,40 @@ class Meanings:
         return np.where(values == OTHER, meaning, values).astype(values.dtype)
 
     def note(self) -> str | None:
-        """Return what follows from the owner's words although nobody said it."""
+        """Return a note on the meaning that was inferred for the unknown word; None if none was inferred."""
         if self.opposite is None:
             return None
         said, other = ("no", "yes") if self.opposite else ("yes", "no")
         (word,) = self.unknown
-        left = word if _SHORT.fullmatch(word) else "the one other word"
+        left = word if _SHORT_CODE.fullmatch(word) else "the one other word"
         return f"{self.name}: {' and '.join(self.said)} means {said}, and {left} means {other}"
 
     def question(self) -> Problem | None:
-        """Return what the owner has to say; None where all is known, or where unknown words are single mistakes."""
+        """Return the question which words mean yes; None if all are known, or the unknown ones are mistakes."""
         answers = {*self.known.values()}
         if self.said:
             return self._ask(self.unknown, "yes or no?") if self.unknown and self.opposite is None else None
         if self.unknown:
             words = sorted([*self.known, *self.unknown], key=lambda word: (len(word), word))
-            is_mistake = len(answers) == 2 or not all(map(is_code, self.known)) or len(words) > _MOST
+            is_mistake = len(answers) == 2 or not all(map(is_code, self.known)) or len(words) > _MAX_ASKED_WORDS
             if is_mistake or (len(words) == 1 and not is_code(words[0])):
                 return None
             return self._ask(words, "which is yes?" if len(words) > 1 else "yes or no?")
         return None
 
     def is_one_left_out(self) -> Problem | None:
-        """Return a question where `--missing` names a word, and all others mean the same; None elsewhere."""
+        """Return a question if `--missing` names a word of the column and all others mean the same; else None."""
         if self.said or self.unknown or not self.left_out or len({*self.known.values()}) != 1:
             return None
         words = sorted([*self.known, *self.left_out][-2:])
         return self._ask(words, "which is yes?", "--missing leaves out one of two answers. ")
 
     def _ask(self, words: Sequence[str], question: str, before: str = "") -> Problem:
-        are_short = all(map(_SHORT.fullmatch, words))
+        are_short = all(map(_SHORT_CODE.fullmatch, words))
         named = " and ".join(filter(None, (", ".join(words[:-1]), words[-1])))
         if not are_short:
             named = f"{len(words)} words" if len(words) > 1 else "one word"
-        if len(words) == 2 and not self.said:  # what one of them means tells the other one
+        if len(words) == 2 and not self.said:  # The meaning of one word implies that of the other.
             answers = [self._option("--yes", word) for word in (words if are_short else ["WORD"])]
         else:
             answers = [f"{self._option('--yes')}, {self._option('--no')}", "--missing WORD"]

@@ -1,4 +1,4 @@
-"""Words of a closed list: yes and no, and the levels of a category."""
+"""Parse the cells of yes-no and categorical columns into integer codes."""
 
 from __future__ import annotations
 
@@ -13,45 +13,45 @@ from fabric_fl.data.schema import Category, Column, YesNo
 from fabric_fl.data.values import Block, Integers, smallest_type
 from fabric_fl.data.words import ERRORS, NO, YES, folded, with_ascii_digits, without_zeros, word_of
 
-_MEMORY = 20_000  # cells whose reading is remembered
+_CACHE_SIZE = 20_000
 _MISFIT = -2
 _MISSING = -1
 OTHER = 2
-"""Stands for a word of which the file's owner has said nothing, while another one is known as yes or no."""
+"""The code of an unknown word in a yes-no column for which the owner has explained another word."""
 
 
 class WordCells:
     """Read the cells of one column of words: 1 and 0 for yes and no, a level's index for a category.
 
     Args:
-        column: What the schema says of it.
-        missing: Folded words for no value; a word that the column itself knows stays what it is there.
-        said: What the file's owner has said that words mean: 1 for yes and 0 for no, or a level's index.
+        column: The column's definition in the schema.
+        missing: Folded words for a missing value. A word that the column itself defines keeps that meaning.
+        said: The meanings that the owner has given to words: 1 for yes and 0 for no, or a level's index.
     """
 
     def __init__(
         self, column: YesNo | Category, missing: frozenset[str], said: Mapping[str, int] | None = None
     ) -> None:
-        self._known = _Known(
+        self._known = _CodeCache(
             words_of(column, said) | ({"*": OTHER} if said and isinstance(column, YesNo) else {}), missing
         )
         highest = OTHER if isinstance(column, YesNo) else len(column.levels)
         self._type = smallest_type(_MISFIT, highest)
 
     def meanings(self, cells: Iterable[object]) -> dict[str, int | None]:
-        """Return by word what cells stand for: None for no value, below 0 for nothing that the column knows."""
+        """Return the code of each word in the cells: None for a missing value, negative for an unknown word."""
         codes = {without_zeros(word): self._known[cell] for cell in cells if (word := word_of(cell))}
         return {word: None if code == _MISSING else code for word, code in codes.items()}
 
     def glance(self, cells: Sequence[object]) -> Integers:
-        """Look up what the cells stand for, while they are in the processor's cache."""
+        """Return the cells' codes. This is called while the cells are still in the CPU cache."""
         if isinstance(cells, TypedCells):
             words, places = cells.words()
             return self.glance(words)[places]
         return np.fromiter(map(self._known.__getitem__, cells), self._type, len(cells))
 
     def read(self, seen: Sequence[Integers]) -> Block:
-        """Judge what was seen of some cells and of the next ones."""
+        """Join consecutive results of `glance` into a block, with missing and invalid cells marked."""
         codes = np.concatenate(seen)
         if codes.min(initial=0) >= 0:
             return Block(codes)
@@ -61,11 +61,11 @@ class WordCells:
 
 
 def words_of(column: YesNo | Category, said: Mapping[str, int] | None = None) -> dict[str, int]:
-    """Return the folded words that a column knows, and what each stands for; ``*`` for every other word.
+    """Return the code of each folded word that a column accepts. The key ``*`` matches every other word.
 
     Args:
-        column: What the schema says of it.
-        said: What the file's owner has said that words mean: 1 for yes and 0 for no, or a level's index.
+        column: The column's definition in the schema.
+        said: The meanings that the owner has given to words: 1 for yes and 0 for no, or a level's index.
     """
     if isinstance(column, Category):
         known = {
@@ -74,29 +74,30 @@ def words_of(column: YesNo | Category, said: Mapping[str, int] | None = None) ->
         return known | dict(said or {})
     own = {folded(word): value for value, words in ((1, column.means_yes), (0, column.means_no)) for word in words}
     words = dict.fromkeys(YES, 1) | dict.fromkeys(NO, 0) | own
-    if said and any(map(is_code, said)):  # where 2 is yes, 1 no longer is
+    if said and any(map(is_code, said)):  # If 2 means yes, 1 no longer does.
         words = {word: answer for word, answer in words.items() if not is_code(word)}
     return words | dict(said or {})
 
 
 def missing_words(column: Column, everywhere: Iterable[str]) -> frozenset[str]:
-    """Return the folded words that stand for no value in a column.
+    """Return the folded words that mean a missing value in a column.
 
     Args:
-        column: What the schema says of it.
-        everywhere: Words that do so in every column of the table.
+        column: The column's definition in the schema.
+        everywhere: Words that mean a missing value in every column of the table.
     """
     words = ERRORS | {"nan", *map(folded, (*everywhere, *column.missing))}
-    return words if isinstance(column, Category) else words | {"na", "n/a", "null"}  # which may be one of its levels
+    # In a category, these may be levels.
+    return words if isinstance(column, Category) else words | {"na", "n/a", "null"}
 
 
 def is_code(word: str) -> bool:
-    """Return whether a word is a number, which means something by agreement alone."""
+    """Return whether a word is an integer code, whose meaning is only a convention."""
     return word.lstrip("-").isdecimal()
 
 
-class _Known(dict[object, int]):
-    """The codes of cells, each found once."""
+class _CodeCache(dict[object, int]):
+    """A cache of each distinct cell's code."""
 
     def __init__(self, words: dict[str, int], missing: frozenset[str]) -> None:
         self._words = words
@@ -107,7 +108,7 @@ class _Known(dict[object, int]):
         code = _MISFIT if isinstance(cell, date | time | timedelta) else self._find(word_of(cell))
         if isinstance(cell, Quantity) and word_of(cell) not in self._words and isinstance(cell.number, float):
             code = self[round(cell.number / 100, 12) if cell.unit == "%" else cell.number]  # the level may be 0.5
-        if len(self) < _MEMORY:
+        if len(self) < _CACHE_SIZE:
             self[cell] = code
         return code
 

@@ -1,4 +1,4 @@
-"""Two codes of which one means yes, and nobody but people knows which: what a table tells of who has each."""
+"""Hints for deciding which of an outcome's two codes means yes: each code's count and median follow-up."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ import numpy as np
 
 from fabric_fl.data.table import Table
 
-_CLEARLY = 0.9
-"""Those to whom something has happened were followed for less time than others: so much of it at most."""
-_ENOUGH = 10
-"""People with a code, or nothing is told of their time."""
+_MAX_FOLLOW_UP_RATIO = 0.9
+"""A code probably marks the event if its median follow-up is at most this share of the other code's."""
+_MIN_PEOPLE = 10
+"""The median follow-up is shown only for a code that at least this many people have."""
 
 
 @dataclass(frozen=True)
 class Code:
-    """One of the codes.
+    """One code of a yes-no column, with the statistics that help to interpret it.
 
     Attributes:
-        word: As it stands in the table.
-        count: How many people have it; 0 where nobody has counted.
-        median: For how long half of them were followed at most; None where nobody knows.
-        unit: Of that time.
-        is_likely: Whether it is probably the one that means yes.
+        word: The code as the table has it.
+        count: The number of people with the code; 0 if they were not counted.
+        median: Their median follow-up time; None if it is not known.
+        unit: The unit of the follow-up time.
+        is_likely: Whether this is probably the code that means yes.
     """
 
     word: str
@@ -35,7 +35,7 @@ class Code:
 
     @property
     def told(self) -> str:
-        """Return what the table tells of who has the code."""
+        """Return the code's count and median follow-up as a hint for the table's owner."""
         if not self.count:
             return ""
         people = f"{self.count:,} {'person' if self.count == 1 else 'people'}"
@@ -46,12 +46,12 @@ class Code:
 
 
 def codes_of(table: Table, name: str, time: str = "") -> tuple[Code, ...]:
-    """Return the codes of a column, with what the table tells of each.
+    """Return the codes of a column, each with its count and median follow-up.
 
     Args:
-        table: In whose schema the column is a category, with its codes as levels.
-        name: The column's.
-        time: The column that says for how long people were followed; "" where there is none.
+        table: A table in whose schema the column is a category, with its codes as levels.
+        name: The column's name.
+        time: The name of the follow-up time column; "" if there is none.
     """
     values, words = table.values[name], table.schema.column(name).answers
     codes = [Code(word, int(np.count_nonzero(values == level))) for level, word in enumerate(words)]
@@ -60,17 +60,17 @@ def codes_of(table: Table, name: str, time: str = "") -> tuple[Code, ...]:
     column, known = table.schema.column(time), table.given(time)
     times, unit = column.numbers(table.values[time]), getattr(column, "unit", None) or ""
     followed = [times[known & (values == level)] for level in range(len(words))]
-    return _likely(
+    return _mark_likely_event(
         [
-            replace(code, median=float(np.median(each)), unit=unit) if len(each) >= _ENOUGH else code
+            replace(code, median=float(np.median(each)), unit=unit) if len(each) >= _MIN_PEOPLE else code
             for code, each in zip(codes, followed, strict=True)
         ]
     )
 
 
-def _likely(codes: Sequence[Code]) -> tuple[Code, ...]:
+def _mark_likely_event(codes: Sequence[Code]) -> tuple[Code, ...]:
     """Mark the code whose people were followed for clearly less time than those of the other one."""
     medians = [code.median for code in codes if code.median is not None]
-    if len(codes) != 2 or len(medians) != 2 or min(medians) > _CLEARLY * max(medians):
+    if len(codes) != 2 or len(medians) != 2 or min(medians) > _MAX_FOLLOW_UP_RATIO * max(medians):
         return tuple(codes)
     return tuple(replace(code, is_likely=code.median == min(medians)) for code in codes)

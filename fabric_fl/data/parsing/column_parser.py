@@ -1,4 +1,4 @@
-"""How one column of the schema is read from a layout, under each reading that is still possible."""
+"""Parse one column of a table under every candidate format (decimal mark or date order) that is still possible."""
 
 from __future__ import annotations
 
@@ -31,28 +31,28 @@ from fabric_fl.data.words import NOTHING as NO_VALUE
 from fabric_fl.data.words import folded, without_zeros
 
 FOLLOWED = 100_000
-"""Misfits of a column, of which all rows are known."""
-_QUOTED = 20  # cells that do not fit are kept to be shown
+"""Up to this many invalid cells in a column, the numbers of all their rows are kept."""
+_MAX_QUOTED = 20  # This many invalid cells are kept for messages.
 
 DECIMAL, DATES, NOTHING = "decimal", "dates", ""
 READINGS = {DECIMAL: MARKS, DATES: (*ORDERS, YEAR_FIRST), NOTHING: ("",)}
-"""What a file leaves open, and the possible answers."""
+"""The candidate formats ("readings") for each kind of ambiguity."""
 
 
 @dataclass
 class ColumnCandidate:
-    """A column as it is under one reading."""
+    """A column's values under one candidate format, with counts of its valid, invalid and implausible cells."""
 
     parts: Parts = field(default_factory=Parts)
     misfits: int = 0
     outside: int = 0
     given: int = 0
-    unfit_rows: list[npt.NDArray[np.int64]] = field(default_factory=list)  # of misfits, the first ones
-    quoted: list[tuple[int, str]] = field(default_factory=list)  # row, cell
-    far: list[int] = field(default_factory=list)  # rows with numbers that are not plausible
-    unclear: list[int] = field(default_factory=list)  # rows with numbers that another decimal mark makes others
+    unfit_rows: list[npt.NDArray[np.int64]] = field(default_factory=list)  # Rows of the first invalid cells.
+    quoted: list[tuple[int, str]] = field(default_factory=list)  # Row number and text of invalid cells.
+    far: list[int] = field(default_factory=list)  # Rows with implausible numbers.
+    unclear: list[int] = field(default_factory=list)  # Rows whose number depends on the decimal mark.
     rounded: Rounded = field(default_factory=Rounded)
-    different: set[object] | None = None  # cells of yes and no, each once
+    different: set[object] | None = None  # The distinct cells of a yes-no column.
 
     @property
     def unfit(self) -> int:
@@ -69,28 +69,28 @@ class ColumnCandidate:
                 self.unfit_rows.append(rows[places])
             self.misfits += len(places)
             self.quoted += [
-                (int(rows[index]), str(cells[index])[:80]) for index in places[: _QUOTED - len(self.quoted)]
+                (int(rows[index]), str(cells[index])[:80]) for index in places[: _MAX_QUOTED - len(self.quoted)]
             ]
         if block.outside is not None:
             places = np.flatnonzero(block.outside)
             self.outside += len(places)
-            self.far += rows[places[: _QUOTED - len(self.far)]].tolist()
+            self.far += rows[places[: _MAX_QUOTED - len(self.far)]].tolist()
         if block.rounded is not None:
             self.rounded.add(block.rounded)
         if block.unclear is not None:
-            self.unclear += rows[np.flatnonzero(block.unclear)[: _QUOTED - len(self.unclear)]].tolist()
+            self.unclear += rows[np.flatnonzero(block.unclear)[: _MAX_QUOTED - len(self.unclear)]].tolist()
 
 
 class ColumnPlan:
-    """Read one column.
+    """The parser of one column, which keeps a `ColumnCandidate` for each candidate format.
 
     Args:
-        column: What the schema says of it.
-        place: Where it stands; None where the file does not have it and its values are missing.
+        column: The column's definition in the schema.
+        place: The column's position in the file; None if the file lacks it, so that all its values are missing.
         header: The row with the columns' names.
-        missing: Words for no value.
-        options: What the table's owner has said.
-        folder: Where values are written; None for keeping them in memory.
+        missing: Words that mean a missing value.
+        options: The table's reading options.
+        folder: A folder in which values are buffered; None to keep them in memory.
         qualifiers: By kind, the position of a column that qualifies the numbers, and the owner's answer about it.
     """
 
@@ -137,7 +137,7 @@ class ColumnPlan:
             self.strands[NOTHING].different = set()
 
     def glance(self, columns: Columns) -> None:
-        """Look at a few rows that are to be read with others."""
+        """Pre-parse a few rows while they are in the CPU cache. The next call of `read` uses the results."""
         if self.place is None or self._beside:
             return
         if self.numbers is not None:
@@ -146,10 +146,10 @@ class ColumnPlan:
             self._looked_up.append(self._words.glance(columns[self.place.positions[VALUE]]))
 
     def meanings(self, missing: Sequence[str]) -> Meanings | None:
-        """Return what the words of a column of yes and no mean, after all rows were read; None of another column.
+        """Return the meanings of a yes-no column's words, after all rows were read; None for another kind of column.
 
         Args:
-            missing: Words that the file's owner has called no value.
+            missing: Words that the file's owner has declared missing.
         """
         different = self.strands[NOTHING].different if NOTHING in self.strands else None
         if different is None or not isinstance(self._words, WordCells):
@@ -159,14 +159,14 @@ class ColumnPlan:
         return Meanings.of(self.column.name, codes, self._said, called)
 
     def cells(self, rows: Stretch, number: int) -> Sequence[object]:
-        """Return the column's cells; of two dates the later one's, or the only one's."""
+        """Return the column's cells. For a duration, these are the end dates, or the only dates that the file has."""
         if self.place is None:
             return [""] * number
         position = next(self.place.positions[role] for role in (VALUE, UNTIL, SINCE) if role in self.place.positions)
         return rows.column(position)
 
     def read(self, rows: Stretch, cells: Sequence[object], readings: Sequence[str]) -> dict[str, Block]:
-        """Read a stretch of rows under these readings."""
+        """Parse a block of rows under each of these candidate formats."""
         if self.numbers is not None:
             cells = self._qualified(self.numbers, rows, cells)
             seen = Glance.of(self._seen or [self.numbers.glance(cells)])
@@ -184,7 +184,7 @@ class ColumnPlan:
         return {readings[0]: block}
 
     def _qualified(self, numbers: NumberCells, rows: Stretch, cells: Sequence[object]) -> Sequence[object]:
-        """Return the cells with what other columns say of them."""
+        """Return the cells with the limits, signs and units from other columns applied."""
         beside = {kind: rows.column(position) for kind, (position, _) in self._beside.items()}
         if LIMITS in beside:
             cells = without_limits(cells, beside[LIMITS])
@@ -210,10 +210,10 @@ class ColumnPlan:
         return Problem.in_cell(row, name, cell, reader.fault(cell, reading))
 
     def questions(self, values: Integers | None) -> Iterator[Question | None]:
-        """Yield what the column leaves open although its cells fit.
+        """Yield the questions that remain about the column although its cells are valid.
 
         Args:
-            values: All its values; None if they say nothing about each other, as in records that are predicted.
+            values: All the column's values; None to skip checks of their distribution, as in records for prediction.
         """
         if self._dates is not None:
             yield from self._dates.order_questions()

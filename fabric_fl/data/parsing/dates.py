@@ -1,4 +1,4 @@
-"""The time between two dates, as people write dates."""
+"""Parse dates in many formats and languages, and compute the duration between two of them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ YEAR_FIRST = "year-first"
 
 _POINTS_TOO = "month-first, also with points"
 
-_MEMORY = 200_000  # cells whose reading is remembered
+_CACHE_SIZE = 200_000
 _MISSING, _MISFIT = 0, -1
 _MONTHS = {
     name: number
@@ -52,7 +52,7 @@ _YEAR_LAST = re.compile(r"([0-9]{1,2})([-/.]) ?([0-9]{1,2})\2 ?([0-9]{4}|[0-9]{2
 _COMPACT = re.compile(
     r"((?:19|20)[0-9]{2})([0-9]{2})([0-9]{2})(?:t?(?:[0-9]{2}){1,3}(?:\.[0-9]{1,6})?)?(?:z|[+-][0-9]{4})?"
 )
-"""As HL7 has them: 20240130, perhaps with a time and a zone."""
+"""Dates as HL7 writes them: 20240130, optionally with a time and a zone."""
 _EAST_ASIAN = re.compile(r"([0-9]{4}) ?[年년] ?([0-9]{1,2}) ?[月월] ?([0-9]{1,2}) ?(?:[日号일].{0,20})?")
 _DAY_NAMED = re.compile(
     r"([0-9]{1,2})(?:st|nd|rd|th|er|º|o|\.)??[ /-]?(?:de )?([^\W\d_]{3,10})\.?[ ,/-]{0,2}(?:de )?([0-9]{4}|[0-9]{2})"
@@ -76,7 +76,7 @@ _PARTIAL = (
 _DAY_NUMBER = re.compile(r"(-?[0-9]{1,5})(?:[.,][0-9]+)?")
 _EPOCHS = {"excel": date(1899, 12, 30), "sas": date(1960, 1, 1), "r": date(1970, 1, 1)}
 _OTHER_CALENDARS = range(1300, 1500)  # years of the Persian and Islamic calendars, whose months have other lengths
-_CERTAIN = 5  # so many dates have no day above 12 by chance in fewer than 1 of 100 columns
+_MIN_SWAPPED_DATES = 5  # By chance, this many dates have no day above 12 in fewer than 1 of 100 columns.
 
 Codes = npt.NDArray[np.int64]
 
@@ -84,14 +84,14 @@ Codes = npt.NDArray[np.int64]
 class DateCells:
     """Read a column that is the time between two dates.
 
-    A date is held as the number yyyymmdd, one with a year of two digits as yymmdd: which century is meant shows only
-    beside the other date.
+    A date is stored as the number yyyymmdd, or as yymmdd if its year has two digits: the century can be decided only
+    together with the other date.
 
     Args:
-        column: What the schema says of it.
-        missing: Folded words for no value.
-        headers: Of the dates since and until; None for a date that the schema gives.
-        options: What the table's owner has answered.
+        column: The column's definition in the schema.
+        missing: Folded words that mean a missing value.
+        headers: The headers of the start and end dates; None for a date that the schema fixes.
+        options: The table's reading options.
     """
 
     def __init__(
@@ -105,7 +105,7 @@ class DateCells:
         self._has_open_points = options.dates == MONTH_FIRST
         swapped = [options.answers.get(f"{header}:{ORDER}") == "swapped" for header in headers]
         self._known = {
-            order: [_Known(order, missing, options.answers, is_swapped=each) for each in swapped]
+            order: [_DateCache(order, missing, options.answers, is_swapped=each) for each in swapped]
             for order in (*ORDERS, YEAR_FIRST)
         }
 
@@ -142,7 +142,7 @@ class DateCells:
     def question(self, cell: str) -> Question | None:
         """Return the question whose answer makes a date of a cell that does not fit; None if there is none."""
         word, name = without_zeros(with_ascii_digits(folded(cell))), self._column.name
-        if _middle(word) != _MISFIT:
+        if _partial_date_code(word) != _MISFIT:
             text = f"Some dates for {name} have only a year, or a year and a month. How should they count?"
             return Question.of(PARTIAL_DATES, text)
         if _DAY_NUMBER.fullmatch(word) and len(word) > 3 and DAY_NUMBERS not in self._answers:
@@ -168,7 +168,9 @@ class DateCells:
                     f"In {header}, the dates with a day above 12 are text, and all others are stored as dates. This "
                     "happens when a spreadsheet swaps day and month. Were they swapped?"
                 )
-                yield Question.of(f"{header}:{ORDER}", text, assumed="" if len(stored) >= _CERTAIN else "correct")
+                yield Question.of(
+                    f"{header}:{ORDER}", text, assumed="" if len(stored) >= _MIN_SWAPPED_DATES else "correct"
+                )
 
     def _read(self, since: Sequence[object] | None, until: Sequence[object] | None, order: str) -> Block:
         length = len(since if since is not None else until or ())
@@ -183,13 +185,13 @@ class DateCells:
         values = np.where(kept, value, np.iinfo(self._type).min).astype(self._type)
         return Block(values, misfits if misfits.any() else None, outside if outside.any() else None)
 
-    def _codes(self, cells: Sequence[object] | None, fixed: object, known: _Known, length: int) -> Codes:
+    def _codes(self, cells: Sequence[object] | None, fixed: object, known: _DateCache, length: int) -> Codes:
         if cells is None:
             return np.full(length, _code(date.fromisoformat(str(fixed))))
         return np.fromiter(map(known.__getitem__, cells), np.int64, length)
 
     def _between(self, first: Codes, last: Codes) -> tuple[Codes, npt.NDArray[np.bool_], npt.NDArray[np.bool_]]:
-        """Return the time, whether it is plausible, and whether two centuries are."""
+        """Return the duration, whether it is plausible, and whether more than one century gives a plausible one."""
         elapsed = np.zeros(len(first), np.int64)
         plausible, unclear = np.zeros(len(first), np.bool_), np.zeros(len(first), np.bool_)
         short = bool(((first < 1_000_000) | (last < 1_000_000)).any())
@@ -205,7 +207,7 @@ class DateCells:
 
     def _count(self, first: Codes, last: Codes) -> Codes:
         if self._column.unit == "years":
-            return np.asarray((last - first) // 10_000)  # completed ones: the anniversary counts by month and day
+            return np.asarray((last - first) // 10_000)  # Completed years: month and day decide about the last one.
         if self._column.unit == "months":
             months = (last // 10_000 - first // 10_000) * 12 + last // 100 % 100 - first // 100 % 100
             return np.asarray(months - (last % 100 < first % 100))
@@ -213,8 +215,8 @@ class DateCells:
         return days // 7 if self._column.unit == "weeks" else days
 
 
-class _Known(dict[object, int]):
-    """The codes of cells, each found once.
+class _DateCache(dict[object, int]):
+    """A cache of each distinct cell's date code.
 
     Attributes:
         order: How day and month are read.
@@ -231,12 +233,12 @@ class _Known(dict[object, int]):
 
     def __missing__(self, cell: object) -> int:
         code = self._find(cell)
-        if len(self) < _MEMORY:
+        if len(self) < _CACHE_SIZE:
             self[cell] = code
         return code
 
     def _find(self, cell: object) -> int:
-        if isinstance(cell, date):  # a datetime is one
+        if isinstance(cell, date):  # This includes datetime.
             return _code(date(cell.year, cell.day, cell.month) if self._is_swapped and cell.day <= 12 else cell)
         word = word_of(cell)
         if not word or word in self._missing:
@@ -248,7 +250,7 @@ class _Known(dict[object, int]):
             return _code(self._epoch + timedelta(int(number[1])))
         self.has_order = self.has_order or _YEAR_LAST.fullmatch(_without_weekday(word)) is not None
         code = _parse(word, self.order)
-        if code == _MISFIT and self._partial is not None and (middle := _middle(word)) != _MISFIT:
+        if code == _MISFIT and self._partial is not None and (middle := _partial_date_code(word)) != _MISFIT:
             return middle if self._partial == "middle" else _MISSING
         return code
 
@@ -264,35 +266,35 @@ def _without_weekday(word: str) -> str:
     return word[match.end() :] if (match := _WEEKDAY.match(word)) else word
 
 
-def _middle(word: str) -> int:
+def _partial_date_code(word: str) -> int:
     """Return the code of the middle of the month or year that a date without a day names."""
     match = next(filter(None, (form.fullmatch(word) for form in _PARTIAL)), None)
     if match is None:
         return _MISFIT
     month = (match.groupdict().get("month") or "").rstrip("-/. ")
     if not month or re.fullmatch(_UNKNOWN, month):
-        return _checked(match["year"], "7", "1")
-    return _checked(match["year"], month if month.isdigit() else str(_MONTHS.get(month, 0)), "15")
+        return _valid_date_code(match["year"], "7", "1")
+    return _valid_date_code(match["year"], month if month.isdigit() else str(_MONTHS.get(month, 0)), "15")
 
 
 def _parse(word: str, order: str) -> int:
     word = _without_weekday(word)
     if match := _YEAR_FIRST.fullmatch(word):
-        return _MISFIT if int(match[1]) in _OTHER_CALENDARS else _checked(match[1], match[3], match[4])
+        return _MISFIT if int(match[1]) in _OTHER_CALENDARS else _valid_date_code(match[1], match[3], match[4])
     if match := _YEAR_LAST.fullmatch(word):
         if order == YEAR_FIRST:
-            return _checked(match[1], match[3], match[4]) if len(match[1]) == len(match[4]) else _MISFIT
+            return _valid_date_code(match[1], match[3], match[4]) if len(match[1]) == len(match[4]) else _MISFIT
         is_day_first = order == DAY_FIRST or (match[2] == "." and order != _POINTS_TOO)
         first, second = (match[3], match[1]) if is_day_first else (match[1], match[3])
-        return _checked(match[4], first, second)
+        return _valid_date_code(match[4], first, second)
     if match := _COMPACT.fullmatch(word) or _EAST_ASIAN.fullmatch(word):
-        return _checked(*match.groups())
+        return _valid_date_code(*match.groups())
     if match := _YEAR_NAMED.fullmatch(word):
-        return _checked(match[1], str(_MONTHS.get(match[2], 0)), match[3])
+        return _valid_date_code(match[1], str(_MONTHS.get(match[2], 0)), match[3])
     if match := _DAY_NAMED.fullmatch(word):
-        return _checked(match[3], str(_MONTHS.get(match[2], 0)), match[1])
+        return _valid_date_code(match[3], str(_MONTHS.get(match[2], 0)), match[1])
     if match := _MONTH_NAMED.fullmatch(word):
-        return _checked(match[3], str(_MONTHS.get(match[1], 0)), match[2])
+        return _valid_date_code(match[3], str(_MONTHS.get(match[1], 0)), match[2])
     return _MISFIT
 
 
@@ -301,7 +303,7 @@ def is_date(word: str) -> bool:
     return any(_parse(with_ascii_digits(word), order) != _MISFIT for order in (DAY_FIRST, _POINTS_TOO, YEAR_FIRST))
 
 
-def _checked(year: str, month: str, day: str) -> int:
+def _valid_date_code(year: str, month: str, day: str) -> int:
     """Return the code of a date that exists, in one of the centuries at least."""
     years = [int(year)] if len(year) == 4 else [1900 + int(year), 2000 + int(year)]
     for full in years:
@@ -335,6 +337,6 @@ def days_of(
     If the table's owner has named the order (`is_told`), it also holds for dates with points.
     """
     order = _order_with_points(cells) if is_told and order == MONTH_FIRST else order
-    known = _Known(order, frozenset(), answers, is_swapped=is_swapped)
+    known = _DateCache(order, frozenset(), answers, is_swapped=is_swapped)
     codes = (known[cell] for cell in cells)
     return [f"{code // 10_000}-{code // 100 % 100:02d}-{code % 100:02d}" if code >= 1_000_000 else "" for code in codes]

@@ -1,4 +1,4 @@
-"""Which cells of a row name the schema's columns, and the units that people write there in brackets."""
+"""Find a table's header, match its cells to the schema's columns, and read the units that it names."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ _METADATA = re.compile(r'\{"\w+":.*\}')  # Qualtrics writes {"ImportId":"QID1"} 
 
 @dataclass(frozen=True)
 class Place:
-    """Where a column's cells stand.
+    """The position of one of the schema's columns in a file, and its unit there.
 
     Attributes:
-        positions: Of its cells in a row, by what they hold: the value, or the dates since and until.
+        positions: The index of its cell in a row, by role: the value, or the dates `since` and `until`.
         unit: The unit that the header names, if the column can be converted from it.
         other_unit: The unit or scale that the header names, if it cannot.
-        unit_position: Of the cells that hold the unit of each value; None if no column does.
+        unit_position: The index of the column that holds each value's unit; None if there is none.
     """
 
     positions: Mapping[str, int]
@@ -50,12 +50,12 @@ class Place:
 
 @dataclass(frozen=True)
 class Header:
-    """A row that names columns.
+    """The result of matching one row to the schema's columns.
 
     Attributes:
-        places: Of the columns that it names.
-        twice: Columns that it names more than once, and for each of these cells the option that says it is meant.
-        unused: Positions of the cells that name none.
+        places: The position of each matched column, by name.
+        twice: For a column that several cells match, the `--column` value that chooses each of them.
+        unused: Indices of the non-empty cells that match no column.
     """
 
     places: Mapping[str, Place]
@@ -64,7 +64,7 @@ class Header:
 
 
 class HeaderFinder:
-    """Compare rows with the names that a schema knows.
+    """Matches a row's cells to the names and aliases of a schema's columns.
 
     Raises:
         TableError: The options name a column that the schema does not have.
@@ -74,7 +74,8 @@ class HeaderFinder:
         self._schema = schema
         self._options = options
         self._other_units: dict[tuple[str, str], OtherUnit] = {}  # by header and column
-        self._names: dict[str, dict[tuple[str, str], str | None]] = {}  # a date may begin one span and end another
+        # One date may start one duration and end another.
+        self._names: dict[str, dict[tuple[str, str], str | None]] = {}
         for column in schema.of_files:
             for name in (column.name, *column.aliases):
                 self._know(name, column.name, VALUE)
@@ -100,7 +101,7 @@ class HeaderFinder:
         self._names.setdefault(heading(header), {})[column, role] = unit
 
     def read(self, row: Row) -> Header:
-        """Return what a row names; perhaps nothing."""
+        """Return which of the schema's columns a row names, possibly none."""
         positions_of: dict[str, dict[str, list[int]]] = {}
         units: dict[str, str | None] = {}
         others: dict[str, OtherUnit | None] = {}
@@ -109,7 +110,7 @@ class HeaderFinder:
         for position, cell in enumerate(row):
             name = heading(cell) if isinstance(cell, str) else ""
             if name and (numbered := heading(names[position])) in self._names:
-                name = numbered  # its owner has said which of them is meant
+                name = numbered  # The owner has chosen one of several equal headers.
             if name not in self._names:
                 unused += [position] if name else []
                 continue
@@ -166,7 +167,7 @@ class HeaderFinder:
                 remedy=f"Name one of {', '.join(column.name for column in self._schema.of_files)}.",
             )
         for known in self._names.values():
-            known.pop((name, role), None)  # nothing else stands for it any more
+            known.pop((name, role), None)  # The owner's choice replaces every other header of this column.
         column = self._schema.column(name)
         if isinstance(column, Number) and role == VALUE:
             self._know_number(header, column, is_alias=False)
@@ -185,7 +186,7 @@ class HeaderFinder:
 
 
 def distinct_names(row: Row) -> list[str]:
-    """Return what the cells of a row are called: of those that say the same, the second one "age" is "age (2)"."""
+    """Return a row's cells as unique names: two headers "age" become "age (1)" and "age (2)"."""
     words = [heading(cell) if isinstance(cell, str) else "" for cell in row]
     counts, seen = Counter(words), Counter[str]()
     names = []
@@ -223,7 +224,7 @@ def units_below(head: Sequence[Row], number: int) -> dict[int, str]:
 
     Args:
         head: The first rows of a table.
-        number: Which of them is the header.
+        number: The index of the header row in `head`.
     """
     row, *records = head[number + 1 :] or [[]]
     units = {position: str(cell).strip() for position, cell in enumerate(row) if heading(word_of(cell))}
@@ -238,10 +239,10 @@ def with_units(header: Header, head: Sequence[Row], schema: Schema, below: Mappi
     """Return a header with the units that are not in it: those in the row below it, and those in other columns.
 
     Args:
-        header: What the first row of `head` names.
+        header: The match of the first row of `head`.
         head: The row with the columns' names, and the first rows below it.
-        schema: In whose terms.
-        below: What `units_row` has found.
+        schema: The columns to read.
+        below: The result of `units_row`: the units in the row below the header, by column.
     """
     places, beside = dict(header.places), unit_columns(head[0], head[1:])
     labels = next((row.cells for row in head if isinstance(row, Labels)), ())
@@ -280,7 +281,7 @@ def unit_columns(header: Row, records: Sequence[Row]) -> dict[int, int]:
 
 
 def header_row(layout: Layout) -> int | None:
-    """Return the first row in which nearly every column has a name, whatever a schema knows; None where none has."""
+    """Return the index of the first row that looks like a header, without using a schema; None if none does."""
     most = max((len(_filled(row)) for row in layout.head), default=0)
     for number, row in enumerate(layout.head[:1] if layout.explicit else layout.head):
         names = _filled(row)
@@ -310,7 +311,7 @@ def header_variants(layout: Layout) -> list[Layout]:
 
 
 def _are_labels(row: Row, header: Row, records: Sequence[Row]) -> bool:
-    """Return whether the row below a header words each column again: it has phrases above numbers, and no value."""
+    """Return whether the row below a header holds longer labels: phrases above numeric columns, and no value."""
     words = [*map(word_of, row)]
     if len(row) != len(header) or not all(words) or any(map(is_number, words)) or words == [*map(word_of, header)]:
         return False
@@ -376,7 +377,7 @@ def _with_rows(layout: Layout, changed: Mapping[int, Row]) -> Layout:
 
 
 def headed_layout(layouts: Sequence[Layout]) -> tuple[Layout, int]:
-    """Return the layout that has most names in a row, whatever a schema knows, and the index of that row.
+    """Return the layout with the widest header, without using a schema, and the index of its header row.
 
     Raises:
         TableError: No row has a name above each column.
@@ -388,7 +389,7 @@ def headed_layout(layouts: Sequence[Layout]) -> tuple[Layout, int]:
             code="FL-DATA-HEADER",
             remedy="Write names above the columns.",
         )
-    # blanks separate columns only if nothing else does
+    # Spaces count as the separator only if no other separator works.
     return max(headed, key=lambda pair: (not pair[0].exact, len(_filled(pair[0].head[pair[1]]))))
 
 

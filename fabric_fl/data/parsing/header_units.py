@@ -1,4 +1,4 @@
-"""What a header says beyond the name of its column: a unit as in `weight_lbs`, or a scale as in "income (000s)"."""
+"""Find a unit in a header, as in `weight_lbs`, or a scale, as in "income (000s)"."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ _SIZES = {
     "ft": ("m", Fraction("0.3048")),
 }
 """The kind and size of simple units. They only show whether two units differ: factors come from the schema."""
-_SAME = ({"c", "°c", "celsius"}, {"f", "°f", "fahrenheit"}, {"bpm", "min", "1 min"}, {"mmhg", "mm hg"})
+_EQUIVALENT_UNITS = ({"c", "°c", "celsius"}, {"f", "°f", "fahrenheit"}, {"bpm", "min", "1 min"}, {"mmhg", "mm hg"})
 _SCALE = re.compile(
     r"(?<![^\W_])(?:thousands?|millions?|billions?|hundreds|tausend|millionen|tsd|mio|mrd|milliers|lakhs?|crores?"
     r"|(?:[x\u00d7*] ?|in )1[,. ]?000(?:[,. ]?000)*s?|(?<![0-9][,. ])(?:000s?|1,?000s)|10(?:\^|\*\*?|e)-?[0-9]{1,2}"
     r"|[kmt] ?(?:eur|usd|chf|gbp|[€$£])|[€$£] ?(?:k|mn?|bn))(?![^\W_])|[千万萬亿]元"
 )
 _NOT_BEFORE_UNIT = frozenset(("per", "pro", "par", "por", "je", "last", "first", "of"))
-_LONGEST = 3  # words of a unit
+_MAX_UNIT_WORDS = 3
 
 
 class OtherUnit(NamedTuple):
@@ -61,7 +61,7 @@ def unit_of_header(header: str, column: Number) -> tuple[str | None, OtherUnit |
     known = conversions(column)
     unit, bracketed = unit_in(header, known)
     own = heading(" ".join((column.name, *known)))
-    scales = (found[0] for found in _SCALE.finditer(folded(header).replace("_", " ")))
+    scales = (match[0] for match in _SCALE.finditer(folded(header).replace("_", " ")))
     if scale := next((scale for scale in scales if _squeezed(scale) not in _squeezed(own)), None):
         return unit, OtherUnit(f"the scale {scale}", is_certain=column.unit is not None and "10" not in own)
     if bracketed is not None:
@@ -89,7 +89,7 @@ def is_unit(text: str) -> bool:
 def _units_among(header: str, own: str) -> Iterator[str]:
     """Yield the units in a header, the longest first, without those that consist of the words of `own`."""
     words = heading(re.sub(r"(?<=[a-z]{2})(?=[A-Z][a-z])", " ", header)).split()
-    for length in range(_LONGEST, 0, -1):
+    for length in range(_MAX_UNIT_WORDS, 0, -1):
         for start in range(len(words) - length, -1, -1):
             some, before = words[start : start + length], words[start - 1] if start else ""
             text, is_last = " ".join(some), start + length == len(words)
@@ -122,7 +122,7 @@ def _are_same(written: str, unit: str) -> bool:
     """Return whether two texts name one unit: ng/ml is µg/l."""
     if find_unit(written, [unit]) or (_size(written) is not None and _size(written) == _size(unit)):
         return True
-    return _squeezed(written) == _squeezed(unit) or any({written, heading(unit)} <= same for same in _SAME)
+    return _squeezed(written) == _squeezed(unit) or any({written, heading(unit)} <= same for same in _EQUIVALENT_UNITS)
 
 
 def _squeezed(text: str) -> str:

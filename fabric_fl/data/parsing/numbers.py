@@ -1,7 +1,7 @@
-"""Numbers as people write them, with a decimal point or comma, in groups of digits, with a unit.
+"""Parse numbers as people write them: with a decimal point or comma, grouped digits, a currency or a unit.
 
-Most cells are plain numbers, which numpy reads a block at a time. What it cannot read, and what lies so close to the
-middle between two values that floating point could round it wrongly, is read cell by cell, exactly.
+Most cells are plain numbers, which NumPy converts a block at a time. The others, and values so close to a rounding
+boundary that floating point could round them wrongly, are parsed one by one with exact arithmetic.
 """
 
 from __future__ import annotations
@@ -27,16 +27,16 @@ from fabric_fl.data.words import folded, minus_first, with_ascii_digits, word_of
 POINT, COMMA = ".", ","
 MARKS = (POINT, COMMA)
 MARK_NAMES = {POINT: "point", COMMA: "comma"}
-"""What may stand before the decimals; a file has one of them."""
+"""The name of each decimal mark. A file uses one of them."""
 
-_MEMORY = 20_000  # cells whose reading is remembered
-_LONGEST = 100  # characters of a number
-_NOISE = 1e-6  # steps by which floating point may move a value
-_NOTHING = -(1 << 99)  # what a cell without a value is read as; no number is that low
+_CACHE_SIZE = 20_000
+_MAX_LENGTH = 100  # Characters of a number.
+_TOLERANCE = 1e-6  # The floating-point error that is tolerated, in steps of the last decimal.
+_MISSING = -(1 << 99)  # The value of a missing cell. No number is that low.
 _HUGE = Fraction(1 << 98)  # stands for any larger number, such as 1e400, which floating point cannot hold
 
 
-def _form(mark: str, other: str) -> re.Pattern[str]:
+def _number_pattern(mark: str, other: str) -> re.Pattern[str]:
     """Return how a number is written with this decimal mark, in folded text; the other mark may group its digits."""
     return re.compile(
         r"'?\s*(?P<sign>[+-]?)\s*"  # Programs write '-5, so that a spreadsheet does not take it for a formula.
@@ -52,25 +52,25 @@ _GROUPED = {
     mark: re.compile(rf"[+-]?[1-9][0-9]{{0,2}}{re.escape(mark)}[0-9]{{3}}") for mark in MARKS
 }  # a thousand or more, or three decimals
 _SCIENTIFIC = re.compile(r"(?<![0-9.,])([0-9])[.,]([0-9]+e[+-]?[0-9]{1,3})(?![0-9])")
-"""As programs write large and small numbers: also where the file has commas, 1.38E+02 is 138."""
-_UNIT = re.compile(r"[^\W\d_][^ ]*|[%‰°€$£][^ ]*")  # as far as one can see it
+"""Scientific notation as programs write it: 1.38E+02 is 138, even in a file with decimal commas."""
+_UNIT = re.compile(r"[^\W\d_][^ ]*|[%‰°€$£][^ ]*")  # Text that looks like a unit.
 _CLOCK = re.compile(r"([0-9]{1,6}):([0-5][0-9])(?::([0-5][0-9](?:[.,][0-9]{1,9})?))?")
 _ISO_DURATION = re.compile(r"pt([0-9]+)h([0-9]+)m([0-9.]+)s")  # as .ods files hold a day or more
 _FLAGGED = re.compile(r"(.*[0-9]) ?(?:[(\[]?(?:hh?|ll?)[)\]]?|[↑↓]{1,2})")
 """Laboratories mark a value that is too high or too low."""
 _FLAG_LIKE = frozenset(("l", "dl", "ml", "μl", *SECONDS))  # in columns with these units, H and L may be units
 _ARABIC_MARK, _ARABIC_GROUPS = "\u066b", "\u066c"
-_FORMS = {POINT: _form(POINT, COMMA), COMMA: _form(COMMA, POINT)}
+_FORMS = {POINT: _number_pattern(POINT, COMMA), COMMA: _number_pattern(COMMA, POINT)}
 
 Floats = npt.NDArray[np.float64]
 
 
 @dataclass(frozen=True)
 class Glance:
-    """What is seen of some cells at first.
+    """The result of a fast first pass over some cells.
 
     Attributes:
-        numbers: Their values; None where some are not plain numbers with a decimal point.
+        numbers: The cells' values; None unless all are empty or plain numbers with a decimal point.
         marked: Whether another decimal mark could give other values.
     """
 
@@ -79,7 +79,7 @@ class Glance:
 
     @classmethod
     def of(cls, parts: Sequence[Glance]) -> Glance:
-        """Join what was seen of some cells and of the next ones."""
+        """Join the results for consecutive runs of cells."""
         numbers = [part.numbers for part in parts if part.numbers is not None]
         whole = np.concatenate(numbers) if len(numbers) == len(parts) else None
         return cls(whole, any(part.marked for part in parts))
@@ -89,8 +89,8 @@ class NumberCells:
     """Read the cells of one column of numbers.
 
     Args:
-        column: What the schema says of it.
-        missing: Folded words for no value.
+        column: The column's definition in the schema.
+        missing: Folded words that mean a missing value.
         unit: The unit of cells that name none.
         answers: What the table's owner has answered about this column.
 
@@ -115,15 +115,17 @@ class NumberCells:
         self._type = smallest_type(self._low, self._high)
         self._none = int(np.iinfo(self._type).min)
         self._known: dict[str, dict[object, int | None]] = {mark: {} for mark in MARKS}
-        self._finer: dict[str, dict[object, float]] = {mark: {} for mark in MARKS}  # what rounding changes, as it was
-        # a word for no value that is a plausible number stays a number
+        # The unrounded values of cells that rounding changes.
+        self._finer: dict[str, dict[object, float]] = {mark: {} for mark in MARKS}
+        # A missing-value code that is a plausible number stays a number.
         answered = {code for code, answer in self._answers.items() if answer == "missing"}
         codes = {word: self.exact(word, POINT) for word in missing | answered}
         self._missing = answered | {word for word, value in codes.items() if value is None or self._is_outside(value)}
         self._codes = np.array([float(word) for word in self._missing if codes[word] is not None and _is_plain(word)])
         self._empty = {"": "nan"}
-        self.proven: set[str] = set()  # marks that stand before decimals in this column for sure
-        self.seen: list[float] = []  # some numbers as they stand there, to find the unit in which they are plausible
+        self.proven: set[str] = set()  # Marks that a cell has proved to be this column's decimal mark.
+        # A sample of the unconverted numbers, to find the unit in which they are plausible.
+        self.seen: list[float] = []
 
     def glance(self, cells: Sequence[object]) -> Glance:
         """Read plain numbers with a decimal point: quickly, while the cells are in the processor's cache."""
@@ -131,11 +133,12 @@ class NumberCells:
             return Glance(self._plain_of_typed(cells, POINT), cells.has_mark())
         try:
             text = "".join(cells)  # type: ignore[arg-type]
-        except TypeError:  # a workbook's
+        except TypeError:  # A workbook's cells are not all text.
             numbers = _typed_numbers(cells)
             numbers = self._quantities(cells) if numbers is None else numbers
             return Glance(numbers, numbers is None)
-        numbers = None if "_" in text else self._plain(cells, POINT)  # type: ignore[arg-type]  # Python reads 4_8
+        # Python would read 4_8 as a number.
+        numbers = None if "_" in text else self._plain(cells, POINT)  # type: ignore[arg-type]
         return Glance(numbers, POINT in text or COMMA in text)
 
     def _quantities(self, cells: Sequence[object]) -> Floats | None:
@@ -206,7 +209,7 @@ class NumberCells:
         return Question.of(f"{self._column.name}:{PERCENT}", text, assumed="fraction")
 
     def read(self, cells: Sequence[object], mark: str, seen: Glance) -> Block:
-        """Read them, with this decimal mark."""
+        """Parse the cells with this decimal mark. `seen` is the result of `glance` for the same cells."""
         numbers = seen.numbers
         if seen.marked and mark == COMMA and isinstance(cells, TypedCells):
             numbers = self._plain_of_typed(cells, mark)
@@ -353,7 +356,7 @@ class NumberCells:
             scaled = numbers * self._multiplier - self._offset if self._offset else numbers * self._multiplier
             rounded = np.rint(scaled)
             error = np.abs(scaled - rounded)
-            if error.max() <= _NOISE and rounded.min() >= self._low and rounded.max() <= self._high:
+            if error.max() <= _TOLERANCE and rounded.min() >= self._low and rounded.max() <= self._high:
                 return Block(rounded.astype(self._type))
             given = ~np.isnan(numbers)
             # where floating point may have moved a value across the middle between two steps
@@ -366,12 +369,12 @@ class NumberCells:
                 if value is None:
                     misfits = np.zeros(len(cells), np.bool_) if misfits is None else misfits
                     misfits[index], given[index], outside[index] = True, False, False
-                elif value == _NOTHING:
+                elif value == _MISSING:
                     given[index], outside[index] = False, False
                 else:
                     rounded[index], outside[index] = value, self._is_outside(value)
         with np.errstate(invalid="ignore"):
-            changed = scaled[given & ~outside & (np.abs(scaled - rounded) > _NOISE)]
+            changed = scaled[given & ~outside & (np.abs(scaled - rounded) > _TOLERANCE)]
         block = self._block(np.where(given, rounded, 0.0), given, misfits, outside, numbers)
         return replace(block, rounded=changed) if len(changed) else block
 
@@ -384,7 +387,7 @@ class NumberCells:
             value = self._known_value(cell, mark)
             if value is None:
                 misfits[index] = True
-            elif value != _NOTHING:
+            elif value != _MISSING:
                 values[index], given[index], outside[index] = value, True, self._is_outside(value)
                 numbers[index] = value / self._multiplier + zero
                 if cell in finer:
@@ -395,8 +398,8 @@ class NumberCells:
     def _block(self, values: Floats, given: Mask, misfits: Mask | None, outside: Mask, numbers: Floats) -> Block:
         if not outside.any():
             return Block(self._typed(values, given), misfits)
-        if len(self.seen) < _MEMORY:
-            self.seen += numbers[given][:_MEMORY].tolist()
+        if len(self.seen) < _CACHE_SIZE:
+            self.seen += numbers[given][:_CACHE_SIZE].tolist()
         return Block(self._typed(values, given & ~outside), misfits, outside)
 
     def _typed(self, values: Floats, given: Mask) -> Integers:
@@ -405,12 +408,12 @@ class NumberCells:
         return np.where(given, values, float(self._none)).astype(self._type)
 
     def _known_value(self, cell: object, mark: str) -> int | None:
-        """Return a cell's value, _NOTHING where it is missing, None where it is not a number."""
+        """Return a cell's value: `_MISSING` if it is missing, None if it is not a number."""
         known = self._known[mark]
         if cell in known and not isinstance(cell, bool):
             return known[cell]
         value = self._value(cell, mark)
-        if len(known) < _MEMORY and not isinstance(cell, bool):
+        if len(known) < _CACHE_SIZE and not isinstance(cell, bool):
             known[cell] = value
         return value
 
@@ -423,12 +426,12 @@ class NumberCells:
             return None
         word = word_of(plain)
         if not word or word in self._missing or word == "nan":
-            if isinstance(cell, str) and len(self._empty) < _MEMORY and not _is_plain(word):
+            if isinstance(cell, str) and len(self._empty) < _CACHE_SIZE and not _is_plain(word):
                 self._empty[cell] = "nan"
-            return _NOTHING
+            return _MISSING
         mark_of_cell = mark if isinstance(plain, str) else POINT
         value = self._rounded(cell, word, mark_of_cell)
-        return _NOTHING if value is not None and self._is_code(word, mark_of_cell) else value
+        return _MISSING if value is not None and self._is_code(word, mark_of_cell) else value
 
     def _rounded(self, cell: object, word: str, mark: str) -> int | None:
         """Return the value of a cell in steps of the last decimal, and remember what rounding changes."""
@@ -436,19 +439,19 @@ class NumberCells:
         if value is None:
             return None
         value = max(-_HUGE, min(value, _HUGE))
-        if value.denominator != 1 and len(self._finer[mark]) < _MEMORY:
+        if value.denominator != 1 and len(self._finer[mark]) < _CACHE_SIZE:
             self._finer[mark][cell] = float(value)
         return round(value)  # half to even
 
     def _is_code(self, word: str, mark: str) -> bool:
-        """Return whether it is a number that stands for no value, spelled in another way."""
+        """Return whether a word is another spelling of a numeric missing-value code."""
         plain = word.replace(mark, POINT)
         return _is_plain(plain) and float(plain) in self._codes
 
 
 def _parts_of(word: str, mark: str) -> re.Match[str] | None:
     """Return the parts of a folded word that has a number in it, perhaps with something after it."""
-    if len(word) > _LONGEST:
+    if len(word) > _MAX_LENGTH:
         return None
     if not word.isascii():
         word = with_ascii_digits(word).replace("\u2212", "-").replace(_ARABIC_MARK, mark).replace(_ARABIC_GROUPS, "'")
@@ -464,14 +467,15 @@ def _value_of(parts: re.Match[str]) -> Decimal:
 
 def number_in(word: str, mark: str) -> Decimal | None:
     """Return the number that a folded word is with this decimal mark; None where it is none or has a unit."""
-    if plain := _PLAIN.fullmatch(word):  # as most are; three digits behind the mark may be a group
+    # The common case. Three digits after the mark may be a group, and are not matched.
+    if plain := _PLAIN.fullmatch(word):
         return Decimal(word) if mark == POINT or plain[1] is None else None
     parts = _parts_of(minus_first(word), mark)
     return None if parts is None or parts["after"] else _value_of(parts)
 
 
 def unit_behind(word: str) -> str:
-    """Return what stands behind the number in a folded word, such as kg; "" where nothing does."""
+    """Return the text after the number in a folded word, such as kg; "" if there is none."""
     if word[-1:].isdigit():
         return ""
     parts = _parts_of(word, POINT) or _parts_of(word, COMMA)

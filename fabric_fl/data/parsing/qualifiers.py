@@ -23,7 +23,7 @@ _SIDES = [tuple(pair.split()) for pair in _PAIRS.split(",")]
 _NEGATIVE = {"debit": {debit for debit, _ in _SIDES}, "credit": {credit for _, credit in _SIDES}}
 _BOUNDS = frozenset(("<", ">", "<=", ">=", "≤", "≥"))
 _SIGNS = _BOUNDS.union(*_SIDES)
-_FEW = 40  # different cells
+_MAX_DISTINCT = 40  # A column with more distinct cells than this is no qualifier.
 
 
 class Qualifiers:
@@ -31,8 +31,8 @@ class Qualifiers:
 
     Args:
         head: The row with the columns' names, and the first rows below it.
-        header: Which columns of the schema it names.
-        schema: In whose terms.
+        header: The match of the header row to the schema.
+        schema: The columns to read.
         answers: What the table's owner has answered.
     """
 
@@ -65,7 +65,7 @@ class Qualifiers:
         }
 
     def add(self, rows: Stretch, excluded: Sequence[int]) -> None:
-        """Look at the next rows, without those at these indices. Most columns are given up after the first."""
+        """Scan the next rows, except those at `excluded`. Most columns are ruled out after the first block."""
         for position, seen in [*self._cells.items()]:
             cells = rows.column(position)
             if excluded:
@@ -73,7 +73,7 @@ class Qualifiers:
                 cells = [cell for index, cell in enumerate(cells) if index not in skipped]
             with suppress(TypeError):  # A DataFrame may hold lists.
                 seen.update(cells.different() if isinstance(cells, TypedCells) else cells)
-            if len(seen) > _FEW or not self._may_qualify({*map(word_of, seen)} - NOTHING - {"", "="}):
+            if len(seen) > _MAX_DISTINCT or not self._may_qualify({*map(word_of, seen)} - NOTHING - {"", "="}):
                 del self._cells[position]
 
     def _may_qualify(self, words: set[str]) -> bool:

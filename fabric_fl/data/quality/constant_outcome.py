@@ -1,4 +1,4 @@
-"""A table in which all records have the same answer: often somebody has exported the cases only."""
+"""Warn if all records have the same outcome, which often means that only the cases were exported."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from fabric_fl.data.values import missing_in
 
 
 def one_answer(table: Table) -> str | None:
-    """Return a question to the table's owner where all records say the same of the target; None elsewhere."""
+    """Return a question to the table's owner if all records have the same target value; else None."""
     schema = table.schema
     if schema.is_unanswered:
         return None

@@ -1,4 +1,4 @@
-"""Numbers that are plausible, and still look wrong: a code for a missing value, or a whole column in another unit."""
+"""Detect plausible but suspicious numbers: a missing-value code such as 999, or a whole column in another unit."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ from fabric_fl.data.parsing.units import conversions, offered_units
 from fabric_fl.data.schema import LEAST, Number
 from fabric_fl.data.values import Integers, missing_in
 
-_CODES = (
+_MISSING_CODES = (
     "9 77 88 98 99 99.9 777 888 997 998 999 999.9 7777 8888 9998 9999 99999 999999 9999999 "
     "-1 -7 -8 -9 -77 -88 -99 -999 -9999"
 )
 """What SPSS users and surveys write for a missing value."""
-_SAMPLE = 100_000  # values that are looked at
-_NEIGHBOURS, _PEAK = 5, 5  # a code is so many times as frequent as each of so many values on either side
+_SAMPLE_SIZE = 100_000
+_NEIGHBOURS, _PEAK = 5, 5  # A code is `_PEAK` times as frequent as each of `_NEIGHBOURS` values on either side.
 
 
 def code_questions(
     column: Number, values: Integers, steps_of: Callable[[str], int | None], answered: Collection[str]
 ) -> Iterator[Question]:
-    """Yield a question for each number such as 999 that lies far from all other values, or is far more frequent.
+    """Yield a question for each number such as 999 that is far from all other values, or is far more frequent.
 
     Args:
-        column: What the schema says of it.
-        values: Its values, in steps of the last decimal.
+        column: The column's definition in the schema.
+        values: The column's values, in steps of the last decimal.
         steps_of: Returns the value that a number in the file gives.
         answered: The codes about which the table's owner has answered.
     """
@@ -39,11 +39,11 @@ def code_questions(
     numbers, counts = np.unique(sample, return_counts=True)
     codes = {
         steps: code
-        for code in reversed(_CODES.split())
+        for code in reversed(_MISSING_CODES.split())
         if ("." not in code or column.decimals) and (steps := steps_of(code)) is not None and steps in numbers
     }
     for steps, code in sorted(codes.items()):
-        # other codes are no evidence of where the values lie, unless they are among them
+        # Other codes do not show the range of the real values, unless they are shorter than this one.
         is_other = ~np.isin(numbers, [each for each in codes if len(codes[each]) >= len(code) or each == steps])
         count = int(counts[numbers == steps][0])
         if code not in answered and _stands_out(code, steps, count, numbers[is_other], counts[is_other]):
@@ -75,7 +75,7 @@ def typical_range(column: Number, values: Integers) -> tuple[float, float] | Non
 
 
 def atypical(column: Number, values: Integers) -> str | None:
-    """Return a sentence if a column's typical values lie wholly outside the schema's `usual`; None otherwise."""
+    """Return a sentence if a column's typical values are wholly outside the schema's `usual`; None otherwise."""
     own = typical_range(column, values)
     if column.usual is None or own is None or (own[0] <= float(column.usual[1]) and own[1] >= float(column.usual[0])):
         return None
@@ -104,6 +104,6 @@ def unit_question(column: Number, values: Integers) -> Question | None:
 
 
 def _sample(values: Integers) -> Integers:
-    """Return the values that are given, of evenly spread records."""
-    some = np.asarray(values[:: len(values) // _SAMPLE + 1])
+    """Return an evenly spaced sample of the values, without missing ones."""
+    some = np.asarray(values[:: len(values) // _SAMPLE_SIZE + 1])
     return np.asarray(some[some != missing_in(values)], np.int64)

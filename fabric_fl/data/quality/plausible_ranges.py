@@ -1,7 +1,7 @@
-"""What values are plausible anywhere, by common knowledge: the limits outside of which a number is a mistake.
+"""Plausible ranges and unit conversions of common measurements, such as age, weight and laboratory values.
 
-A value outside is a mistake, or so rare that it may count as missing. These are not normal ranges, and never the lowest
-and highest value of somebody's file.
+A value outside its range is a mistake, or so rare that it may count as missing. These are not normal ranges, and they
+never come from an organisation's file.
 """
 
 from __future__ import annotations
@@ -69,14 +69,14 @@ month, monat | | 1 | 12 |
 
 @dataclass(frozen=True)
 class Plausible:
-    """The range of a number that people know.
+    """The plausible range of a common measurement.
 
     Attributes:
-        unit: In which the range is; None for a plain number.
+        unit: The unit of the range; None for a number without one.
         low: The lowest plausible value, as decimal text.
-        high: The highest.
-        units: Factors that lead from other units to this one.
-        zeros: What other units show at 0 of this one, where that is not 0.
+        high: The highest plausible value, as decimal text.
+        units: Factors that convert other units to `unit`.
+        zeros: For a unit with an offset, its value at 0 of `unit`.
     """
 
     unit: str | None
@@ -87,14 +87,14 @@ class Plausible:
 
 
 def plausible(header: str) -> Plausible | None:
-    """Return the range of what a header names, such as "Age at admission"; None where nobody knows one."""
+    """Return the range of the measurement that a header names, such as "Age at admission"; None if it is unknown."""
     words = f" {heading(header)} "
     names = [name for name in _known() if f" {name} " in words]
     return _known()[max(names, key=len)] if names else None
 
 
 def same_measure(one: str, other: str) -> bool:
-    """Return whether two headers are names of one number that people know, such as "Alter" and "age"."""
+    """Return whether two headers name the same common measurement, such as "Alter" and "age"."""
     first = _known().get(heading(one))
     return first is not None and first is _known().get(heading(other))
 

@@ -1,4 +1,4 @@
-"""What rounding to the schema's decimals takes away from a column of numbers."""
+"""Warn if rounding a numeric column to the schema's decimals makes too many values equal."""
 
 from __future__ import annotations
 
@@ -12,21 +12,22 @@ from fabric_fl.data.formats.column_buffer import Parts
 from fabric_fl.data.schema import Number
 from fabric_fl.data.values import missing_in
 
-_KEPT = 20_000  # values that are looked at
-_SHARE = 0.05  # of the values must change, or it is a few cells that are odd
-_STEPS = 3  # between the quartiles: where values are closer together, rounding makes many of them the same
-_ENOUGH = 100  # steps between the quartiles, where a conversion of units gives any number of decimals
+_SAMPLE_SIZE = 20_000
+_MIN_CHANGED_SHARE = 0.05  # If a smaller share of the values changes, these are only a few odd cells.
+_MIN_QUARTILE_STEPS = 3  # With fewer steps between adjacent quartiles, rounding makes many values equal.
+# This many steps across the interquartile range suffice, as a unit conversion gives endless decimals.
+_ENOUGH_STEPS = 100
 
 
 @dataclass
 class Rounded:
-    """Values that rounding changes, as they are before, in steps of the schema's last decimal."""
+    """Collects the original values of the numbers that rounding changes, in steps of the schema's last decimal."""
 
     count: int = 0
     kept: list[npt.NDArray[np.float64]] = field(default_factory=list)
 
     def add(self, values: npt.NDArray[np.float64]) -> None:
-        if self.count < _KEPT:
+        if self.count < _SAMPLE_SIZE:
             self.kept.append(values)
         self.count += len(values)
 
@@ -34,8 +35,8 @@ class Rounded:
         """Return a sentence that says what rounding costs the column; None if it costs nothing.
 
         Args:
-            column: What the schema says of it.
-            parts: All of its values, after rounding.
+            column: The column's definition in the schema.
+            parts: All the column's values, after rounding.
         """
         if not self.count:
             return None
@@ -43,7 +44,7 @@ class Rounded:
         values = values[values != missing_in(values)]
         before = np.concatenate(self.kept)
         quartiles = np.quantile(before, (0.25, 0.5, 0.75))
-        if self.count < _SHARE * len(values) or min(np.diff(quartiles)) >= _STEPS:
+        if self.count < _MIN_CHANGED_SHARE * len(values) or min(np.diff(quartiles)) >= _MIN_QUARTILE_STEPS:
             return None
         numbers, counts = np.unique(values, return_counts=True)
         most = int(counts.argmax())
@@ -56,9 +57,9 @@ class Rounded:
 
 
 def _decimals(values: npt.NDArray[np.float64], spread: float) -> int:
-    """Return how many more decimals nearly all of the values have, or need to be told apart."""
+    """Return how many more decimals nearly all of the values have, or need to be distinguished."""
     for more in range(1, 9):
         finer = values * 10.0**more
-        if np.mean(np.abs(finer - np.rint(finer)) < 1e-4) >= 0.99 or spread * 10.0**more >= _ENOUGH:
+        if np.mean(np.abs(finer - np.rint(finer)) < 1e-4) >= 0.99 or spread * 10.0**more >= _ENOUGH_STEPS:
             return more
     return 9

@@ -15,7 +15,7 @@ from fabric_fl.data.words import word_of
 from fl_device.rows import EMPTY, HEADERS, NOTES, RecordShape
 
 TOTALS, MERGED, TITLES = "rows of totals", "rows that only continue merged cells", "rows above the header"
-_ONE = {
+_SINGULAR = {
     EMPTY: "empty row",
     HEADERS: "repeated header",
     NOTES: "note",
@@ -23,7 +23,7 @@ _ONE = {
     MERGED: "row that only continues merged cells",
     TITLES: "row above the header",
 }
-_NAMED = 5  # rows of one kind
+_MAX_LISTED = 5  # A message lists this many rows of one kind.
 
 
 class _Rows:
@@ -35,7 +35,7 @@ class _Rows:
 
     def add(self, number: int) -> None:
         self.count += 1
-        if len(self.first) < _NAMED:
+        if len(self.first) < _MAX_LISTED:
             self.first.append(number)
 
     def __str__(self) -> str:
@@ -95,7 +95,7 @@ class RowAccount:
                 self._widths[self._pending[number]].add(number)
             regular = numbers[~is_irregular]
             self._pending.clear()
-        self._regular.first += regular[: _NAMED - len(self._regular.first)].tolist()
+        self._regular.first += regular[: _MAX_LISTED - len(self._regular.first)].tolist()
         self._regular.count += len(regular)
 
     def report(self, findings: Findings) -> None:
@@ -107,7 +107,7 @@ class RowAccount:
             )
             findings.ask(Question.of(QUOTED_ROWS, text))
         for kind, rows in sorted(self._excluded.items()):
-            called = kind if rows.count > 1 else _ONE.get(kind, kind.removesuffix("s"))
+            called = kind if rows.count > 1 else _SINGULAR.get(kind, kind.removesuffix("s"))
             findings.notes.append(f"{rows.count} {called} passed over" + (f" ({rows})" if kind != EMPTY else ""))
         if self._lost.count:
             findings.doubts.append(f"the header is below {self._lost}: if these are records, move it to the top")
@@ -120,14 +120,14 @@ class RowAccount:
         wide, short = self._shape.odd_widths(counts)
         if wide:
             usual = max(counts.keys() - {*wide, *short}, key=counts.__getitem__)
-            where = " and ".join(f"{width} in {widths[width]}" for width in wide[:_NAMED])
+            where = " and ".join(f"{width} in {widths[width]}" for width in wide[:_MAX_LISTED])
             text = (
                 f"Most rows have {usual} cells, but there are {where}. A separator within a number or a text moves the "
                 "later values into other columns: correct such rows in your file. Are all values in their columns?"
             )
             findings.ask(Question.of(UNEVEN_ROWS, text, assumed="correct"))
         if short:
-            where = " and ".join(str(widths[width]) for width in short[:_NAMED])
+            where = " and ".join(str(widths[width]) for width in short[:_MAX_LISTED])
             findings.doubts.append(
                 f"there are fewer cells than the header has in {where}: the last ones count as empty, which is wrong "
                 "if a separator is missing"

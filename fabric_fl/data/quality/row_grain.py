@@ -1,4 +1,4 @@
-"""What one row of a table is: a record, the copy of another row, a count of records, a visit, or a period of time."""
+"""Detect what one row of a table is: a record, a duplicate, a count of records, a visit, or a period of time."""
 
 from __future__ import annotations
 
@@ -33,10 +33,11 @@ _COUNTS = re.compile(
 )
 _STARTS = re.compile(r"(t|time|interval|period)? ?(start|begin|beginn|from|von)( time| day)?|t0|time ?1")
 _STOPS = re.compile(r"(t|time|interval|period)? ?(stop|end|ende|to|bis)( time| day)?|t|time ?2")
-_FIRST = 400  # rows that show whether a table has counts or periods
-_SPARSE = 50  # a table of counts has at least one in so many of all possible combinations
-_COMPARED = 4_000_000  # rows among which copies are looked for
-_RUN, _DIFFERENT = 10, 20  # so many different rows are not repeated by chance: in their order, or all equally often
+_SAMPLED_ROWS = 400  # This many rows decide whether a table has counts or periods.
+_MAX_SPARSITY = 50  # A table of counts has at least one in this many of all possible combinations.
+_MAX_COMPARED_ROWS = 4_000_000  # Duplicates are searched for among this many rows.
+# This many distinct rows are not repeated by chance: in the same order, or all equally often.
+_MIN_RUN, _MIN_DISTINCT = 10, 20
 
 T = TypeVar("T")
 Indices = npt.NDArray[np.int64]
@@ -65,7 +66,7 @@ def count_column(header: Row, records: Sequence[Row], answer: str | None) -> int
         )
     if not named or answer is not None:
         return named[-1] if answer == "counts" else None
-    position, records = named[-1], records[:_FIRST]
+    position, records = named[-1], records[:_SAMPLED_ROWS]
     counts = [count_in(row[position]) for row in records]
     if len(records) < 4 or None in counts or sum(filter(None, counts)) < 2 * len(records):
         return None
@@ -75,7 +76,7 @@ def count_column(header: Row, records: Sequence[Row], answer: str | None) -> int
         if place != position and heading(str(header[place])) not in ("", "rownames")
     ]
     sizes = [len(set(cells)) for cells in columns]
-    has_few_values = max(sizes, default=0) * 2 <= len(records) and math.prod(sizes) <= _SPARSE * len(records)
+    has_few_values = max(sizes, default=0) * 2 <= len(records) and math.prod(sizes) <= _MAX_SPARSITY * len(records)
     return position if has_few_values and len(set(zip(*columns, strict=True))) == len(records) else None
 
 
@@ -92,13 +93,13 @@ def counts_question(header: str) -> Question:
 
 
 class RowMeaning:
-    """Watch the rows of a table as they are read, and then make one record of each thing that is analysed.
+    """Observes a table's rows as they are read, then expands counts, removes duplicates or combines visits.
 
     Args:
         row: The row with the columns' names.
-        header: Which columns of the schema it names.
-        schema: In whose terms.
-        options: What the table's owner has answered.
+        header: The match of that row to the schema.
+        schema: The columns to read.
+        options: The table's reading options, with the owner's answers.
     """
 
     def __init__(self, row: Row, header: Header, schema: Schema, options: ReadingOptions) -> None:
@@ -121,8 +122,8 @@ class RowMeaning:
             return cells if len(numbers) == len(is_record) else compress(cells, is_record)
 
         if not self._seen:
-            self._begin([*islice(records(rows.rows()), _FIRST)])
-        if self._seen < _COMPARED or self._answers.get(REPEATED_ROWS) == "exclude":
+            self._begin([*islice(records(rows.rows()), _SAMPLED_ROWS)])
+        if self._seen < _MAX_COMPARED_ROWS or self._answers.get(REPEATED_ROWS) == "exclude":
             self._hashes.append((hashes(rows) if hashes else _hashes(rows, len(is_record)))[is_record])
         self._seen += len(numbers)
         if self._unnamed is not None:
@@ -152,7 +153,7 @@ class RowMeaning:
             return self._counted(table, findings)
         people, table = self._people(table), self._without_copies(table, findings)
         if self._answers.get(ROWS) == "visits":
-            return _combined(table, findings)
+            return _combine_visits(table, findings)
         if people < len(table):
             if self._unnamed is not None and (doubt := self._unnamed.doubt()):
                 findings.doubts.append(doubt)
@@ -234,8 +235,8 @@ class RowMeaning:
         if answer == "exclude" and copies:
             findings.notes.append(f"{copies:,} rows are copies of earlier rows, and are excluded")
             return table.take(~is_copy)
-        is_whole = times > 1 and len(sizes) >= _DIFFERENT
-        is_named = self._person is not None and self._different_people(table) >= len(sizes) >= _RUN
+        is_whole = times > 1 and len(sizes) >= _MIN_DISTINCT
+        is_named = self._person is not None and self._different_people(table) >= len(sizes) >= _MIN_RUN
         if copies and (is_whole or is_named or _has_run(firsts[kinds], rank > 0)):
             text = (
                 f"{copies:,} of {len(table):,} rows are the same as an earlier row in every column, the first in row "
@@ -259,7 +260,7 @@ def _has_run(firsts: Indices, is_repeated: Mask) -> bool:
     """Return whether some rows in succession repeat as many earlier rows in their order."""
     follows = np.r_[False, is_repeated[1:] & (np.diff(firsts) == 1), False]
     edges = np.flatnonzero(np.diff(follows))
-    return bool((edges[1::2] - edges[::2]).max(initial=0) >= _RUN)
+    return bool((edges[1::2] - edges[::2]).max(initial=0) >= _MIN_RUN)
 
 
 def _is_backwards(start: object, stop: object) -> bool:
@@ -267,7 +268,7 @@ def _is_backwards(start: object, stop: object) -> bool:
     return first is not None and last is not None and last < first
 
 
-def _combined(table: Table, findings: Findings) -> Table:
+def _combine_visits(table: Table, findings: Findings) -> Table:
     """Return one record for each patient, with the one value that the patient's rows have in each column."""
     if table.groups is None:
         findings.problems.append(Problem("rows cannot be combined, because the schema names no group"))

@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 
 
 def compare(member: OrganisationContext, task: str, chosen: int) -> tuple[Comparison, HoldoutPredictions]:
-    """Return the comparison for a task's model of this number, and keep it in the private folder."""
+    """Compare a task's model number `chosen` with a local model, and save the result in the private folder."""
     model = member.with_own_layers(member.model(task, chosen))
     if not kind_of(model.task.model.kind).holds_out:
         raise DataError(f"the models of {task} learn from all records: none are held out", code="FL-DATA-HOLDOUT")
@@ -29,14 +29,15 @@ def compare(member: OrganisationContext, task: str, chosen: int) -> tuple[Compar
             code="FL-DATA-HOLDOUT",
             remedy="Train a model on your data only, and measure it and `result.model` with your `evaluate`.",
         )
-    alone = replace(training, privacy=None)  # no noise: nobody else reads this model
+    # No noise is needed, because this model never leaves the organisation.
+    local_task = replace(training, privacy=None)
     start = member.model(task, 0).weights
-    own = best_alone(trainer, alone, task, member.msp_id, start, chosen)
-    judged = HoldoutPredictions.of(trainer, training, model.weights, own)
-    comparison = compared(judged, training, task, chosen, member.private)
+    own = best_alone(trainer, local_task, task, member.msp_id, start, chosen)
+    predictions = HoldoutPredictions.of(trainer, training, model.weights, own)
+    comparison = compared(predictions, training, task, chosen, member.private)
     try:
         make_folder(member.private / task)
         comparison.keep(member.private)
     except (JournalError, OSError) as error:
         logger.warning("the comparison cannot be saved: %s", error)
-    return comparison, judged
+    return comparison, predictions

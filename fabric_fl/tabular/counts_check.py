@@ -1,4 +1,4 @@
-"""What a participant checks before it trains with constants that were counted."""
+"""Verify, before training, that a task's scaling constants come from its committed initial counts."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from fl_chaincode.records import Task
 
 
 def require_counted(ledger: FLLedger, task: Task) -> None:
-    """Refuse a task whose constants are not those that its participants counted.
+    """Reject a task whose counts are not those that its organisations committed in the task of the initial counts.
 
     Raises:
-        DataError: They do not follow from the counts, or these were never committed (FL-DATA-CONSTANTS).
-        SchemaError: The task's data is of another form.
+        DataError: The counts differ from the committed ones, or were never committed (FL-DATA-CONSTANTS).
+        SchemaError: The task's `data` is malformed, or its scaling does not follow from its counts.
     """
     terms = DataSpec.from_text(task.data) if task.data is not None else None
     if terms is None or terms.counts is None:

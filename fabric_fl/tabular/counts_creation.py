@@ -1,4 +1,4 @@
-"""Counting everybody's data before a task is created, and what the task then says of it."""
+"""Create the task of the initial counts, and add its totals to the draft of the task that needs them."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from fabric_fl.tasks.taskgroup import Question, require_not_ended
 
 
 def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
-    """Return the draft with the constants that everybody's counts give; None while the counting goes on.
+    """Return the draft with the combined initial counts and their scaling; None while counting is under way.
 
-    The first call creates the counting task. A draft without a schema is returned as it is, and so is one that has the
-    counts of the task of which it is a copy, or whose schema says how all numbers are scaled.
+    The first call creates the counting task. A draft is returned unchanged if it has no schema, is a linked analysis,
+    already has counts (as a copy of another task does), or has a schema that says how all numbers are scaled.
 
     Raises:
         LedgerRefused: The contract refuses the counting task.
-        FabricFLError: No such model can be made of what was counted.
+        FabricFLError: The counts are for another schema, or the model cannot be built from them.
     """
     if "data" not in draft.spec:
         return draft
@@ -33,7 +33,7 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
     if terms.crossing is not None or terms.counts is not None or _scaled_by_schema(draft, terms.schema):
         return draft
     schema = terms.schema
-    task = Question(ledger, draft.spec["id"]).counts  # also one that an earlier version has made
+    task = Question(ledger, draft.spec["id"]).counts  # This also finds a task that an earlier version created.
     if task is None:
         version = kind_of(draft.spec["model"]["kind"]).counts
         described = describe_counts(schema, version)
@@ -56,10 +56,10 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
 
 
 def _scaled_by_schema(draft: TaskDraft, schema: Schema) -> bool:
-    """Return whether nobody needs to count: a network asks only how numbers are scaled, and their schema says it.
+    """Return whether counting can be skipped: a network needs only the scaling of numbers, and the schema gives it.
 
-    A schema without numbers needs no scaling. Its columns are counted all the same, for people to read, unless the task
-    promises that single records are hidden.
+    A schema without numbers needs no scaling. Its columns are still counted, for people to read, unless the task
+    promises differential privacy.
     """
     if not kind_of(draft.spec["model"]["kind"]).metrics:
         return False

@@ -1,7 +1,7 @@
-"""Counting everybody's data as a task of one round, whose model is a vector of counts.
+"""The initial counts as a task of one round, whose model is the vector of all columns' histograms.
 
-Each organisation's update is its own counts with the weight 1, so that quorum, audit and masks apply as they are. The
-committed model is their mean: times the number of organisations, and rounded, it is the totals again.
+Each organisation's update is its own counts with weight 1, so that quorum, audit and masking (secure aggregation) work
+unchanged. The committed model is their mean; multiplying by the number of organisations and rounding gives the totals.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _F = KINDS[COUNTS].task["quantisation"]["f"]
 
 
 def describe_counts(schema: Schema, version: int = 1) -> ModelDescription:
-    """Describe the model of a counting task: zeros. The version is that of `counts_id`."""
+    """Describe the initial model of a counting task, a vector of zeros. `version` is as for `counts_id`."""
     length = sum(width(column) for column in schema.columns)
     architecture = {"length": length} | ({"v": version} if version > 1 else {})
     return ModelDescription(COUNTS, json.dumps(architecture), "none", totals_model([0] * length, 1))
@@ -58,10 +58,10 @@ def counting_spec(
     """Return what tasks:Create takes for counting the data of the task that `spec` describes.
 
     Args:
-        spec: That task.
+        spec: The specification of the task whose data is counted.
         model: The `model` part, as `describe_counts` gives it.
-        schema: Of everybody's tables.
-        version: As for `describe_counts`.
+        schema: The schema of all organisations' tables.
+        version: The version of the counting task, as for `counts_id`.
     """
     shared = ("schema", "trainers", "validators", "q", "patience_s", "horizon_rounds", "purpose", "start")
     return {name: spec[name] for name in shared if name in spec} | {
@@ -98,18 +98,18 @@ def totals_of(model: ModelBlob, organisations: int, schema: Schema) -> Counts:
 
 
 def counts_folder(private: Path) -> Path:
-    """Return where an organisation keeps what it has told of its data."""
+    """Return the folder in which an organisation stores the counts that it has sent."""
     return private / "counts"
 
 
 class CountsTrainer:
-    """Send an organisation's counts instead of an update.
+    """A trainer that sends an organisation's counts as its update.
 
-    What was sent once is sent again, also after more records came in: the difference would tell of these.
+    Counts that were sent once are sent again, even after records were added: the difference would reveal those records.
 
     Args:
-        trainer: Whose table is counted. One that was given arrays has none and takes no part: zeros would pass as the
-            organisation's counts.
+        trainer: The trainer whose table is counted. One that was given arrays cannot take part, because zeros would be
+            mistaken for the organisation's counts.
         private: The organisation's private folder, where its counts are kept.
     """
 
@@ -121,7 +121,7 @@ class CountsTrainer:
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Refuse arrays, and a table that does not fit or is too small to be counted.
 
-        Also where its counts are kept from before: the task itself will need the table.
+        This also applies if counts are stored from before, because the main task will need the table.
         """
         table, terms = self._own_table(task), DataSpec.from_text(task.data or "")
         if terms.population is not None:
@@ -138,11 +138,11 @@ class CountsTrainer:
         return TrainResult(Tensors({name: -np.array(self._counts(task), np.float64)}), 1)
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Refuse: counts are not scored."""
+        """Raise an error, because counts are not scored."""
         raise DataError("counts are not scored", code="FL-DATA-HOLDOUT")
 
     def close(self) -> None:
-        """Nothing was started."""
+        """Do nothing, because this trainer holds no resources."""
 
     def _own_table(self, task: TrainingTask) -> OwnTable:
         if self._table is None:
@@ -163,16 +163,16 @@ class CountsTrainer:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
         if not sent_before:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            write_whole(_kept(self._folder, schema, version), json.dumps(join(counts, schema)), durable=True)
+            write_whole(_counts_file(self._folder, schema, version), json.dumps(join(counts, schema)), durable=True)
         return join(counts, schema)
 
 
 def version_of(architecture: str) -> int:
-    """Return how a counting task's counts are told, by the architecture of its model."""
+    """Return a counting task's version from its model's architecture: 1 suppresses small counts, later ones round."""
     try:
         return int(json.loads(architecture).get("v", 1))
     except (ValueError, AttributeError, TypeError):
-        return 1  # a program's own
+        return 1  # The architecture was written by a user's program.
 
 
 def counts_to_send(
@@ -181,16 +181,16 @@ def counts_to_send(
     """Return the counts that a participant sends, and whether it has sent them before.
 
     Args:
-        table: What is counted where nothing was sent before.
-        schema: Of everybody's tables.
-        folder: Where the participant keeps its counts.
-        private: The organisation's private folder, whose key decides how counts in threes are told.
-        version: Of the counting task.
+        table: The table to count, unless counts were sent before.
+        schema: The schema of all organisations' tables.
+        folder: The folder in which the organisation stores its counts.
+        private: The organisation's private folder, whose key decides the random rounding.
+        version: The version of the counting task.
 
     Raises:
         TableError: The table does not fit, or has too few records.
     """
-    kept = _kept(folder, schema, version)
+    kept = _counts_file(folder, schema, version)
     if kept.exists():
         return split([int(number) for number in json.loads(kept.read_text(encoding="utf-8"))], schema), True
     if version == 1 or private is None:
@@ -198,7 +198,7 @@ def counts_to_send(
     return count_in_threes(table.records(schema, held_out=False)[0], chance_of(own_key(private))), False
 
 
-def _kept(folder: Path, schema: Schema, version: int) -> Path:
+def _counts_file(folder: Path, schema: Schema, version: int) -> Path:
     name = hashlib.sha256(DataSpec(schema).to_text().encode()).hexdigest()
     return folder / (f"{name}.json" if version == 1 else f"{name}-{version}.json")
 

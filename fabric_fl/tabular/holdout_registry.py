@@ -1,7 +1,7 @@
-"""By which schemas an organisation has first held out records: what was held out once is never trained on later.
+"""Remember the schema by which a table was first split, so that held-out records are never trained on later.
 
-Records are chosen by a hash of what they say in the terms of a schema. Another task may have other columns, and would
-choose others. So each table is chosen from by the first schema that can read it.
+Records are held out by a hash of their values under a schema. A task with other columns would hold out other records.
+So each table is always split by the first schema that can read it.
 """
 
 from __future__ import annotations
@@ -20,21 +20,21 @@ logger = logging.getLogger(__name__)
 
 
 class FirstSchemas:
-    """The schemas, in the organisation's private folder.
+    """The schemas by which an organisation has held out records, stored in its private folder.
 
     Args:
-        private: That folder.
+        private: The organisation's private folder.
     """
 
     def __init__(self, private: Path) -> None:
         self._file = private / ".holdouts"  # no task has such an id
 
     def __iter__(self) -> Iterator[Schema]:
-        """Yield them, the oldest first."""
+        """Yield the schemas, oldest first."""
         for text in self._texts():
             try:
                 yield DataSpec.from_text(text).schema
-            except SchemaError as error:  # of a later version
+            except SchemaError as error:  # A later version may have written it.
                 logger.warning("%s: %s", self._file, error.message)
 
     def add(self, schema: Schema) -> None:

@@ -1,4 +1,4 @@
-"""A committed model that takes values by their names, as a plain Keras model: what prepares them is inside it."""
+"""Wrap a committed model in Keras preprocessing layers, so that the exported model takes raw values by column name."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _NAN = float("nan")
 
 
 def with_named_inputs(model: Any, terms: DataSpec, loss: str) -> Any:
-    """Put layers before and behind a model, so that it takes a table's columns and answers in the schema's unit.
+    """Add layers around a model, so that it takes a table's columns and predicts in the schema's unit.
 
-    Numbers are float32 in the schema's unit, NaN where missing; words are strings. A word that the schema does not know
-    gives NaN, never a wrong answer. Names keep letters, digits and underscores.
+    Numbers are float32 in the schema's unit, NaN if missing; words are strings. A word that the schema does not know
+    gives NaN, never a wrong prediction. Input names keep letters, digits and underscores.
     """
     keras = tensorflow().keras
     inputs, parts = {}, []
@@ -29,12 +29,12 @@ def with_named_inputs(model: Any, terms: DataSpec, loss: str) -> Any:
         kind = "float32" if isinstance(column, Number) else "string"
         inputs[name] = keras.Input((1,), dtype=kind, name=name)
         parts += (
-            _number(inputs[name], column, terms)
+            _number_inputs(inputs[name], column, terms)
             if isinstance(column, Number)
-            else [_words(inputs[name], column, terms)]
+            else [_word_inputs(inputs[name], column, terms)]
         )
     joined = keras.layers.Concatenate()(parts) if len(parts) > 1 else parts[0]
-    output = _answers(model, joined)
+    output = _apply_model(model, joined)
     if loss.endswith("_from_logits"):
         output = keras.layers.Activation("sigmoid" if output.shape[-1] == 1 else "softmax")(output)
     target = terms.schema.column(terms.schema.target)
@@ -44,8 +44,8 @@ def with_named_inputs(model: Any, terms: DataSpec, loss: str) -> Any:
     return keras.Model(inputs, output)
 
 
-def _answers(model: Any, inputs: Any) -> Any:
-    """Return what a model says of inputs; layer by layer where it has them in a row, because Keras 3 opens that."""
+def _apply_model(model: Any, inputs: Any) -> Any:
+    """Apply a model to inputs. A Sequential model is copied layer by layer, so that Keras 3 can load the result."""
     if type(model) is not tensorflow().keras.Sequential:
         return model(inputs)
     for layer in model.layers:
@@ -55,7 +55,7 @@ def _answers(model: Any, inputs: Any) -> Any:
     return inputs
 
 
-def _number(values: Any, column: Number, terms: DataSpec) -> list[Any]:
+def _number_inputs(values: Any, column: Number, terms: DataSpec) -> list[Any]:
     tf = tensorflow()
     center, scale = map(float, terms.scaling[column.name])
     scaled = tf.keras.layers.Normalization(axis=None, mean=center, variance=scale**2)(values)
@@ -65,20 +65,20 @@ def _number(values: Any, column: Number, terms: DataSpec) -> list[Any]:
     return [tf.where(missing, tf.zeros_like(scaled), scaled), tf.cast(missing, tf.float32)]
 
 
-def _words(values: Any, column: Column, terms: DataSpec) -> Any:
-    """Look words up in a table of the inputs that each stands for."""
+def _word_inputs(values: Any, column: Column, terms: DataSpec) -> Any:
+    """Encode strings by a lookup table that holds the model inputs for each word."""
     keras = tensorflow().keras
     assert isinstance(column, YesNo | Category)
     known = words_of(column)
     width = column.width
-    nothing = [_NAN] if column.needs_value else _row(column, missing_in(np.zeros(0, np.int64)))
+    nothing = [_NAN] if column.needs_value else _encoded_value(column, missing_in(np.zeros(0, np.int64)))
     rows: dict[str, list[float]] = {}
     for word in ("", *terms.schema.missing, *column.missing):
         rows |= dict.fromkeys(_spellings(word), nothing)
-    for word, value in known.items():  # after the missing ones: what the column itself knows stays what it is there
+    for word, value in known.items():  # These come last, so that a column's own word overrides a missing-value word.
         if word != "*":
-            rows |= dict.fromkeys(_spellings(word), _row(column, value))
-    unknown = _row(column, known["*"]) if "*" in known else [_NAN] * width
+            rows |= dict.fromkeys(_spellings(word), _encoded_value(column, value))
+    unknown = _encoded_value(column, known["*"]) if "*" in known else [_NAN] * width
     table = np.array([unknown, *rows.values()], np.float32)
     index = keras.layers.StringLookup(vocabulary=list(rows), num_oov_indices=1)(values)
     codes = keras.layers.Embedding(len(table), width, embeddings_initializer="zeros", trainable=False)
@@ -87,7 +87,7 @@ def _words(values: Any, column: Column, terms: DataSpec) -> Any:
     return coded
 
 
-def _row(column: Column, value: int) -> list[float]:
+def _encoded_value(column: Column, value: int) -> list[float]:
     return [float(part[0]) for part in column.inputs(np.array([value], np.int64))]
 
 

@@ -1,4 +1,4 @@
-"""An organisation's own table as examples: read when a task says what its columns mean."""
+"""An organisation's table as training and held-out examples. It is read once a task provides the schema."""
 
 from __future__ import annotations
 
@@ -41,18 +41,18 @@ logger = logging.getLogger(__name__)
 
 
 class OwnTable:
-    """A table, and which of its records are kept for scoring.
+    """An organisation's table, with its split into training records and held-out records.
 
     Args:
         data: A file, a DataFrame, or a database cursor after its query.
-        holdout: Another table, or a share of this one: a held-out record stays held out after a new export, and so do
-            all records of one patient or machine where the schema names a `group`.
-        reading: What the file leaves open.
+        holdout: Another table, or the share of this one to hold out. A held-out record stays held out after a new
+            export, and so do all records of one patient or machine if the schema names a `group`.
+        reading: Reading options that resolve ambiguities in the file.
 
     Attributes:
-        rules: What the organisation asks of studies.
-        first: By which schemas it has held out records before; None where nobody remembers.
-        memory: Which equal records it has held out before; None where nobody remembers.
+        rules: The organisation's disclosure rules for analyses.
+        first: The schemas by which the organisation has held out records before; None without a private folder.
+        memory: The store of which equal records were held out before; None without a private folder.
     """
 
     def __init__(self, data: Any, holdout: Any = None, reading: ReadingOptions | None = None) -> None:
@@ -80,7 +80,7 @@ class OwnTable:
         return self._data, self._holdout
 
     def examples(self, data: str | None) -> tuple[Examples, Examples | None]:
-        """Return what to train on and what to score on, as the task's `data` says.
+        """Return the training examples and the held-out examples, encoded as the task's `data` specifies.
 
         Raises:
             DataError: The table does not fit, or has too few records.
@@ -103,7 +103,7 @@ class OwnTable:
         """Refuse a table that does not fit a task's `data`, or has too few records.
 
         Raises:
-            DataError: It says what does not fit.
+            DataError: The table does not fit. The message says why.
         """
         terms = DataSpec.from_text(data)
         if terms.policy is not None:
@@ -117,13 +117,13 @@ class OwnTable:
     def one_answer(self, data: str) -> str | None:
         """Return what to ask before joining a task with this `data`; None if there is nothing.
 
-        That is what the table leaves open, and whether all records really have the same outcome.
+        These are the table's open questions, and whether all records really have the same outcome.
 
         Raises:
             DataError: The table does not fit.
         """
         terms = DataSpec.from_text(data)
-        if terms.policy is not None or terms.crossing is not None:  # there others have the rest
+        if terms.policy is not None or terms.crossing is not None:  # Here, the table is only one part of the data.
             return None
         try:
             table = self.records(terms.schema, held_out=False)[0]
@@ -135,7 +135,7 @@ class OwnTable:
         """Refuse a table that does not have the columns of a task's `data`, whatever values its records lack.
 
         Raises:
-            DataError: It says what does not fit.
+            DataError: The table does not fit. The message says why.
         """
         try:
             self.records(DataSpec.from_text(data).schema, held_out=False)
@@ -145,16 +145,16 @@ class OwnTable:
     def with_people(
         self, schema: Schema, headers: Mapping[str, str], dates: Sequence[str], usable: Callable[[Table], Table]
     ) -> tuple[Table, dict[str, list[str]]]:
-        """Return the usable records, and by word what tells who each of them is.
+        """Return the usable records, and their identifiers for a linked analysis, by identifier name.
 
         Args:
-            schema: In whose terms.
-            headers: Of the table, by word; see `people_of`.
-            dates: Which words are dates.
-            usable: Leaves out what cannot take part.
+            schema: The columns to read.
+            headers: The header of each identifier's column, by identifier name; see `people_of`.
+            dates: Names of the identifiers that are dates.
+            usable: A function that returns the table without the records that cannot take part.
 
         Raises:
-            TableError: They do not fit.
+            TableError: The table does not fit the schema.
         """
         table = usable(self.records(schema, held_out=False)[0])
         return table, people_of(self._data, table, headers, dates, self.reading)
@@ -171,23 +171,23 @@ class OwnTable:
         return self._numbers[key]
 
     def parts(self, schema: Schema) -> tuple[Table, Table | None]:
-        """Return the complete records to train on and those to score on.
+        """Return the complete training records and the complete held-out records.
 
         Raises:
-            TableError: They do not fit.
+            TableError: A table does not fit the schema.
         """
         trained, kept = self.records(schema)
         return trained.take(trained.complete()), None if kept is None else kept.take(kept.complete())
 
     def records(self, schema: Schema, *, held_out: bool = True) -> tuple[Table, Table | None]:
-        """Return all records to train on and those to score on, also where they lack a value; they are read once.
+        """Return the training records and the held-out records, including incomplete ones. The result is cached.
 
         Args:
-            schema: In whose terms.
-            held_out: Whether some are kept for scoring.
+            schema: The columns to read.
+            held_out: Whether to hold records out. If false, the whole table and None are returned.
 
         Raises:
-            TableError: They do not fit.
+            TableError: A table does not fit the schema.
         """
         if self._whole is None or self._schema != schema:
             self._whole, self._parts = read_table(self._data, schema, self.reading), None
@@ -198,7 +198,7 @@ class OwnTable:
             return self._whole, None
         if self._parts is None:
             if isinstance(self._holdout, float):
-                kept = _chosen(self._as_first_read(self._whole), Share(self._holdout, self.memory))
+                kept = _holdout_mask(self._as_first_read(self._whole), Share(self._holdout, self.memory))
                 self._parts = self._whole.take(~kept), self._whole.take(kept)
             else:
                 other = None if self._holdout is None else read_table(self._holdout, schema, self.reading)
@@ -208,18 +208,18 @@ class OwnTable:
         return self._parts
 
     def _as_first_read(self, whole: Table) -> Table:
-        """Return the table in the terms by which records were held out first, so that the same ones are again.
+        """Return the table as read with the schema of its first split, so that the same records are held out again.
 
         Patients and machines are chosen by their own fingerprint, whatever the other columns are.
         """
-        again = isinstance(self._data, str | Path) or hasattr(self._data, "columns")  # a cursor is read once
-        if self.first is None or whole.schema.group is not None or not again:
+        can_read_again = isinstance(self._data, str | Path) or hasattr(self._data, "columns")  # a cursor is read once
+        if self.first is None or whole.schema.group is not None or not can_read_again:
             return whole
         for schema in self.first:
             if schema == whole.schema:
                 return whole
             if schema.group is None:
-                with suppress(TableError):  # it has not all of these columns
+                with suppress(TableError):  # The table lacks some columns of this schema.
                     table = read_table(self._data, schema, self.reading)
                     if len(table) == len(whole):
                         return table
@@ -231,7 +231,7 @@ class OwnTable:
         group = whole.schema.group
         if (
             group is None or other is None or self._holdout is self._data
-        ):  # the same table: only measured, not trained on
+        ):  # The same table is only measured, not trained on.
             return whole
         assert whole.groups is not None
         assert other.groups is not None
@@ -250,11 +250,11 @@ def _examples(terms: DataSpec, table: Table) -> Examples:
     if not table.is_packed:
         return Examples(terms.inputs(table), terms.labels(table))
     labels = np.concatenate([terms.labels(stretch) for stretch in table.stretches()])
-    return Examples(Rows(_Inputs(terms, table)), labels)
+    return Examples(Rows(_LazyInputs(terms, table)), labels)
 
 
-class _Inputs:
-    """The model's input for a packed table, made of those records that are asked for."""
+class _LazyInputs:
+    """A lazy array of the model's inputs for a packed table, which encodes records on demand."""
 
     def __init__(self, terms: DataSpec, table: Table) -> None:
         self._terms, self._table = terms, table
@@ -265,22 +265,22 @@ class _Inputs:
         return self._terms.inputs(self._table.take(chosen).in_memory())
 
 
-def _chosen(table: Table, share: Share) -> Mask:
-    """Choose records by their patient or machine where that is known, and others by a hash of what they say.
+def _holdout_mask(table: Table, share: Share) -> Mask:
+    """Return a mask of the held-out records: chosen by patient or machine if that is known, else by their values.
 
     Raises:
         TableError: All records are of one patient or machine (FL-DATA-HOLDOUT).
     """
     if table.groups is None:
-        return _chosen_alone(table, share)
+        return _holdout_mask_by_values(table, share)
     chosen = table.groups < int(share.value * HIGHEST)
-    alone = table.groups == missing_in(table.groups)
-    if alone.any():
-        chosen[alone] = _chosen_alone(table.take(alone), share)
-    if chosen.all() or not chosen.any():  # there are so few that chance may take all or none
-        if alone.all():
+    has_no_id = table.groups == missing_in(table.groups)
+    if has_no_id.any():
+        chosen[has_no_id] = _holdout_mask_by_values(table.take(has_no_id), share)
+    if chosen.all() or not chosen.any():  # With few groups, chance may select all or none.
+        if has_no_id.all():
             return chosen
-        lowest = table.groups == table.groups[~alone].min()
+        lowest = table.groups == table.groups[~has_no_id].min()
         if lowest.all():
             raise TableError(
                 "all records are of one patient or machine, so that no share of them can be held out",
@@ -291,10 +291,10 @@ def _chosen(table: Table, share: Share) -> Mask:
     return np.asarray(chosen)
 
 
-def _chosen_alone(table: Table, share: Share) -> Mask:
-    """Choose records by a hash of what they say."""
+def _holdout_mask_by_values(table: Table, share: Share) -> Mask:
+    """Return a mask of the held-out records, chosen by a hash of their values."""
     is_target = np.array([column.name == table.schema.target for column in table.schema.columns])
-    rows = (_comparable(stretch) for stretch in table.stretches())
+    rows = (_canonical_values(stretch) for stretch in table.stretches())
     hashes: Array = np.fromiter(
         (hash_ for part in rows for hash_ in zip(_hashes(part), _hashes(part[:, ~is_target]), strict=True)),
         np.dtype((np.uint64, 2)),
@@ -307,8 +307,8 @@ def _hashes(rows: Array) -> list[int]:
     return [int.from_bytes(hashlib.sha256(row.tobytes()).digest()[:8], "big") for row in rows]
 
 
-def _comparable(table: Table) -> Array:
-    """Return what the records say as numbers that are the same for every file, `[n, columns]`."""
+def _canonical_values(table: Table) -> Array:
+    """Return the records' values as integers that do not depend on the file's format, `[n, columns]`."""
     columns = [
         np.where(table.given(column.name), table.values[column.name].astype(np.int64), np.iinfo(np.int64).min)
         for column in table.schema.columns

@@ -1,4 +1,4 @@
-"""What a participant checks before it joins: that a task is still what its people were asked."""
+"""Verify, before joining, that a task still matches the analysis plan that the organisation approved."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from fl_chaincode.records import Task
 
 
 class PlanError(FabricFLError):
-    """A task is not (any more) what its participants were asked."""
+    """A task does not match the analysis plan that its organisations approved."""
 
     code = "FL-PLAN-CHANGED"
     remedy = (
@@ -33,7 +33,7 @@ def require_plan(ledger: FLLedger, task: Task) -> None:
     terms = None if task.data is None else DataSpec.from_text(task.data)
     if terms is None:
         return
-    agreed = _counted_for(ledger, terms, task)
+    agreed = _counting_task(ledger, terms, task)
     before = None if agreed is None or agreed.data is None else DataSpec.from_text(agreed.data).plan
     if terms.plan is None and before is None:
         return
@@ -62,8 +62,8 @@ def _require_unchanged(task: Task, changes: Iterator[str]) -> None:
         raise PlanError(f"{name_of(task)} is not what was planned: {changed}")
 
 
-def _counted_for(ledger: FLLedger, terms: DataSpec, task: Task) -> Task | None:
-    """Return the task in which data was counted for this one: everybody agreed to the plan there."""
+def _counting_task(ledger: FLLedger, terms: DataSpec, task: Task) -> Task | None:
+    """Return this task's counting task, in which all organisations agreed to the plan; None if it has none."""
     counted = terms.counted or ""
     return ledger.find_task(counted) if counted and counted_task(counted) == name_of(task) else None
 

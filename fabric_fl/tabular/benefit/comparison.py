@@ -1,7 +1,7 @@
-"""Was it worth it? The common model beside one that an organisation trains on its own data alone.
+"""Compare the common model with one that an organisation trains on its own data only.
 
-Both answer for the records that nobody trained on. What counts is how much nearer one of them is to the truth in the
-same record: `Differences` adds that up, and says between what the mean lies.
+Both predict the held-out records. The comparison is paired: `Differences` sums the differences between the two models'
+squared errors on the same records, and gives a confidence interval for their mean.
 """
 
 from __future__ import annotations
@@ -29,18 +29,18 @@ from hlf.osutil.atomic_write import PRIVATE, write_whole
 logger = logging.getLogger(__name__)
 
 _FILE = "comparison.json"
-_TRIED = "compared.json"
-"""By held-out records the tasks whose models they have judged."""
+_TRIED_FILE = "compared.json"
+"""The file that lists, for each set of held-out records, the tasks whose models were evaluated on it."""
 
 
 @dataclass(frozen=True)
 class Scored:
-    """What one of the two models is worth on the held-out records.
+    """One model's performance on the held-out records.
 
     Attributes:
-        right: In how many it is right; of numbers, in how many it is nearer than the other one.
-        error: How far off it is on average, of numbers; None elsewhere.
-        ranked: In which share of all pairs of one yes and one no it finds the yes likelier; None elsewhere.
+        right: The number of correct predictions; for a numeric target, of records in which it is the closer model.
+        error: The root mean squared error for a numeric target; else None.
+        ranked: The area under the ROC curve for a yes-no target; else None.
     """
 
     right: int
@@ -50,27 +50,27 @@ class Scored:
 
 @dataclass(frozen=True)
 class Comparison:
-    """What a common model is worth to one organisation.
+    """The benefit of a common model for one organisation, compared with a model trained on its own data.
 
     Attributes:
         task: The task's id.
         model: The number of the common model.
-        records: How many were held out.
-        common: Of the common model.
-        own: Of the model that was trained on the organisation's data alone.
-        usual: Of the simplest guess: always the most frequent answer, or the average.
-        answer: That answer, such as `no`.
-        only_common: Records in which the common model alone is right, or nearer.
-        only_own: Those in which the own one is.
-        chance: How often equally good models would differ so much or more.
-        verdict: common or own, which is the better one; none where no difference can be told; few where too few records
-            are held out.
-        sentence: All of it in words.
-        share: By which share of the own model's errors the common one's are smaller; None where the own one has none.
-        low: Between this share, below 0 where they may be larger;
-        high: and this one it lies, with 95 %.
-        needed: How many people would tell such a difference; None where they are too many.
-        tried: The how many-th model this is of which these records have judged.
+        records: The number of held-out records.
+        common: The performance of the common model.
+        own: The performance of the model that was trained only on the organisation's data.
+        usual: The performance of the trivial baseline, which always predicts the most frequent label or the mean.
+        answer: The baseline's prediction in words, such as `no`.
+        only_common: The number of records in which only the common model is right, or is closer.
+        only_own: The number of records in which only the own model is right, or is closer.
+        chance: The p-value: how often equally good models would differ at least this much.
+        verdict: The better model, `common` or `own`; `none` if the data do not show a difference; `few` if too few
+            records are held out.
+        sentence: The comparison in words.
+        share: The common model's reduction of the own model's error, as a share; None if the own model has no error.
+        low: The lower limit of the 95% confidence interval of `share`; negative if the error may be larger.
+        high: The upper limit of that interval.
+        needed: The number of people needed to show such a difference; None if it would be too many.
+        tried: This model's position, from 1, among those that were evaluated on these records.
     """
 
     task: str
@@ -95,7 +95,7 @@ class Comparison:
         return self.sentence
 
     def keep(self, private: Path) -> None:
-        """Write it into the organisation's private folder, which it never leaves."""
+        """Save the comparison in the organisation's private folder, which it never leaves."""
         write_whole(private / self.task / _FILE, json.dumps(asdict(self), ensure_ascii=False), mode=PRIVATE)
 
     @classmethod
@@ -120,16 +120,16 @@ def compare(
     """Compare two models on the records that the trainer holds out.
 
     Args:
-        trainer: The organisation's; it has `holdout_answers`.
-        task: What it has to know of the task.
+        trainer: The organisation's trainer, which must have `holdout_answers`.
+        task: The task's training settings.
         name: The task's id.
-        number: The common model's.
-        common: Its weights.
-        own: The model that was trained alone.
+        number: The number of the common model.
+        common: The common model's weights.
+        own: The model that was trained only on the organisation's data.
         private: The private folder, which remembers how many models were tried on these records.
 
     Raises:
-        DataError: There is no holdout, or the trainer does not tell what a model says of it (FL-DATA-HOLDOUT).
+        DataError: There is no holdout, or the trainer returns no predictions for it (FL-DATA-HOLDOUT).
     """
     return compared(HoldoutPredictions.of(trainer, task, common, own), task, name, number, private)
 
@@ -137,15 +137,15 @@ def compare(
 def compared(
     judged: HoldoutPredictions, task: TrainingTask, name: str, number: int, private: Path | None = None
 ) -> Comparison:
-    """Return which of two models is nearer to the truth; the arguments are those of `compare`."""
+    """Compare two models from their predictions, `judged`. The other arguments are those of `compare`."""
     sums = judged.differences()
     terms = None if task.data is None else DataSpec.from_text(task.data)
-    tried = 1 if private is None else _tried(private, judged, terms, name)
-    told = sums.sentence("your own model's", judged.who)
-    told = f"Your {sums.people:,.0f} held-out {judged.who}: {told}"
+    tried = 1 if private is None else _record_attempt(private, judged, terms, name)
+    sentence = sums.sentence("your own model's", judged.who)
+    sentence = f"Your {sums.people:,.0f} held-out {judged.who}: {sentence}"
     if tried > 1:
-        told += f" This is the {_ordinal(tried)} model that was tried on these records."
-    scored, nearer = _scored(judged, terms)
+        sentence += f" This is the {_ordinal(tried)} model that was tried on these records."
+    scored, nearer = _score_models(judged, terms)
     low, high = sums.interval
     return Comparison(
         task=name,
@@ -154,51 +154,53 @@ def compared(
         common=scored[0],
         own=scored[1],
         usual=scored[2],
-        answer=_usual(judged, terms),
+        answer=_baseline_label(judged, terms),
         only_common=int(np.count_nonzero(nearer[0] & ~nearer[1])),
         only_own=int(np.count_nonzero(nearer[1] & ~nearer[0])),
         chance=sums.p,
         verdict=sums.verdict,
-        sentence=told,
-        share=_share(sums.nearer, sums),
-        low=_share(low, sums),
-        high=_share(high, sums),
+        sentence=sentence,
+        share=_relative_to_own_error(sums.nearer, sums),
+        low=_relative_to_own_error(low, sums),
+        high=_relative_to_own_error(high, sums),
         needed=sums.needed,
         tried=tried,
     )
 
 
-def _share(part: float, sums: Differences) -> float | None:
+def _relative_to_own_error(part: float, sums: Differences) -> float | None:
     return part / sums.own if sums.own and math.isfinite(part) else None
 
 
-def _scored(judged: HoldoutPredictions, terms: DataSpec | None) -> tuple[list[Scored], tuple[Mask, Mask]]:
-    """Return what each model is worth by itself, and in which records each of the first two is right, or nearer."""
-    said = (judged.common, judged.own, judged.guess)
+def _score_models(judged: HoldoutPredictions, terms: DataSpec | None) -> tuple[list[Scored], tuple[Mask, Mask]]:
+    """Return the scores of the common, own and baseline model, and masks of where the first two are right or closer."""
+    predictions = (judged.common, judged.own, judged.guess)
     if judged.classes:
-        right = [judged.right(part) for part in said]
-        ranked = [_ranked(judged, part) for part in said[:2]] + [None]
-        made = [Scored(int(np.count_nonzero(flags)), ranked=share) for flags, share in zip(right, ranked, strict=True)]
-        return made, (right[0], right[1])
-    off = [np.sqrt(((part - judged.truth) ** 2).mean(axis=1)) for part in said]
+        right = [judged.right(part) for part in predictions]
+        ranked = [_auc(judged, part) for part in predictions[:2]] + [None]
+        scores = [
+            Scored(int(np.count_nonzero(flags)), ranked=share) for flags, share in zip(right, ranked, strict=True)
+        ]
+        return scores, (right[0], right[1])
+    errors = [np.sqrt(((part - judged.truth) ** 2).mean(axis=1)) for part in predictions]
     scale = 1.0 if terms is None else float(terms.scaling[terms.schema.target][1])
-    nearer = off[0] < off[1], off[1] < off[0]
+    nearer = errors[0] < errors[1], errors[1] < errors[0]
     counts = (*(int(np.count_nonzero(flags)) for flags in nearer), 0)
     return [
-        Scored(count, float(np.sqrt((part**2).mean())) * scale) for count, part in zip(counts, off, strict=True)
+        Scored(count, float(np.sqrt((part**2).mean())) * scale) for count, part in zip(counts, errors, strict=True)
     ], nearer
 
 
-def _ranked(judged: HoldoutPredictions, said: Float64) -> float | None:
-    """Return in which share of all pairs of one yes and one no the yes is found likelier; None where there are none."""
+def _auc(judged: HoldoutPredictions, said: Float64) -> float | None:
+    """Return the area under the ROC curve; None unless the target is binary and has both values."""
     if judged.truth.shape[1] > 2 or (judged.truth.shape[1] == 2 and not judged.one_class):
         return None
     yes = judged.truth[:, -1] > HALF
     return None if yes.all() or not yes.any() else measure("binary_crossentropy", said[:, -1:], yes, ("auc",))["auc"]
 
 
-def _usual(judged: HoldoutPredictions, terms: DataSpec | None) -> str:
-    """Return the answer of the simplest guess as people write it."""
+def _baseline_label(judged: HoldoutPredictions, terms: DataSpec | None) -> str:
+    """Return the trivial baseline's prediction in words."""
     if not judged.classes:
         return "the average"
     guess = judged.guess[0]
@@ -210,14 +212,14 @@ def _usual(judged: HoldoutPredictions, terms: DataSpec | None) -> str:
     return f"“{terms.schema.column(terms.schema.target).answers[chosen[0]]}”"
 
 
-def _tried(private: Path, judged: HoldoutPredictions, terms: DataSpec | None, task: str) -> int:
-    """Return the how many-th model these records judge, and remember it."""
+def _record_attempt(private: Path, judged: HoldoutPredictions, terms: DataSpec | None, task: str) -> int:
+    """Record that a task's model was evaluated on these records, and return its position among such models."""
     truth = judged.truth
-    if terms is not None and not judged.classes:  # each task has a scale of its own
+    if terms is not None and not judged.classes:  # Each task scales the target differently.
         center, scale = map(float, terms.scaling[terms.schema.target])
         truth = np.round(truth * scale + center, 6)
     records = hashlib.sha256(np.ascontiguousarray(truth).tobytes()).hexdigest()
-    file = private / _TRIED
+    file = private / _TRIED_FILE
     try:
         known = json.loads(file.read_text(encoding="utf-8"))
     except (OSError, ValueError):

@@ -1,4 +1,4 @@
-"""The task in which everybody adds up what another one's best model is worth: who comes first creates it."""
+"""Create the masked task that measures the combined benefit of a finished task. The first organisation creates it."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ _AGREED = ("trainers", "validators", "q", "model", "data", "max_examples", "quan
 
 
 def judging_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
-    """Return the task that judges the models of another one, which has ended; None where nobody judges them.
+    """Return the benefit task of a finished task, and create it if needed; None if no benefit is measured.
 
     Args:
-        ledger: In the name of an organisation.
-        store: Its own, where the others fetch the initial model.
-        task: The other one.
+        ledger: The ledger, accessed as one organisation.
+        store: That organisation's blob store, from which the others fetch the initial model.
+        task: The finished task.
 
     Raises:
-        LedgerRefused: Somebody has created another task under this name (FL-CONFLICT).
+        LedgerRefused: A different task was created under the benefit task's ID (FL-CONFLICT).
     """
     if not _is_due(ledger, task):
         return None
@@ -39,43 +39,43 @@ def judging_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
 
 
 def why_no_benefit(ledger: FLLedger, task: Task) -> str:
-    """Return in a sentence why nobody may add up what a task's models are worth; "" where everybody may.
+    """Return a sentence that says why a task's combined benefit must not be computed; "" if it may be.
 
-    The same organisations hold out the same records for each task. So two such sums, of five organisations and of three
-    of them, tell how many records the two others have held out, and how far off their own models are. Each of the two
-    takes off its own part, and reads the other's.
+    This prevents a differencing attack. Organisations hold out the same records for each task. So a total of five
+    organisations, minus a total of three of them, reveals how many records the other two have held out, and their own
+    models' errors. Each of the two can subtract its own part, and read the other's.
 
     Args:
-        ledger: Read, never written.
-        task: The one whose models would be judged.
+        ledger: The ledger, which is only read.
+        task: The task whose models would be evaluated.
     """
     if not _is_due(ledger, task):
         return ""
     if len(benefit_id(task.id)) > LONGEST_ID:
         return f"The combined benefit is not computed: its ID would exceed {LONGEST_ID} characters."
     judging = Question(ledger, task.id).benefit
-    if judging is None:  # which model it is about plays no part here
+    if judging is None:  # The model's number makes no difference here.
         spec = with_newest_versions(worth_spec(task, 1), None)
         judging = specification("task", canonical.encode(dict(spec)).decode())
     elif ledger.round(judging.id, 1).status != WAITING:
         return ""
     try:
-        shown = MaskedTasks(ledger).shown(judging)
+        exposed = MaskedTasks(ledger).shown(judging)
     except LedgerFormatError as error:
         return f"The combined benefit is not computed: {error.message}."
-    if not shown:
+    if not exposed:
         return ""
     others = listed(
-        [name for name in dict.fromkeys(name for case in shown for name in case.tasks) if name != judging.id]
+        [name for name in dict.fromkeys(name for case in exposed for name in case.tasks) if name != judging.id]
     )
-    members = [case.member for case in shown]
+    members = [case.member for case in exposed]
     why = "The combined benefit is not computed: its totals, minus those of " + others + ", would reveal what "
-    told = why + all_of(members) + (" has added." if len(members) == 1 else " have added.")
-    return named(told, {participant.msp_id: participant.name for participant in ledger.participants()})
+    sentence = why + all_of(members) + (" has added." if len(members) == 1 else " have added.")
+    return named(sentence, {participant.msp_id: participant.name for participant in ledger.participants()})
 
 
 def _is_due(ledger: FLLedger, task: Task) -> bool:
-    """Return whether a task has ended with models that everybody may judge."""
+    """Return whether a task has ended with a model whose benefit can be measured."""
     if not is_judged(task):
         return False
     status = ledger.status(task.id)
@@ -85,32 +85,32 @@ def _is_due(ledger: FLLedger, task: Task) -> bool:
 def created_once(
     ledger: FLLedger, store: BlobStore, spec: Mapping[str, Any], initial: bytes, agreed: Sequence[str]
 ) -> Task:
-    """Return a task that follows another one by itself, and that every participant creates if no other has yet.
+    """Return a follow-up task from the ledger, and create it first if no other organisation has yet.
 
     Args:
-        ledger: In the name of an organisation.
-        store: Its own, where the others fetch the initial model.
-        spec: What tasks:Create takes.
+        ledger: The ledger, accessed as one organisation.
+        store: That organisation's blob store, from which the others fetch the initial model.
+        spec: The task's specification, as tasks:Create takes it.
         initial: The initial model.
-        agreed: Fields that all must have written alike.
+        agreed: The fields in which an existing task must equal `spec`.
 
     Raises:
-        LedgerRefused: Somebody has created another task under this name (FL-CONFLICT).
+        LedgerRefused: A different task was created under this ID (FL-CONFLICT).
     """
     name = str(spec["id"])
-    made = ledger.find_task(name)
-    if made is None:
-        store.put(initial)  # first, so that nobody reads a task whose model is nowhere
+    existing = ledger.find_task(name)
+    if existing is None:
+        store.put(initial)  # This comes first, so that no task refers to a model that cannot be fetched.
         try:
             return ledger.create_task(dict(spec))
         except LedgerRefused as refusal:
-            made = ledger.find_task(name)  # another organisation was quicker
-            if refusal.code != "FL-CONFLICT" or made is None:
+            existing = ledger.find_task(name)  # another organisation was quicker
+            if refusal.code != "FL-CONFLICT" or existing is None:
                 raise
-    record = made.to_json()
+    record = existing.to_json()
     if any(record.get(field) != spec.get(field) for field in agreed):
         raise LedgerRefused(
             "FL-CONFLICT",
-            f"{name} does not match the task before it: {made.sponsor} created it with other settings",
+            f"{name} does not match the task before it: {existing.sponsor} created it with other settings",
         )
-    return made
+    return existing

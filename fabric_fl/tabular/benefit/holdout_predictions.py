@@ -1,4 +1,4 @@
-"""What the common model and an organisation's own say of the records that nobody trained on."""
+"""Predictions of the common model, an organisation's own model and a trivial baseline on the held-out records."""
 
 from __future__ import annotations
 
@@ -25,22 +25,22 @@ from fabric_fl.tabular.local_table import OwnTable
 Float64 = npt.NDArray[np.float64]
 
 HALF = 0.5
-_CALLED: Mapping[int | None, str] = {0: "patients", 1: "machines", 3: "machines"}
-"""By how a column's header is ranked that tells them apart."""
+_GROUP_NOUNS: Mapping[int | None, str] = {0: "patients", 1: "machines", 3: "machines"}
+"""The noun for what a group column identifies, by the rank of its header (`subject_ids.rank`)."""
 
 
 @dataclass(frozen=True)
 class HoldoutPredictions:
-    """What both models say of the held-out records, `[records, outputs]`: chances where there are classes.
+    """Labels and predictions for the held-out records, each `[records, outputs]`; probabilities for classes.
 
     Attributes:
-        truth: What is true.
-        common: What the common model says.
-        own: What the own one says.
-        guess: What the simplest guess says of each: the mean of the records that were trained on.
-        classes: Whether these are chances, which add up to 1 if there are several.
-        people: The number of the patient of each record, from 0; the record's own where nobody knows.
-        who: What people are called: records, patients or machines.
+        truth: The labels.
+        common: The common model's predictions.
+        own: The own model's predictions.
+        guess: The trivial baseline's predictions: the mean label of the training records.
+        classes: Whether the predictions are class probabilities.
+        people: The index of each record's patient, from 0; a separate one if the patient is not known.
+        who: The noun for the units that `people` counts: records, patients, machines or groups.
     """
 
     truth: Float64
@@ -53,10 +53,10 @@ class HoldoutPredictions:
 
     @classmethod
     def of(cls, trainer: Trainer, task: TrainingTask, common: ModelBlob, own: ModelBlob | Ridge) -> Self:
-        """Ask both models.
+        """Predict the trainer's held-out records with both models.
 
         Raises:
-            DataError: There is no holdout, or the trainer does not tell what a model says of it (FL-DATA-HOLDOUT).
+            DataError: There is no holdout, or the trainer returns no predictions for it (FL-DATA-HOLDOUT).
         """
         answers = abilities(trainer).holdout_answers
         if answers is None:
@@ -67,40 +67,40 @@ class HoldoutPredictions:
                 "each held-out example, and the labels.",
             )
 
-        def said(model: ModelBlob) -> tuple[Float64, Array]:
-            told, labels = held_out(trainer, answers(task, model))
-            return np.asarray(to_probabilities(task.loss, told), np.float64).reshape(len(labels), -1), labels
+        def predict(model: ModelBlob) -> tuple[Float64, Array]:
+            raw, labels = held_out(trainer, answers(task, model))
+            return np.asarray(to_probabilities(task.loss, raw), np.float64).reshape(len(labels), -1), labels
 
-        by_common, labels = said(common)
+        by_common, labels = predict(common)
         outputs = by_common.shape[1]
         truth = truth_of(task.loss, labels, outputs)
-        learnt, people, who = truth, np.arange(len(labels)), "records"
+        training_truth, people, who = truth, np.arange(len(labels)), "records"
         table = abilities(trainer).table
-        if type(table) is OwnTable and task.data is not None:  # devices keep theirs
+        if type(table) is OwnTable and task.data is not None:  # Devices do not share their records.
             examples, kept = table.examples(task.data)
-            learnt = truth_of(task.loss, np.asarray(examples.y[:]), outputs)
+            training_truth = truth_of(task.loss, np.asarray(examples.y[:]), outputs)
             held = table.parts(DataSpec.from_text(task.data).schema)[1]
             if held is not None and held.schema.group is not None and len(held) == len(labels):
-                people, who = held.by_group(), _CALLED.get(rank(held.schema.group.name), "groups")
+                people, who = held.by_group(), _GROUP_NOUNS.get(rank(held.schema.group.name), "groups")
         if isinstance(own, Ridge):
             assert kept is not None  # it was fitted to the same table
             by_own = own.answers(kept.x[:])
         else:
-            by_own, _ = said(own)
-        guess = np.broadcast_to(learnt.mean(axis=0), truth.shape)
+            by_own, _ = predict(own)
+        guess = np.broadcast_to(training_truth.mean(axis=0), truth.shape)
         return cls(truth, by_common, by_own, guess, "crossentropy" in task.loss, people, who)
 
     def __len__(self) -> int:
         return len(self.truth)
 
     def take(self, chosen: Mask) -> HoldoutPredictions:
-        """Return what they say of these records."""
+        """Return the labels and predictions of the records that a mask selects."""
         _, people = np.unique(self.people[chosen], return_inverse=True)
         parts = {name: getattr(self, name)[chosen] for name in ("truth", "common", "own", "guess")}
         return replace(self, people=people, **parts)
 
     def right(self, said: Float64) -> Mask:
-        """Return in which records a model is right: its likeliest class is the true one, or each of several answers."""
+        """Return a mask of the records that `said` predicts correctly: the likeliest class, or every label."""
         if said.shape[1] == 1 or not self.one_class:
             return np.asarray(((said > HALF) == (self.truth > HALF)).all(axis=1))
         return np.asarray(said.argmax(axis=1) == self.truth.argmax(axis=1))
@@ -110,12 +110,14 @@ class HoldoutPredictions:
         return bool((self.truth.sum(axis=1) == 1).all())
 
     def differences(self) -> Differences:
-        """Return the sums that say which model is nearer to the truth."""
-        own, common, guess = (((said - self.truth) ** 2).sum(axis=1) for said in (self.own, self.common, self.guess))
-        made = Differences.of(own, common, guess, self.people)
+        """Return the paired sums of the three models' squared errors, from which the comparison is made."""
+        own, common, guess = (
+            ((predicted - self.truth) ** 2).sum(axis=1) for predicted in (self.own, self.common, self.guess)
+        )
+        sums = Differences.of(own, common, guess, self.people)
         if not self.classes:
-            return made
-        right = [float(np.count_nonzero(self.right(said))) for said in (self.own, self.common, self.guess)]
+            return sums
+        right = [float(np.count_nonzero(self.right(predicted))) for predicted in (self.own, self.common, self.guess)]
         _, kinds = np.unique(self.truth, axis=0, return_inverse=True)
         fewest = len(self) - int(np.bincount(kinds.reshape(-1)).max())
-        return replace(made, right_own=right[0], right_common=right[1], right_guess=right[2], others=fewest)
+        return replace(sums, right_own=right[0], right_common=right[1], right_guess=right[2], others=fewest)

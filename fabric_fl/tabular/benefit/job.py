@@ -22,31 +22,31 @@ def benefit(member: OrganisationContext, task: str, stop: threading.Event | None
     if why := why_no_benefit(member.ledger, record):
         member.notify(f"{task} has ended. {why}")
         return ""
-    judging = member.outage.call_with_retry(partial(judging_task, member.ledger, member.store, record), stop)
-    if judging is None:
+    benefit_task = member.outage.call_with_retry(partial(judging_task, member.ledger, member.store, record), stop)
+    if benefit_task is None:
         return ""
-    if member.msp_id in judging.trainers:
-        judged, held, table = None, None, member.table
+    if member.msp_id in benefit_task.trainers:
+        predictions, held, table = None, None, member.table
         if type(table) is OwnTable and record.data is not None:  # devices would have to train once more
             try:
                 held = table.parts(DataSpec.from_text(record.data).schema)[1]
                 if held is not None:
-                    _, judged = compare(member, task, judged_number(judging))
+                    _, predictions = compare(member, task, judged_number(benefit_task))
             except LearningError as error:
                 member.notify(f"Your organisation adds nothing to the combined benefit: {error.message}.")
-        if told := prepare(member.private, judging, judged, held):
-            member.notify(told)
-    model = run(member, judging.id, RunOptions(JoinDeadline(member.ledger, judging, stop), progress=False))
+        if notice := prepare(member.private, benefit_task, predictions, held):
+            member.notify(notice)
+    model = run(member, benefit_task.id, RunOptions(JoinDeadline(member.ledger, benefit_task, stop), progress=False))
     if not model.number:
         return ""
-    return worth_results(TrainingTask.from_spec(judging), model.weights).title
+    return worth_results(TrainingTask.from_spec(benefit_task), model.weights).title
 
 
 def report_benefit(member: OrganisationContext, task: str, stop: threading.Event | None) -> None:
     """Take part in a finished task's benefit, and report it or the reason why there is none."""
     try:
         sentence = benefit(member, task, stop)
-    except FabricFLError as error:  # the model itself is there
+    except FabricFLError as error:  # The finished task's model is not affected.
         sentence = f"The benefit of {task} is not computed: {error.message}"
     if sentence:
         member.notify(sentence)

@@ -1,7 +1,7 @@
-"""The model that an organisation would have without the others: trained on its own records alone.
+"""The local baseline: the model that an organisation would have if it trained only on its own records.
 
-It is the task's network, or a ridge regression if that is better in five folds of the training records: a network that
-was made for many organisations learns little from the records of a small one.
+It is the task's network, or a ridge regression if that is better in five-fold cross-validation on the training records:
+a network that was designed for many organisations learns little from the records of a small one.
 
 References:
     le Cessie and van Houwelingen 1992, Ridge Estimators in Logistic Regression.
@@ -30,11 +30,11 @@ from fabric_fl.tabular.local_table import OwnTable
 logger = logging.getLogger(__name__)
 
 _FOLDS = 5
-_MOST = 20_000  # records by which one of the two is chosen
+_MAX_CV_RECORDS = 20_000  # Cross-validation uses at most this many records.
 _PENALTY = 1.0
-_STEPS, _SETTLED = 25, 1e-8
-_FURTHEST = 4.0  # a step of Newton's method
-_TINY = 1e-9  # so that columns that follow from others do no harm
+_MAX_ITERATIONS, _TOLERANCE = 25, 1e-8
+_MAX_STEP = 4.0  # The largest change of a coefficient in one Newton step.
+_JITTER = 1e-9  # This keeps the matrix invertible if columns are collinear.
 
 
 def trainer_alone(kind: str, data: Any, holdout: Any) -> Trainer:
@@ -47,11 +47,11 @@ def trainer_alone(kind: str, data: Any, holdout: Any) -> Trainer:
 
 @dataclass(frozen=True)
 class Ridge:
-    """A regression whose coefficients are drawn to 0: of chances where there are classes, and of numbers elsewhere.
+    """A ridge regression: logistic for classes, and linear for numbers.
 
     Attributes:
-        weights: `[1 + columns, outputs]`; the first row is the level.
-        classes: Whether it tells chances.
+        weights: The coefficients `[1 + columns, outputs]`; the first row is the intercept.
+        classes: Whether it predicts class probabilities.
     """
 
     weights: Array
@@ -59,33 +59,35 @@ class Ridge:
 
     @classmethod
     def fit(cls, examples: Examples, loss: str, outputs: int) -> Ridge:
-        """Fit it. With several classes there is one regression for each, of that class against all others."""
+        """Fit the regression. Several classes get one regression each, of that class against all others."""
         classes = "crossentropy" in loss
         x = np.column_stack([np.ones(len(examples)), np.asarray(examples.x[:], np.float64)])
         truth = truth_of(loss, np.asarray(examples.y[:]), outputs)
-        return cls(np.column_stack([_fitted(x, column, classes=classes) for column in truth.T]), classes)
+        return cls(np.column_stack([_fit_ridge(x, column, classes=classes) for column in truth.T]), classes)
 
     def answers(self, x: Array) -> Array:
-        """Return chances or numbers for features `[n, columns]`."""
-        said = np.column_stack([np.ones(len(x)), np.asarray(x, np.float64)]) @ self.weights
+        """Return the predicted probabilities or numbers for features `[n, columns]`."""
+        linear = np.column_stack([np.ones(len(x)), np.asarray(x, np.float64)]) @ self.weights
         if not self.classes:
-            return np.asarray(said)
-        shares = 0.5 * (1 + np.tanh(0.5 * said))
-        return np.asarray(shares if shares.shape[1] == 1 else shares / shares.sum(axis=1, keepdims=True))
+            return np.asarray(linear)
+        probabilities = 0.5 * (1 + np.tanh(0.5 * linear))
+        return np.asarray(
+            probabilities if probabilities.shape[1] == 1 else probabilities / probabilities.sum(axis=1, keepdims=True)
+        )
 
 
-def _fitted(x: Array, y: Array, *, classes: bool) -> Array:
-    """Return the coefficients for one column of answers, by Newton's method with steps that are not too long."""
+def _fit_ridge(x: Array, y: Array, *, classes: bool) -> Array:
+    """Return the ridge coefficients for one column of labels, by Newton's method with a limited step size."""
     penalty = np.append(0.0, np.full(x.shape[1] - 1, _PENALTY))
     beta = np.zeros(x.shape[1])
-    for _ in range(_STEPS if classes else 1):
+    for _ in range(_MAX_ITERATIONS if classes else 1):
         mean = 0.5 * (1 + np.tanh(0.5 * (x @ beta))) if classes else x @ beta
         weight = mean * (1 - mean) if classes else np.ones(len(x))
-        matrix = (x * weight[:, np.newaxis]).T @ x + np.diag(penalty + _TINY)
+        matrix = (x * weight[:, np.newaxis]).T @ x + np.diag(penalty + _JITTER)
         step = np.linalg.solve(matrix, x.T @ (y - mean) - penalty * beta)
         largest = float(np.abs(step).max())
-        beta = beta + step * (_FURTHEST / max(_FURTHEST, largest) if classes else 1.0)
-        if largest < _SETTLED:
+        beta = beta + step * (_MAX_STEP / max(_MAX_STEP, largest) if classes else 1.0)
+        if largest < _TOLERANCE:
             break
     return beta
 
@@ -93,7 +95,7 @@ def _fitted(x: Array, y: Array, *, classes: bool) -> Array:
 def best_alone(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
 ) -> ModelBlob | Ridge:
-    """Return the task's network or a ridge regression, whichever does better on training records left out in turn.
+    """Train the task's network or a ridge regression locally, whichever is better in cross-validation.
 
     The arguments are those of `train_alone`. Without a table it is the network.
     """
@@ -105,12 +107,13 @@ def _better_ridge(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
 ) -> Ridge | None:
     table = abilities(trainer).table
-    if type(table) is not OwnTable or task.data is None:  # devices keep theirs
+    if type(table) is not OwnTable or task.data is None:  # Devices do not share their records.
         return None
     examples, _ = table.examples(task.data)
-    people = table.parts(DataSpec.from_text(task.data).schema)[0].by_group()  # all records of a patient on one side
+    # All records of a patient are in the same fold.
+    people = table.parts(DataSpec.from_text(task.data).schema)[0].by_group()
     folds = np.random.default_rng(0).permutation(int(people.max()) + 1)[people] % _FOLDS
-    folds[_MOST:] = _FOLDS
+    folds[_MAX_CV_RECORDS:] = _FOLDS
     network = ridge = 0.0
     try:
         for fold in range(_FOLDS):
@@ -120,14 +123,14 @@ def _better_ridge(
                 model = train_alone(other, task, name, msp_id, initial, times)
                 predict = abilities(other).holdout_answers
                 assert predict is not None  # All trainers that read tables have it.
-                said, labels = held_out(other, predict(task, model))
+                predictions, labels = held_out(other, predict(task, model))
             finally:
                 other.close()
-            outputs = said.reshape(len(labels), -1).shape[1]
+            outputs = predictions.reshape(len(labels), -1).shape[1]
             truth = truth_of(task.loss, labels, outputs)
-            network += float(squared_errors(task.loss, said, labels).sum())
+            network += float(squared_errors(task.loss, predictions, labels).sum())
             ridge += float(((Ridge.fit(rest, task.loss, outputs).answers(left.x[:]) - truth) ** 2).sum())
-    except (LearningError, np.linalg.LinAlgError) as error:  # such as too few records to leave out a fifth
+    except (LearningError, np.linalg.LinAlgError) as error:  # For example, there are too few records for five folds.
         logger.info("the own model is the task's network: %s", error)
         return None
     return Ridge.fit(examples, task.loss, outputs) if ridge < network else None

@@ -1,8 +1,8 @@
-"""Was it worth it, for all together? A masked round after a task's last model adds up what everybody has held out.
+"""The benefit task: one masked round (secure aggregation) that sums all organisations' held-out errors.
 
-Each organisation compares the common model with its own on records that nobody trained on. The sums of `Differences`
-are all that leaves it, and nobody reads a single organisation's. As in studies, the held-out patients of this task and
-of each earlier study are the same, or differ in at least ten: the difference of two such sums would show single ones.
+Each organisation compares the common model with its own on held-out records. Only the sums of `Differences` leave it,
+and only their total is readable. As in analyses, the held-out patients of this task and of each earlier analysis are
+the same, or differ in at least ten: otherwise the difference of two totals would reveal single patients.
 """
 
 from __future__ import annotations
@@ -38,17 +38,17 @@ from hlf.osutil.atomic_write import PRIVATE, write_whole
 logger = logging.getLogger(__name__)
 
 SHARED = ("trainers", "validators", "q", "patience_s", "horizon_rounds", "purpose")
-"""What a task has of the one that it follows."""
+"""The fields that a follow-up task copies from the task before it."""
 _FILE = "worth.json"
 _BITS, _WIDTH = 40, 12
 _COUNT = len(fields(Differences))
 
 
 def is_judged(task: Task) -> bool:
-    """Return whether everybody may learn what a task's models are worth.
+    """Return whether a task's settings allow its combined benefit to be computed.
 
-    Only of masked tasks over tables, because a patient must not follow from several sums. Not with noise, whose budgets
-    bound all that is told, and not where the task says `worth: false`.
+    The task must be masked and use tables, because several sums must not reveal a patient. It must not use differential
+    privacy, whose budgets bound everything that is published, or say `worth: false`.
     """
     return (
         task.worth is None
@@ -62,23 +62,23 @@ def is_judged(task: Task) -> bool:
 
 
 def initial_model() -> bytes:
-    """Return the blob from which the judging task starts: zeros."""
-    return encode(_nothing_yet())
+    """Return the initial model of a benefit task: an encoded vector of zeros."""
+    return encode(_zero_model())
 
 
-def _nothing_yet() -> ModelBlob:
+def _zero_model() -> ModelBlob:
     return ModelBlob(Tensors.in_order([("sums", np.zeros(_COUNT * _WIDTH, np.float32))]))
 
 
 def worth_spec(task: Task, number: int) -> dict[str, Any]:
-    """Return what tasks:Create takes for judging a task's model.
+    """Return the specification, for tasks:Create, of the benefit task that evaluates one of a task's models.
 
     Args:
-        task: That task.
-        number: Which of its models.
+        task: The finished task.
+        number: The number of the model to evaluate.
     """
     architecture = json.dumps({"model": number, "organisations": len(task.trainers)}, separators=(",", ":"))
-    described, _ = ModelDescription(BENEFIT, architecture, "none", _nothing_yet()).encoded()
+    described, _ = ModelDescription(BENEFIT, architecture, "none", _zero_model()).encoded()
     record = task.to_json()
     return {name: record[name] for name in SHARED if record.get(name) is not None} | {
         **KINDS[BENEFIT].fixed(len(task.trainers)),
@@ -90,53 +90,53 @@ def worth_spec(task: Task, number: int) -> dict[str, Any]:
 
 
 def judged_number(joint: Task) -> int:
-    """Return which model a judging task is about."""
+    """Return the number of the model that a benefit task evaluates."""
     return int(json.loads(joint.model.architecture)["model"])
 
 
 def prepare(private: Path, joint: Task, judged: HoldoutPredictions | None, held: Table | None) -> str:
-    """Write down what an organisation adds, before any of it leaves the house; return what it should know.
+    """Store an organisation's sums for a benefit task, before any is sent. Return a notice for its staff, or "".
 
     Args:
         private: The organisation's private folder.
-        joint: The judging task.
-        judged: What both models say of the held-out records; None where nothing is held out.
-        held: These records.
+        joint: The benefit task.
+        judged: Both models' predictions for the held-out records; None if none are held out.
+        held: The held-out records.
     """
     file = private / joint.id / _FILE
     if file.exists():
         return ""
-    told, brought = "", Differences(*[0.0] * _COUNT)
+    notice, sums = "", Differences(*[0.0] * _COUNT)
     if judged is not None and held is not None:
         least = held.schema.least
         population = DataSpec.from_text(joint.data or "").population
-        studies = DifferencingGuard(private).about(Patients.as_answered(population, private, held.schema.target))
+        guard = DifferencingGuard(private).about(Patients.as_answered(population, private, held.schema.target))
         name = "\n".join((joint.id, joint.model.architecture, joint.data or ""))
-        read = RecordHashes.of_table(studies.keyed, held, [column.name for column in held.schema.columns])
+        hashes = RecordHashes.of_table(guard.keyed, held, [column.name for column in held.schema.columns])
         try:
-            with studies.locked():
-                choice = studies.choose(name, read, least)
-                told, taken = choice.why, judged.take(choice.taken)
+            with guard.locked():
+                choice = guard.choose(name, hashes, least)
+                notice, taken = choice.why, judged.take(choice.taken)
                 if len(np.unique(taken.people)) < least:
-                    told = (
+                    notice = (
                         f"Your organisation has fewer than {least} held-out people, so it adds nothing to the benefit."
                     )
                 else:
-                    studies.begin(name, joint.id, read.take(choice.taken), least, compare=False)
-                    brought = taken.differences()
+                    guard.begin(name, joint.id, hashes.take(choice.taken), least, compare=False)
+                    sums = taken.differences()
         except DataError as error:
-            told = f"Your organisation's held-out records add nothing to the benefit: {error.message}."
+            notice = f"Your organisation's held-out records add nothing to the benefit: {error.message}."
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    write_whole(file, json.dumps(astuple(brought)), mode=PRIVATE, durable=True)
-    return told
+    write_whole(file, json.dumps(astuple(sums)), mode=PRIVATE, durable=True)
+    return notice
 
 
 class WorthTrainer:
-    """Send the sums that `prepare` has written down.
+    """The trainer of a benefit task, which sends the sums that `prepare` has stored.
 
     Args:
-        trainer: The organisation's, which is not asked any more.
-        private: Its private folder.
+        trainer: The organisation's own trainer, which is not used.
+        private: The organisation's private folder.
     """
 
     def __init__(self, trainer: Trainer, private: Path) -> None:
@@ -162,7 +162,7 @@ class WorthTrainer:
         return {}
 
     def close(self) -> None:
-        """Nothing was started."""
+        """Do nothing, because this trainer holds no resources."""
 
     def _sums(self, task: TrainingTask) -> list[float]:
         try:
@@ -177,7 +177,7 @@ class WorthTrainer:
 
 
 def differences_of(task: TrainingTask, model: ModelBlob) -> Differences:
-    """Return what all organisations have added up.
+    """Decode the combined totals of all organisations from a benefit task's committed model.
 
     Raises:
         StudyError: Nothing was committed yet (FL-MODEL-EMPTY).
@@ -188,7 +188,7 @@ def differences_of(task: TrainingTask, model: ModelBlob) -> Differences:
 
 
 def worth_results(task: TrainingTask, model: ModelBlob) -> Report:
-    """Return what the common model is worth to all together, as a table."""
+    """Return the combined benefit of the common model as a report with a table."""
     added = differences_of(task, model)
     organisations = int(json.loads(task.architecture)["organisations"])
     if not added.records:
@@ -208,9 +208,9 @@ def worth_results(task: TrainingTask, model: ModelBlob) -> Report:
 
 
 def sentence(added: Differences, organisations: int) -> str:
-    """Return in a sentence by how much the common model is nearer than the organisations' own ones."""
-    told = added.sentence("those of their own models", "records")
-    return f"{added.records:,.0f} held-out records of {organisations} organisations: {told}"
+    """Return a sentence that says how much the common model's error differs from that of the own models."""
+    comparison = added.sentence("those of their own models", "records")
+    return f"{added.records:,.0f} held-out records of {organisations} organisations: {comparison}"
 
 
 def _rows(added: Differences) -> Iterator[Mapping[str, Any]]:

@@ -1,4 +1,4 @@
-"""Learn a rule for decisions from an organisation's log: fitted Q iteration, one step a round.
+"""Fitted Q iteration: learn a policy from an organisation's log of decisions, with one iteration per round.
 
 A network estimates the value of each action in a state. The committed one gives the values of the log's next states,
 and is fitted to the targets that follow from them. So it is its own target network, and nothing is kept between rounds.
@@ -30,15 +30,15 @@ from fabric_fl.tabular.offline_rl.transitions import Log
 
 logger = logging.getLogger(__name__)
 
-_KEPT = 0.2  # of the log, where an environment measures the reward
+_DEFAULT_HOLDOUT = 0.2  # This share of the log is held out if an environment measures the reward.
 _EPISODES = 10
-_LONGEST = 1000  # steps of an episode that does not end
-_MOST = 100  # so large may a reward be on average, in units of the task's scale
-_TABLES = ("this task learns from tables, not from logs", "Name the table: `--data FILE.csv`.")
+_MAX_EPISODE_STEPS = 1000  # An episode is cut off after this many steps.
+_MAX_MEAN_REWARD = 100  # The limit for the mean absolute reward, in units of the task's scale.
+_NEEDS_TABLE = ("this task learns from tables, not from logs", "Name the table: `--data FILE.csv`.")
 
 
 class LogTrainer:
-    """Train a task's rule on one organisation's log.
+    """A trainer that learns a task's policy from one organisation's log, by fitted Q iteration.
 
     Args:
         log: An .npz file with `state`, `action`, `reward`, `next_state` and perhaps `end`, or these arrays in a tuple.
@@ -52,10 +52,10 @@ class LogTrainer:
     adds_noise = True
 
     def __init__(self, log: Any, holdout: Any = None) -> None:
-        share = holdout if isinstance(holdout, float | int) or holdout is None else _KEPT
+        share = holdout if isinstance(holdout, float | int) or holdout is None else _DEFAULT_HOLDOUT
         self._env = None if share is holdout else holdout
         whole = Log.of(log)
-        kept = _chosen(len(whole.action), share)
+        kept = _holdout_mask(len(whole.action), share)
         self._log, self._holdout = whole.take(~kept), whole.take(kept) if kept.any() else None
         self.table = ActionTable(self._log)
         self._warned = False
@@ -69,11 +69,11 @@ class LogTrainer:
         self._fitting(task, model, self._log).check(task, model)
 
     def num_examples(self, _task: TrainingTask) -> int:
-        """How many steps there are to train on."""
+        """Return the number of steps to train on."""
         return len(self._log.action)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Fit the network to what the model itself expects after each step of the log."""
+        """Fit the network to the Q targets that the committed model gives for each step of the log."""
         _require_scale(self._log, terms_of(task)[1])
         try:
             return self._fitting(task, model, self._log).train(task, model, seed)
@@ -109,7 +109,7 @@ class LogTrainer:
         return self._fitting(task, model, self._holdout, held_out=True)
 
     def _fitting(self, task: TrainingTask, model: ModelBlob, log: Log, *, held_out: bool = False) -> NumpyTrainer:
-        """Return the trainer whose labels are what the model expects."""
+        """Return a supervised trainer whose labels are the model's Q targets for this log."""
         policy = terms_of(task)[1]
         _require_actions(log, policy)
         outputs = model.tensors.shapes[-1][0]
@@ -119,8 +119,8 @@ class LogTrainer:
                 f"has {log.state.shape[1]} numbers, and the task {len(policy.actions)} actions",
                 code="FL-DATA-SHAPE",
             )
-        with np.errstate(all="ignore"):  # what overflows is found below
-            labels = _labels(task, model, log, policy)
+        with np.errstate(all="ignore"):  # Overflow is detected below.
+            labels = _q_targets(task, model, log, policy)
         if not np.isfinite(labels).all():
             raise TrainingError("training diverged: the expected rewards are not finite any more")
         examples = (log.state, labels)
@@ -132,7 +132,7 @@ class LogTrainer:
         def act(state: Array) -> int:
             return int(decisions(task, model, state[np.newaxis])[0])
 
-        return float(np.mean([_episode(self._env, act, seed) for seed in range(_EPISODES)]))
+        return float(np.mean([_episode_return(self._env, act, seed) for seed in range(_EPISODES)]))
 
     def _warn(self, policy: Policy) -> None:
         counts = np.bincount(self._log.action, minlength=len(policy.actions))
@@ -143,7 +143,7 @@ class LogTrainer:
 
 
 class ActionTable(OwnTable):
-    """A log as the table in which its actions are counted: a yes in the column of what was done."""
+    """A log as a table for the initial counts: one yes-no column per action, with a yes for the action taken."""
 
     def __init__(self, log: Log) -> None:
         super().__init__(log)
@@ -153,11 +153,11 @@ class ActionTable(OwnTable):
         """Refuse a task that learns from tables, or a log that does not fit or is too short.
 
         Raises:
-            DataError: It says what does not fit.
+            DataError: The task or the log does not fit. The message says why.
         """
         terms = DataSpec.from_text(data)
         if terms.policy is None:
-            raise DataError(_TABLES[0], code="FL-DATA-TYPE", remedy=_TABLES[1])
+            raise DataError(_NEEDS_TABLE[0], code="FL-DATA-TYPE", remedy=_NEEDS_TABLE[1])
         try:
             require_enough(self.parts(terms.schema)[0], terms.schema.least)
         except TableError as error:
@@ -170,17 +170,17 @@ class ActionTable(OwnTable):
             TableError: The log has another action than the task.
         """
         if schema != Policy(tuple(column.name for column in schema.columns)).schema:
-            raise TableError(_TABLES[0], code="FL-DATA-TYPE", remedy=_TABLES[1])
+            raise TableError(_NEEDS_TABLE[0], code="FL-DATA-TYPE", remedy=_NEEDS_TABLE[1])
         if self._actions.max() >= len(schema.columns):
-            message, remedy = _unknown(self._actions, len(schema.columns))
+            message, remedy = _unknown_action_message(self._actions, len(schema.columns))
             raise TableError(message, code="FL-DATA-LABELS", remedy=remedy)
         columns = {column.name: (self._actions == number) for number, column in enumerate(schema.columns)}
         values = {name: flags.astype(np.int8) for name, flags in columns.items()}
         return Table(schema, values, np.arange(1, len(self._actions) + 1)), None
 
 
-def _labels(task: TrainingTask, model: ModelBlob, log: Log, policy: Policy) -> Array:
-    """Return what the network is fitted to: its own answers, and for what was done the reward and what follows."""
+def _q_targets(task: TrainingTask, model: ModelBlob, log: Log, policy: Policy) -> Array:
+    """Return the Q targets: the model's own values, but reward plus discounted next value for the action taken."""
     discount = float(policy.discount)
     labels = values(task, model, log.state)
     following = np.where(log.end, 0.0, values(task, model, log.next_state).max(axis=1))
@@ -189,8 +189,8 @@ def _labels(task: TrainingTask, model: ModelBlob, log: Log, policy: Policy) -> A
     return labels
 
 
-def _chosen(steps: int, share: float | None) -> npt.NDArray[np.bool_]:
-    """Choose steps that are held out: always the same."""
+def _holdout_mask(steps: int, share: float | None) -> npt.NDArray[np.bool_]:
+    """Return a mask of the held-out steps, which is the same each time."""
     if share is None:
         return np.zeros(steps, np.bool_)
     if not 0 < share < 1:
@@ -198,9 +198,9 @@ def _chosen(steps: int, share: float | None) -> npt.NDArray[np.bool_]:
     return np.asarray(np.random.default_rng(0).random(steps) < share)
 
 
-def _episode(env: Any, act: Callable[[Array], int], seed: int) -> float:
+def _episode_return(env: Any, act: Callable[[Array], int], seed: int) -> float:
     state, total = numbers_of(env.reset(seed=seed)[0]), 0.0
-    for _ in range(_LONGEST):
+    for _ in range(_MAX_EPISODE_STEPS):
         observed, reward, ended, stopped, _ = env.step(act(state))
         total += float(reward)
         if ended or stopped:
@@ -211,11 +211,11 @@ def _episode(env: Any, act: Callable[[Array], int], seed: int) -> float:
 
 def _require_actions(log: Log, policy: Policy) -> None:
     if log.action.max() >= len(policy.actions):
-        message, remedy = _unknown(log.action, len(policy.actions))
+        message, remedy = _unknown_action_message(log.action, len(policy.actions))
         raise DataError(message, code="FL-DATA-LABELS", remedy=remedy)
 
 
-def _unknown(actions: Array, known: int) -> tuple[str, str]:
+def _unknown_action_message(actions: Array, known: int) -> tuple[str, str]:
     return (
         f"the log's actions run to {actions.max()}, the task's from 0 to {known - 1}",
         "Number the actions from 0, in the order of the task's `policy`.",
@@ -226,7 +226,7 @@ def _require_scale(log: Log, policy: Policy) -> None:
     """Refuse rewards that are much larger than the task's scale: no network learns them."""
     mean = float(np.abs(log.reward).mean())
     factor = mean / float(policy.scale)
-    if factor > _MOST:
+    if factor > _MAX_MEAN_REWARD:
         raise DataError(
             f"the log's rewards are {factor:.0f} times the task's `scale`, which is {policy.scale}",
             code="FL-DATA-SCALE",

@@ -1,4 +1,4 @@
-"""Rules for decisions: what a committed model decides, and logs from a simulator."""
+"""Choose actions with a committed Q network, and record logs from a simulator."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from fabric_fl.tabular.offline_rl.transitions import Log
 
 
 def terms_of(task: TrainingTask) -> tuple[DataSpec, Policy]:
-    """Return what a task says of its rule, with how often each action was taken.
+    """Return a task's data specification, which has the count of each action, and its policy.
 
     Raises:
-        ModelError: It learns none.
+        ModelError: The task has no policy.
     """
-    terms = None if task.data is None else _read(task.data)
+    terms = None if task.data is None else _cached_spec(task.data)
     if terms is None or terms.policy is None:
         raise ModelError(
             "this task learns no rule for decisions",
@@ -35,13 +35,13 @@ def terms_of(task: TrainingTask) -> tuple[DataSpec, Policy]:
 
 
 @lru_cache(maxsize=8)
-def _read(data: str) -> DataSpec:
-    """Read the text that a task keeps; every round asks for the same one."""
+def _cached_spec(data: str) -> DataSpec:
+    """Parse a task's `data`. It is cached, because every round needs the same one."""
     return DataSpec.from_text(data)
 
 
 def values(task: TrainingTask, model: ModelBlob, states: Array) -> Array:
-    """Return what a model expects of each action `[n, actions]` in states `[n, d]`, in units of the task's scale."""
+    """Return the model's Q values `[n, actions]` for states `[n, d]`, in units of the task's scale."""
     require_kind(task, KIND)
     return probabilities(task, model, states)
 
@@ -50,9 +50,9 @@ def decide(task: TrainingTask, model: ModelBlob, state: Any) -> int:
     """Return the number of the best action in a state, among those that the organisations' logs have taken.
 
     Args:
-        task: Which has a policy.
-        model: Of this task.
-        state: Its numbers `[d]`, scaled as in the logs.
+        task: A task with a policy.
+        model: One of the task's models.
+        state: The state's numbers `[d]`, scaled as in the logs.
 
     Raises:
         ModelError: The task learns no rule.
@@ -72,7 +72,7 @@ def decide(task: TrainingTask, model: ModelBlob, state: Any) -> int:
 
 
 def decisions(task: TrainingTask, model: ModelBlob, states: Array) -> Array:
-    """Return what `decide` says of each of many states `[n, d]`."""
+    """Return the action that `decide` chooses for each of many states `[n, d]`."""
     terms, policy = terms_of(task)
     expected = values(task, model, states)
     if terms.counts is not None:
@@ -88,8 +88,8 @@ def play(env: Any, act: Callable[[Array], int], steps: int, seed: int) -> Log:
     Args:
         env: A gymnasium environment whose observations are numbers and whose actions are numbered.
         act: Returns the action in a state.
-        steps: How long the log becomes. Where an episode ends, the next one begins.
-        seed: Of the first episode.
+        steps: The number of steps to record. When an episode ends, the next one begins.
+        seed: The random seed of the first episode.
     """
     rows = []
     state = numbers_of(env.reset(seed=seed)[0])
@@ -103,5 +103,5 @@ def play(env: Any, act: Callable[[Array], int], steps: int, seed: int) -> Log:
 
 
 def numbers_of(observed: Any) -> Array:
-    """Return what an environment shows as a state `[d]`."""
+    """Convert an environment's observation to a state vector `[d]`."""
     return np.atleast_1d(array_of(observed, "observation")).astype(np.float64)

@@ -1,4 +1,4 @@
-"""What an organisation has done and what came of it, step by step."""
+"""Load and validate a log of transitions (state, action, reward, next state) for offline reinforcement learning."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ class Log(NamedTuple):
 
     Attributes:
         state: The situation before each step `[n, d]`.
-        action: What was done, as a number from 0 `[n]`.
-        reward: What came of it `[n]`.
+        action: The number of the action taken, from 0 `[n]`.
+        reward: The reward for each step `[n]`.
         next_state: The situation afterwards `[n, d]`.
-        end: Whether nothing follows `[n]`.
+        end: Whether the step ends its episode `[n]`.
     """
 
     state: Array
@@ -50,10 +50,10 @@ class Log(NamedTuple):
             arrays = {name: array_of(part, name) for name, part in zip(names, parts, strict=True)}
         except ValueError as error:  # rows of different lengths
             raise DataError(f"the log is not arrays of numbers: {error}", code="FL-DATA-TYPE") from error
-        return cls(**_checked(arrays))
+        return cls(**_validate(arrays))
 
     def take(self, chosen: npt.NDArray[np.bool_]) -> Log:
-        """Return these steps alone."""
+        """Return the steps that a mask selects."""
         return Log(*(part[chosen] for part in self))
 
 
@@ -65,7 +65,7 @@ def _read(path: Path) -> list[Array]:
         raise DataError(f"{path} is not a log: {error}", code="FL-DATA-FILE", remedy=_REMEDY) from error
 
 
-def _checked(arrays: dict[str, Array]) -> dict[str, Array]:
+def _validate(arrays: dict[str, Array]) -> dict[str, Array]:
     for name, array in arrays.items():
         if array.dtype.kind not in "fiub" or array.ndim == 0:
             raise DataError(f"`{name}` holds {array.dtype} values, not an array of numbers", code="FL-DATA-TYPE")
@@ -74,8 +74,8 @@ def _checked(arrays: dict[str, Array]) -> dict[str, Array]:
             raise DataError(f"`{name}` holds NaN or infinity in {bad} steps", code="FL-DATA-NOT-FINITE")
     lengths = {name: len(array) for name, array in arrays.items()}
     if len({*lengths.values()}) > 1:
-        told = ", ".join(f"{name} {length}" for name, length in lengths.items())
-        raise DataError(f"the parts of the log have different lengths: {told}", code="FL-DATA-SHAPE")
+        listing = ", ".join(f"{name} {length}" for name, length in lengths.items())
+        raise DataError(f"the parts of the log have different lengths: {listing}", code="FL-DATA-SHAPE")
     if not lengths["state"]:
         raise DataError("the log has no steps", code="FL-DATA-EMPTY")
     if arrays["state"].ndim == 1:  # one number describes a situation

@@ -1,4 +1,4 @@
-"""What people decide in their organisation's name. A command and a page's button call the same function here."""
+"""Actions in an organisation's name, such as voting, cancelling and declaring data, shared by commands and pages."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ _NO_MAJORITY = "FL-MARKET-VOTES"
 
 
 class Connected(Protocol):
-    """An organisation at its own gateway, with its stores."""
+    """An organisation's connection to its gateway, with its blob stores and its record of spent privacy budgets."""
 
     @property
     def msp_id(self) -> str: ...
@@ -74,12 +74,12 @@ class Connected(Protocol):
 
 @dataclass(frozen=True)
 class Done(Generic[R_co]):
-    """What came of a decision.
+    """The outcome of an action, for the person who requested it.
 
     Attributes:
-        said: In a sentence. Where it is a `Sentence`, a reader can be told the organisations' names.
-        record: What the ledger has of it now; None where it has nothing of it.
-        follows: What people should know then, each sentence with a command that goes on; "" where there is none.
+        said: The outcome in a sentence. If it is a `Sentence`, organisations can be shown by name.
+        record: The resulting record on the ledger; None if the action has none.
+        follows: Further notices, each a sentence and a command for the next step, or "" instead of a command.
     """
 
     said: str
@@ -93,27 +93,27 @@ def vote(
     """Vote for or against a motion: to add or remove a member, to suspend or reinstate one, or to cancel a task.
 
     Args:
-        ledger: In the name of who votes.
+        ledger: The ledger, accessed as the voting organisation.
         kind: add, remove, suspend, reinstate or cancel.
-        subject: An MSP id, or the task's.
-        request_id: Of the motion; None for that of the open one about the same, or for a new one.
-        against: Whether the vote is a no: to an open motion, about which nobody asks the organisation again.
+        subject: The MSP id of the member, or the ID of the task.
+        request_id: The motion's ID; None for the open motion on this subject, or else a new one.
+        against: Whether to vote against an open motion. The organisation is then not asked about it again.
     """
     request_id = request_id or ledger.request_for(kind, subject)
     motion = ledger.oppose_motion(request_id) if against else ledger.vote_on_motion(request_id, kind, subject)
-    said = _about(motion) + ": for it are " + (organisations(motion.votes) or "nobody")
+    sentence = _motion_title(motion) + ": for it are " + (organisations(motion.votes) or "nobody")
     if motion.against:
-        said += ", against it " + organisations(motion.against)
-    return Done(said + ("; carried." if motion.carried else "; no majority yet."), motion)
+        sentence += ", against it " + organisations(motion.against)
+    return Done(sentence + ("; carried." if motion.carried else "; no majority yet."), motion)
 
 
 def retract(ledger: FLLedger, request_id: str) -> Done[Motion]:
-    """Take back the vote for or against a motion that is not carried yet."""
+    """Retract the organisation's vote for or against a motion that is not carried yet."""
     motion = ledger.retract_vote(request_id)
-    return Done(_about(motion) + ": for it is still " + (organisations(motion.votes) or "nobody") + ".", motion)
+    return Done(_motion_title(motion) + ": for it is still " + (organisations(motion.votes) or "nobody") + ".", motion)
 
 
-def _about(motion: Motion) -> str:
+def _motion_title(motion: Motion) -> str:
     return f"{motion.kind.capitalize()} " + (motion.subject if motion.kind == CANCEL else called(motion.subject))
 
 
@@ -137,9 +137,9 @@ def vote_on_order(ledger: FLLedger, buyer: str, order: str, outcome: str) -> Don
 
 
 def order_told(order: Order) -> str:
-    """Return how an order stands."""
-    stands = f"Order {order.request_id} of " + called(order.buyer) + f" is {order.status}: "
-    return stands + f"{order.quantity} {order.service} of " + called(order.provider) + f" for {order.amount} tokens."
+    """Return a sentence with an order's status."""
+    status = f"Order {order.request_id} of " + called(order.buyer) + f" is {order.status}: "
+    return status + f"{order.quantity} {order.service} of " + called(order.provider) + f" for {order.amount} tokens."
 
 
 def vote_on_offer(ledger: FLLedger, seller: str, offer: str, outcome: str) -> Done[Offer]:
@@ -155,23 +155,23 @@ def vote_on_offer(ledger: FLLedger, seller: str, offer: str, outcome: str) -> Do
 
 
 def offer_told(offer: Offer) -> str:
-    """Return how an offer of tokens stands."""
+    """Return a sentence with the status of an offer of tokens."""
     buyer = " by " + called(offer.buyer) + f", reference {offer.reference}" if offer.buyer else ""
-    stands = f"Offer {offer.request_id} of " + called(offer.seller) + f" is {offer.status}" + buyer
-    return stands + f": {offer.amount} tokens for {money(offer.price, offer.currency)}."
+    status = f"Offer {offer.request_id} of " + called(offer.seller) + f" is {offer.status}" + buyer
+    return status + f": {offer.amount} tokens for {money(offer.price, offer.currency)}."
 
 
 def start(ledger: FLLedger, task: str) -> Done[Round]:
-    """Start a task, as its sponsor, without the trainers who have not joined yet; they can still come later."""
+    """Start a task, as its creator, without the trainers that have not joined yet; they can still join later."""
     record = ledger.start_task(task)
     absent = ledger.status(task).absent
     return Done(f"{task} has started" + (", without " + organisations(absent) if absent else "") + ".", record)
 
 
 def cancel(ledger: FLLedger, task: str) -> Done[Cancellation]:
-    """Ask for the end of a task: its sponsor decides alone, its validators by their quorum.
+    """Request that a task be cancelled. Its creator's request suffices; its validators need their quorum.
 
-    It comes with the end of the round that runs. A task that still waits for its trainers ends at once.
+    The task ends with the current round. A task that still waits for its trainers ends at once.
     """
     from fabric_fl.tasks.cancel import end_task
 
@@ -191,7 +191,7 @@ def withdraw_question(ledger: FLLedger, task: str, reason: str) -> Done[Cancella
     """Withdraw a question, as its creator: its tasks end, and its result is marked with the reason.
 
     Args:
-        ledger: In the creator's name.
+        ledger: The ledger, accessed as the question's creator.
         task: The question's name, or the ID of one of its tasks.
         reason: One line of up to 300 characters, which all members can read.
     """
@@ -228,15 +228,15 @@ def go_on(
     plain: bool = False,
     accept: Accept = False,
 ) -> Done[Task]:
-    """Create a task that goes on from the newest model of another one, also with other trainers; a study begins anew.
+    """Create a task that continues from another task's latest model, also with other trainers; an analysis restarts.
 
     Args:
-        own: In whose name, with its stores.
+        own: The creating organisation's connection and stores.
         task: The old task.
         name: The new one's id.
-        without: Who trains no more, by registered name or MSP id.
-        including: Who trains from now on.
-        plain: Whether validators read single updates from now on, where the old task was masked.
+        without: Trainers to remove, by registered name or MSP id.
+        including: Trainers to add, by registered name or MSP id.
+        plain: Whether to turn off the old task's masking, so that validators read single updates.
         accept: The checks to waive.
     """
     from fabric_fl.models import CommittedModels
@@ -260,12 +260,12 @@ def go_on(
         follows.append(
             (f"{task} still runs. To end it, which returns its reward budget:", command_line("task", "cancel", task))
         )
-    told = f"continues from model {status.head.j} of {task}" if created.series is None else f"is {task} again"
-    return Done(f"Task {name} {told}.", created, tuple(follows))
+    origin = f"continues from model {status.head.j} of {task}" if created.series is None else f"is {task} again"
+    return Done(f"Task {name} {origin}.", created, tuple(follows))
 
 
 def elect(ledger: FLLedger, task: str, validators: Sequence[str], q: int) -> Done[Election]:
-    """Vote, as a validator of a task, for who validates it from the next round on, and how many must agree."""
+    """Vote, as a validator of a task, for its validators from the next round on, and for their quorum `q`."""
     record = ledger.elect(task, ledger.electorate(task).term, validators, q)
     present = ledger.electorate(task)
     same = sum((given.validators, given.q) == (record.validators, record.q) for given in present.votes)
@@ -282,7 +282,7 @@ def register(ledger: FLLedger, name: str, description: str = "", contact: str | 
 def introduce(
     ledger: FLLedger, name: str | None = None, description: str | None = None, contact: str | None = None
 ) -> Done[Participant]:
-    """Say who the organisation is, and whom others call; None leaves a part as it is."""
+    """Update the organisation's name, description or contact on the ledger; None leaves a field unchanged."""
     _require_one_direction(name, description, contact)
     record = ledger.update_profile(name=name, description=description, contact=contact)
     return Done(f"{record.msp_id} takes part as {record.name}.", record)
@@ -298,7 +298,7 @@ def _require_one_direction(*texts: str | None) -> None:
 
 
 def suspend(ledger: FLLedger) -> Done[Participant]:
-    """Suspend the own organisation: none of its certificates writes any more, until it is reinstated."""
+    """Suspend this organisation: none of its certificates can write any more, until it is reinstated."""
     record = ledger.suspend()
     return Done(called(record.msp_id) + f" is {record.status} by the {record.suspended_by}.", record)
 
@@ -313,11 +313,10 @@ def withdraw(ledger: FLLedger, msp_id: str, private: Path | None, store: str) ->
     """End the organisation's participation for good; what it owns and has contributed stays.
 
     Args:
-        ledger: In its name.
-        msp_id: The organisation.
-        private: Its private folder, of which the keys of its masks and its copies of tables are deleted; None where it
-            has none.
-        store: Where its updates are, as people know it.
+        ledger: The ledger, accessed as the organisation.
+        msp_id: The organisation's MSP id.
+        private: Its private folder, from which its masking keys and copies of tables are deleted; None if it has none.
+        store: The location of its blob store, for messages.
     """
     from fabric_fl.jobs.erasure import forget_secrets
 
@@ -340,11 +339,11 @@ def declare(
     """Declare the data that the organisation trains on for a purpose: a keyed digest and its size, never the data.
 
     Args:
-        own: Whose data it is.
-        purpose: What for; tasks name it.
+        own: The connection of the organisation that owns the data.
+        purpose: The purpose, as tasks name it.
         data: A table, a packed folder, or an .npz file with x and y.
-        last_round: Of any task, the last round that may use it; None for no end.
-        reading: What a table leaves open, such as its sheet.
+        last_round: The last round of any task that may use the data; None for no limit.
+        reading: The table's reading options, such as its sheet.
         private: The organisation's private folder, which has the key of the digest.
         on_page: Whether a web server calls this, which reads tables only in a separate process.
     """
@@ -356,16 +355,16 @@ def declare(
     )
     record = declare_data(own.ledger, own.msp_id, purpose, data, last_round, reading, private, num_examples=count)
     end = f"up to round {record.last_round}" if record.last_round else "without an end"
-    said = f"Declaration {record.number} for {purpose}: {record.num_examples} examples, {end}, {record.digest}."
-    return Done(said, record, ((_OLD if is_plain(record, data) else _KEYED, ""),))
+    sentence = f"Declaration {record.number} for {purpose}: {record.num_examples} examples, {end}, {record.digest}."
+    return Done(sentence, record, ((_OLD if is_plain(record, data) else _KEYED, ""),))
 
 
 def declare_approved(own: Connected, asked: Asked, private: Path | None, *, on_page: bool = False) -> None:
-    """Declare the table that somebody approves for the task's purpose. A last round that was set for it stays.
+    """Declare the table of an approval for the task's purpose. The previous declaration's last round is kept.
 
     Args:
-        own: Whose data it is.
-        asked: What is being approved.
+        own: The connection of the organisation that owns the data.
+        asked: The request that is being approved.
         private: The organisation's private folder, which has the key of the digest.
         on_page: As for `declare`.
 
@@ -400,13 +399,13 @@ def revoke(ledger: FLLedger, purpose: str, number: int) -> Done[Declaration]:
 
 
 def set_budget(own: Connected, purpose: str, epsilon: str, delta: str | None = None) -> Done[Budget]:
-    """Set how much all noisy training for a purpose may tell of one record; what is spent stays spent.
+    """Set the privacy budget (epsilon, delta) of all training for a purpose. What is spent stays spent.
 
     Args:
-        own: Whose budget it is.
-        purpose: What for; tasks name it.
-        epsilon: As decimal text.
-        delta: How likely it may tell more; None leaves it as it is, and is 0.00001 for a new budget.
+        own: The connection of the organisation whose budget is set.
+        purpose: The purpose, as tasks name it.
+        epsilon: The budget's epsilon, as decimal text.
+        delta: The budget's delta, as decimal text; None keeps the present one, or is 0.00001 for a new budget.
 
     Raises:
         FabricFLError: The organisation trains without noise in a running task (FL-PRIVACY-NOISE).
@@ -421,10 +420,10 @@ def set_budget(own: Connected, purpose: str, epsilon: str, delta: str | None = N
 
 
 def forget_patient(ledger: FLLedger, private: Path, name: str) -> Done[None]:
-    """Erase a patient from what is kept of earlier analyses. The answer does not repeat the name.
+    """Erase a patient from the stored data of earlier analyses. The reply does not repeat the name.
 
     Args:
-        ledger: Says which tasks run.
+        ledger: The ledger, which says which tasks are running.
         private: The organisation's private folder.
         name: The patient's name or number in the tables' column `group`.
     """

@@ -1,4 +1,4 @@
-"""Asking for an approval, and taking part with it: what pages, `fabric-fl approval` and `participant run` share."""
+"""Request an approval, and check it before joining a task. Pages, `approval` and `participant run` share this."""
 
 from __future__ import annotations
 
@@ -33,15 +33,15 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Part:
-    """With what an organisation takes part: the arguments are those of `participant run`.
+    """The data and settings with which an organisation takes part: the arguments of `participant run`.
 
     Attributes:
-        settings: Its participant.json.
-        data: A table, a packed folder or arrays; None where machines hold the data, or nobody brings any.
-        holdout: What is kept for validation.
-        reading: What a table leaves open.
+        settings: The organisation's participant.json.
+        data: A table, a packed folder or arrays; None if devices hold the data, or the organisation has none.
+        holdout: A file with the held-out records, or the share to hold out.
+        reading: The table's reading options.
         is_log: Whether the file is a log of decisions.
-        options: The same as words of a command, for people who are to type it.
+        options: The same arguments as command-line words, for commands that messages suggest.
     """
 
     settings: ParticipantFile
@@ -52,7 +52,7 @@ class Part:
     options: tuple[str, ...] = ()
 
     def basis(self, task: Task) -> Basis:
-        """Return what an approval is about."""
+        """Return the digests of the task, the reading options and the data, which an approval covers."""
         return Basis.of(task, self.data, self.holdout, self.reading)
 
     def stamps(self) -> list[tuple[int, int]]:
@@ -64,25 +64,25 @@ class Part:
         """Reject data that has changed since `stamps`: what was read may differ from what was hashed.
 
         Raises:
-            ApprovalMissing: It has.
+            ApprovalMissing: The data has changed.
         """
         if self.stamps() != stamps:
             raise ApprovalMissing(f"{self.data} changed while it was read", remedy="Run the same command again.")
 
     def export(self) -> Export | None:
-        """Return by what a newer export of the data is recognised; None unless it is a table in one file."""
+        """Return the sketch that recognises a newer export of the data; None unless it is a table in one file."""
         is_table = self.data is not None and self.data.is_file() and not self.is_log and _is_table(self.data)
         return Export.of(self.data, self.reading) if self.data is not None and is_table else None
 
 
 @dataclass(frozen=True)
 class Examined:
-    """What reading an organisation's data has shown: small enough to come from another process.
+    """The result of `examine`, which is small enough to be returned from another process.
 
     Attributes:
-        basis: What an approval would be about.
-        leaving: What a table would send; None for other data.
-        export: By what a newer export of the table is recognised.
+        basis: The digests that an approval would cover.
+        leaving: A preview of what would be sent from a table; None for other data.
+        export: The sketch that recognises a newer export of the table.
     """
 
     basis: Basis
@@ -119,13 +119,13 @@ def ask(
     """Work out what would be sent for a task, and ask for an approval of exactly that. Nothing is sent.
 
     Args:
-        desk: The organisation's.
-        ledger: In its name.
-        task: The question.
-        part: With what it would take part.
-        by: Who asks.
+        desk: The organisation's workspace.
+        ledger: The ledger, accessed as the organisation.
+        task: The question's name.
+        part: The data and settings with which the organisation would take part.
+        by: The person who requests the approval.
         called: What people call the table; by default the file's name.
-        hands: Who else has added or matched the table.
+        hands: The other people who have added or matched the table.
         read: Runs `examine`; a web server does that in a separate process.
 
     Raises:
@@ -140,7 +140,7 @@ def ask(
         leaving=examined.leaving,
         file=called or (part.data.name if part.data else ""),
         reading=part.reading,
-        earlier=_earlier(ledger, me, name_of(record)),
+        earlier=_joined_questions(ledger, me, name_of(record)),
     )
     declares = None
     if record.purpose is not None and part.data is not None and not part.is_log:
@@ -160,7 +160,7 @@ def require_open(ledger: FLLedger, task: str) -> None:
 
 
 def decline(ledger: FLLedger, task: str) -> str:
-    """Tell the others that this organisation does not take part. Return what they know now."""
+    """Record on the ledger that this organisation declines. Return a sentence on what the others now know."""
     record = Question(ledger, task).current
     try:
         ledger.decline_task(record.id)
@@ -175,8 +175,8 @@ class Permission:
     """Whether an organisation may take part in a question. Create it before anything reads the data.
 
     Args:
-        desk: The organisation's.
-        part: With what it takes part.
+        desk: The organisation's workspace.
+        part: The data and settings with which the organisation takes part.
     """
 
     def __init__(self, desk: Desk, part: Part) -> None:
@@ -189,8 +189,8 @@ class Permission:
         """Return the approval for a task; None if the organisation needs none.
 
         Args:
-            task: The task that it is about to join.
-            load: Has the trainer read the data, which it then keeps. So what is compared is what is used.
+            task: The task that the organisation is about to join.
+            load: A function that makes the trainer read and keep the data, so that the checked data is the data used.
 
         Raises:
             ApprovalMissing: An approver has declined, or an approval of this plan, match and table is missing.
@@ -234,7 +234,7 @@ class Permission:
 
 
 def has_holdout(arrays: Path) -> bool:
-    """Return whether a file with arrays has its own for scoring."""
+    """Return whether an .npz file has its own held-out arrays."""
     with suppress(zipfile.BadZipFile, OSError), zipfile.ZipFile(arrays) as archive:
         return "x_holdout.npy" in archive.namelist()
     return False
@@ -244,16 +244,16 @@ def _is_table(data: Path) -> bool:
     return data.is_dir() or not holds_arrays(data)
 
 
-def _earlier(ledger: FLLedger, me: str, question: str) -> list[str]:
+def _joined_questions(ledger: FLLedger, me: str, question: str) -> list[str]:
     """Return the other questions that this organisation has joined."""
     mine = {"participant": me}
     joined = {record.task for record in ledger.records(Join, mine)}
     joined |= {record.task for record in ledger.records(Masking, mine)}
     others = [task for task in ledger.tasks() if task.id in joined and task.model.kind != COUNTS]
-    return [*dict.fromkeys(_asked_in(task) for task in others if name_of(task) != question)]
+    return [*dict.fromkeys(_question_title(task) for task in others if name_of(task) != question)]
 
 
-def _asked_in(task: Task) -> str:
+def _question_title(task: Task) -> str:
     """Return a task's question; its name if it has none."""
     terms = terms_of(task.data)
     return name_of(task) if terms is None or terms.plan is None else f"“{terms.plan.question}”"

@@ -1,6 +1,6 @@
-"""What somebody approves before an organisation takes part: the page word for word, and what it is about.
+"""The text that an approver reads before an organisation takes part, and the digests that the approval covers.
 
-The same sentences stand on the page in a browser, on paper and at the command line. They are kept as they were read.
+The same sentences appear in the browser, on paper and at the command line. They are stored word for word.
 """
 
 from __future__ import annotations
@@ -32,22 +32,22 @@ from fl_chaincode.records import Task
 from fl_chaincode.training.mask_groups import LEAST
 
 _ENDS = {"since": "from", "until": "until"}
-_FEW = 5
-"""Small groups that are named."""
-_HEADERS = 8
-"""Columns that are named."""
+_MAX_GROUPS = 5
+"""The number of small groups that the text lists."""
+_MAX_LISTED_COLUMNS = 8
+"""The number of unused columns that the text lists."""
 OTHERS, TOGETHER = "Any other member, acting alone", "Several members, if they collude"
 KNOWING, OUTSIDE = "A person who knows a patient very well", "Anyone outside the consortium"
 
 
 @dataclass(frozen=True)
 class Basis:
-    """What was approved, as digests: if one changes, somebody is asked again.
+    """The digests that an approval covers. If one changes, a new approval is needed.
 
     Attributes:
-        plan: Of the task. For an analysis with a plan, of that plan: its initial counts and curves share it.
-        match: Of how the table is read.
-        table: Of the table's bytes; "" where machines or nobody bring data.
+        plan: The task's digest. For an analysis with a plan, the plan's, which its initial counts and curves share.
+        match: The digest of the reading options and the holdout.
+        table: The digest of the table's bytes; "" if devices hold the data, or the organisation has none.
     """
 
     plan: str
@@ -62,7 +62,7 @@ class Basis:
         holdout: Path | float | None = None,
         reading: ReadingOptions | None = None,
     ) -> Self:
-        """Return what an organisation would take part with: the arguments are those of `participant run`."""
+        """Compute the digests for a task and the arguments of `participant run`."""
         kept = plain_digest(holdout) if isinstance(holdout, Path) else holdout
         match = {"reading": (reading or ReadingOptions()).to_json(), "holdout": kept}
         return cls(plan_digest(task), _digest(match), "" if data is None else plain_digest(data))
@@ -88,19 +88,19 @@ def plan_digest(task: Task, *, is_first_formula: bool = False) -> str:
 
 @dataclass(frozen=True)
 class Statement:
-    """The sentences that somebody approves.
+    """The sentences that an approver reads and approves, by section.
 
     Attributes:
-        title: What is decided.
-        about: Who asks, who takes part, which records.
+        title: The question that the approver decides.
+        about: The task's creator, the other organisations, and the number of records.
         plan: What is to be computed.
-        match: How own columns are read.
+        match: How the organisation's columns are mapped to the schema.
         stays: What stays in the organisation.
-        leaves: What does.
-        known: What the group will know.
-        learn: Who could learn more than that, and what.
-        earlier: What earlier questions on the same records add.
-        records: How many records take part; None where machines hold them.
+        leaves: What is sent to the others.
+        known: What all members will know.
+        learn: Pairs of who could learn more than that, and what they could learn.
+        earlier: What earlier questions on the same records add, and warnings about the organisation's patients.
+        records: The number of records that take part; None if no table was read, as when devices hold them.
     """
 
     title: str
@@ -116,7 +116,7 @@ class Statement:
 
     @classmethod
     def from_json(cls, fields: Mapping[str, Any]) -> Self:
-        """Read what `asdict` and JSON have made of one."""
+        """Rebuild a statement from the JSON form of `asdict`."""
         texts = {name: tuple(fields[name]) for name in ("plan", "match", "stays", "leaves", "known", "earlier")}
         return cls(**{**fields, **texts, "learn": tuple((who, what) for who, what in fields["learn"])})
 
@@ -130,7 +130,7 @@ class Statement:
         return tuple(changed) or ("Some values, in as many records.",)
 
     def _compared(self) -> Iterator[str]:
-        """Yield the sentences that a newer export leaves as they are, where it only has more of the same."""
+        """Yield the sentences that stay the same if a newer export only has more records."""
         yield from (*self.plan, *self.match, *self.leaves, *self.known, *self.earlier)
         yield from (re.sub(r"\d+(?:\s\d{3})*", "…", text) for text in self.stays)
         yield from (f"{who}: {what}" for who, what in self.learn)
@@ -150,14 +150,14 @@ def statement(
     """Put what an organisation is asked to approve into sentences.
 
     Args:
-        task: The task, or the one in which its data is counted.
-        member: Whose approval it is.
+        task: The task, or that of its initial counts.
+        member: The MSP id of the approving organisation.
         names: Registered names, by MSP id.
         known: The masked tasks on the ledger.
-        leaving: What its table would send; None where it brings no table with columns.
-        file: What the table is called.
-        reading: How it is read.
-        earlier: Other questions that it has joined.
+        leaving: A preview of what would be sent from its table; None if it has no table with columns.
+        file: The table's display name.
+        reading: The table's reading options.
+        earlier: The other questions that the organisation has joined.
     """
     others = [trainer for trainer in task.trainers if trainer not in (member, task.sponsor)]
     about = "Asked by " + called(task.sponsor) + "."
@@ -168,10 +168,11 @@ def statement(
     elif file:
         about += f" The examples in {file} are prepared."
     learnt = [
-        (who, (_of_us(task, member) if who == TWO else "") or clause) for who, clause in who_learns(task, member, known)
+        (who, (_pair_clause(task, member) if who == TWO else "") or clause)
+        for who, clause in who_learns(task, member, known)
     ]
-    apart = [named(clause, names, ids=False) for who, clause in learnt if who == SEVERAL]
-    add = (
+    across_tasks = [named(clause, names, ids=False) for who, clause in learnt if who == SEVERAL]
+    joined = (
         [f"Your organisation has joined these questions, perhaps with other records: {listed(earlier)}."]
         if earlier
         else []
@@ -180,36 +181,36 @@ def statement(
     return Statement(
         title=f"May {names.get(member, member)} take part in {_title(task)}",
         about=named(about, names, ids=False),
-        plan=tuple(_plan(task, names.get(task.sponsor, task.sponsor))),
-        match=tuple(_match(reading or ReadingOptions())),
-        stays=tuple(_stays(task, leaving)),
-        leaves=tuple(_leaves(task, member, leaving)),
-        known=tuple(_known(task, leaving)),
-        learn=tuple(_learn(task, [(who, named(clause, names, ids=False)) for who, clause in learnt], leaving)),
-        earlier=(*(add or ["No earlier question used your records."]), *map(_sentence, apart), *warnings),
+        plan=tuple(_plan_sentences(task, names.get(task.sponsor, task.sponsor))),
+        match=tuple(_mapping_sentences(reading or ReadingOptions())),
+        stays=tuple(_what_stays(task, leaving)),
+        leaves=tuple(_what_is_sent(task, member, leaving)),
+        known=tuple(_what_members_learn(task, leaving)),
+        learn=tuple(_exposure(task, [(who, named(clause, names, ids=False)) for who, clause in learnt], leaving)),
+        earlier=(*(joined or ["No earlier question used your records."]), *map(_sentence, across_tasks), *warnings),
         records=None if leaving is None else leaving.records,
     )
 
 
-def _of_us(task: Task, member: str) -> str:
-    """Return which two could read what this organisation sends; "" where its group is larger than three."""
+def _pair_clause(task: Task, member: str) -> str:
+    """Return which two members could together read this organisation's update; "" unless its group has three."""
     others = [other for group in task.groups if member in group for other in group if other != member]
     return all_of(others) + " together can read what you send" if len(others) == LEAST - 1 else ""
 
 
 def _title(task: Task) -> str:
-    """Return what a task is to find out, or its name where nobody wrote it down, at the end of a question."""
+    """Return a task's question, or else its name, quoted so that it can end the approval's title."""
     plan = DataSpec.from_text(task.data).plan if task.data else None
     title = name_of(task) if plan is None else plan.question
     return f"“{title}”" if title.endswith("?") else f"“{title}”?"
 
 
 def _is_study(task: Task) -> bool:
-    """Return whether a task adds up sums for an answer, or is counted for one: one approval holds for both."""
+    """Return whether a task is an analysis, or its initial counts: one approval covers both."""
     return bool(kind_of(planned_kind(task)).results)
 
 
-def _plan(task: Task, sponsor: str) -> Iterator[str]:
+def _plan_sentences(task: Task, sponsor: str) -> Iterator[str]:
     """Yield what the organisation is asked, and how it is to be computed."""
     terms = DataSpec.from_text(task.data) if task.data else None
     if terms is not None and terms.plan is not None:
@@ -230,7 +231,7 @@ def _plan(task: Task, sponsor: str) -> Iterator[str]:
     yield from sentences(task.to_json(), readers=False)
 
 
-def _stays(task: Task, leaving: Leaving | None) -> Iterator[str]:
+def _what_stays(task: Task, leaving: Leaving | None) -> Iterator[str]:
     if task.crossing is None:
         yield "All your records. None of them is sent."
     else:
@@ -238,8 +239,8 @@ def _stays(task: Task, leaving: Leaving | None) -> Iterator[str]:
     if leaving is None:
         return
     if leaving.unread:
-        more = len(leaving.unread) - _HEADERS
-        shown = listed([*leaving.unread[:_HEADERS], *[f"{more} more"] * (more > 0)])
+        more = len(leaving.unread) - _MAX_LISTED_COLUMNS
+        shown = listed([*leaving.unread[:_MAX_LISTED_COLUMNS], *[f"{more} more"] * (more > 0)])
         yield _sentence(f"Columns that this question does not use: {shown}")
     if leaving.schema.group is not None:
         group = leaving.schema.group.name
@@ -248,20 +249,20 @@ def _stays(task: Task, leaving: Leaving | None) -> Iterator[str]:
         yield f"{thousands(leaving.held_out)} held-out records, which test the model. No model is trained on them."
 
 
-def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
+def _what_is_sent(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
     if task.crossing is not None:
-        yield from _linked(leaving)
+        yield from _what_linked_sends(leaving)
         return
     if leaving is not None and leaving.counts:
-        told = (
+        protection = (
             "Each count is rounded to a multiple of three"
             if has_rounded_counts(task.id if task.model.kind == COUNTS else DataSpec.from_text(task.data or "").counted)
             else f"Each count is 0, or at least {leaving.schema.least}"
         )
         when = "Already sent" if leaving.sent_before else "Once"
         first = leaving.schema.columns[0].name
-        yield f"{when}: counts, such as how many of your records have a value in {first}. {told}."
-    elif task.model.kind == COUNTS:  # of a log, or of the organisation's machines
+        yield f"{when}: counts, such as how many of your records have a value in {first}. {protection}."
+    elif task.model.kind == COUNTS:  # The counts are of a log, or of the organisation's devices.
         first = DataSpec.from_text(task.data or "").schema.columns[0].name
         yield f"Once: counts, such as how many of your records have a value in {first}."
     if task.model.kind == COUNTS and _is_study(task):
@@ -299,7 +300,7 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
         yield f"Noise hides single records. It is paid from your privacy budget for {task.purpose}."
 
 
-def _linked(leaving: Leaving | None) -> Iterator[str]:
+def _what_linked_sends(leaving: Leaving | None) -> Iterator[str]:
     if leaving is not None:
         columns = listed([column.name for column in leaving.schema.columns])
         yield f"The values of every record in {columns}, encrypted."
@@ -315,7 +316,7 @@ def _totals(task: Task) -> str:
     return f"totals over your records, such as {example}"
 
 
-def _known(task: Task, leaving: Leaving | None) -> Iterator[str]:
+def _what_members_learn(task: Task, leaving: Leaving | None) -> Iterator[str]:
     if task.model.kind == COUNTS:
         yield "How the values of each column are spread among the records of all who take part."
     if task.crossing is not None:
@@ -334,13 +335,13 @@ def _known(task: Task, leaving: Leaving | None) -> Iterator[str]:
         yield f"That this table may be used for {task.purpose}, and how many records it has. This is declared now."
 
 
-def _learn(task: Task, learnt: Sequence[tuple[str, str]], leaving: Leaving | None) -> Iterator[tuple[str, str]]:
+def _exposure(task: Task, learnt: Sequence[tuple[str, str]], leaving: Leaving | None) -> Iterator[tuple[str, str]]:
     yield OTHERS, " ".join(_sentence(clause) for who, clause in learnt if who == ALONE)
     few = [] if leaving is None else leaving.few
     small = ""
     if few:
-        more = f", and {thousands(len(few) - _FEW)} more such groups" if len(few) > _FEW else ""
-        small = f"Some of what you send describes few of your people: {'; '.join(map(str, few[:_FEW]))}{more}."
+        more = f", and {thousands(len(few) - _MAX_GROUPS)} more such groups" if len(few) > _MAX_GROUPS else ""
+        small = f"Some of what you send describes few of your people: {'; '.join(map(str, few[:_MAX_GROUPS]))}{more}."
         small += " To avoid this, ask the creator for a question with fewer of these columns."
     two = [_sentence(clause) for who, clause in learnt if who == TWO]
     two += [f"{ANY_TWO}."] * (task.crossing is not None)
@@ -355,7 +356,7 @@ def _learn(task: Task, learnt: Sequence[tuple[str, str]], leaving: Leaving | Non
         yield OUTSIDE, "Nothing, unless a member passes on results."
 
 
-def _match(reading: ReadingOptions) -> Iterator[str]:
+def _mapping_sentences(reading: ReadingOptions) -> Iterator[str]:
     for header, column in ((header, each) for header, said in reading.columns.items() for each in meanings(said)):
         name, _, end = column.rpartition(".")
         if name and end in _ENDS:

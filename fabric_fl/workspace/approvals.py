@@ -1,9 +1,9 @@
-"""Approvals: what an approver was asked, and the decision. Nothing of it is ever written over.
+"""The append-only store of approval requests and approvers' decisions.
 
-Each question has a folder in `desk/approvals`: `asked.json` is what waits for a decision, and each decision is a file
-of its own, which holds the page word for word. The digest of a page goes on the ledger when the organisation joins. It
-is made with a secret that stands beside it here, so that nobody can try out with it what was approved, unless the
-organisation shows both to an auditor.
+Each question has a folder in `desk/approvals`: `asked.json` is the latest request, and each decision is a separate
+file, which holds the page word for word. A page's digest goes on the ledger when the organisation joins. It is an HMAC
+with a secret that is stored only here, so others cannot test guesses of what was approved, unless the organisation
+shows page and secret to an auditor.
 """
 
 from __future__ import annotations
@@ -36,18 +36,18 @@ APPROVED, REFUSED, TAKEN_BACK = "approved", "refused", "taken back"
 ON_PAPER = "on paper, stated by the data manager"
 BY_PASSKEY, BY_CERTIFICATE = "with a passkey", "logged in with the organisation's certificate"
 _TASK = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
-_LONGEST_WHY = 500
+_MAX_REASON_LENGTH = 500
 
 
 class ApprovalMissing(FabricFLError):  # noqa: N818 -- what it is
-    """Somebody must approve first what leaves the house, and nobody has."""
+    """The organisation needs an approval before it sends data, and has none that applies."""
 
     code = "FL-APPROVAL-MISSING"
     remedy = "`fabric-fl approval ask TASK` writes the page that is to be approved."
 
 
 class ApprovalError(FabricFLError):
-    """A decision cannot be taken like this."""
+    """An approval cannot be given, declined or withdrawn as requested."""
 
     code = "FL-APPROVAL"
     remedy = "Load the page again, and read what it says now."
@@ -55,12 +55,12 @@ class ApprovalError(FabricFLError):
 
 @dataclass(frozen=True)
 class Declaring:
-    """What an approval declares on the ledger, because the task takes declared data alone.
+    """The data declaration that an approval writes to the ledger, because the task accepts only declared data.
 
     Attributes:
-        purpose: Of the task.
-        data: Where the table is.
-        reading: What it leaves open.
+        purpose: The task's purpose.
+        data: The table's absolute path.
+        reading: The table's reading options.
     """
 
     purpose: str
@@ -70,18 +70,18 @@ class Declaring:
 
 @dataclass(frozen=True)
 class Asked:
-    """What waits for a decision.
+    """A request for an approval.
 
     Attributes:
-        task: As people know the question.
+        task: The question's name.
         statement: The page, word for word.
-        basis: What it is about.
-        by: Who asks, and has brought the table.
-        at: When, in UTC.
-        secret: With which the digest is made.
-        declares: What is declared with it; None where the task takes any data.
-        hands: Everyone who added or matched the table, or asked. None of them can approve.
-        export: By which a newer export of the table is recognised; None for other data.
+        basis: The digests that the approval would cover.
+        by: The name of the person who made the request.
+        at: The time of the request, in UTC.
+        secret: The HMAC key of the page's digest, in hex.
+        declares: The declaration that the approval makes; None if the task accepts undeclared data.
+        hands: Everyone who added or matched the table, or asked. None of them counts as a second person.
+        export: The sketch that recognises a newer export of the table; None for other data.
     """
 
     task: str
@@ -124,15 +124,15 @@ class Asked:
 
 @dataclass(frozen=True)
 class Decision:
-    """What somebody has decided.
+    """An approver's decision about a request.
 
     Attributes:
         what: approved, refused or taken back.
-        asked: About which page.
-        who: Who it was.
-        how: With a passkey or a certificate, or on paper.
-        at: When, in UTC.
-        why: For a refusal, and for taking back.
+        asked: The request that was decided.
+        who: The approver's name.
+        how: How the decision was made: with a passkey or a certificate, or on paper.
+        at: The time of the decision, in UTC.
+        why: The reason for declining or withdrawing.
         newer: Whether newer exports of the same table are approved, too.
         proof: What the passkey has signed, for an auditor.
     """
@@ -176,10 +176,10 @@ class Consent:
 
 
 class Approvals:
-    """The decisions of one desk."""
+    """The approval requests and decisions in one organisation's workspace."""
 
     def __init__(self, desk: Desk) -> None:
-        """Name the desk whose decisions these are."""
+        """Use the approvals in this workspace."""
         self._desk = desk
         self._house = UserStore(desk)
 
@@ -209,13 +209,15 @@ class Approvals:
         return asked
 
     def asked(self, task: str) -> Asked | None:
-        """Return what was asked last; None where nobody has asked."""
+        """Return the latest request for a question; None if there is none."""
         file = self._folder(task) / "asked.json"
-        return _asked(_read(file)) if file.exists() else None
+        return _request_from_json(_read(file)) if file.exists() else None
 
     def decisions(self, task: str) -> list[Decision]:
-        """Return what was decided, the newest first."""
-        return [_decision(_read(file)) for file in sorted(self._folder(task).glob("[0-9]*.json"), reverse=True)]
+        """Return the decisions about a question, newest first."""
+        return [
+            _decision_from_json(_read(file)) for file in sorted(self._folder(task).glob("[0-9]*.json"), reverse=True)
+        ]
 
     def consent(self, task: str, *, is_needed: bool, is_covered: Callable[[Decision], bool]) -> Consent:
         """Return whether the organisation may take part. Pages, commands and programs all ask this.
@@ -224,7 +226,7 @@ class Approvals:
 
         Args:
             task: The question.
-            is_needed: Whether silence means "not yet".
+            is_needed: Whether an approval is required, so that no decision means "not yet".
             is_covered: Returns whether an approval is about the present plan and table. It is called only if there is
                 one, because it may read a large file.
         """
@@ -289,9 +291,9 @@ class Approvals:
 
         Args:
             task: The question.
-            digest: Of the page that was read.
-            who: Who approves.
-            how: With a passkey or a certificate, or on paper.
+            digest: The digest of the page that the approver read.
+            who: The approver.
+            how: How the approval is given: with a passkey or a certificate, or on paper.
             newer: Whether newer exports of the same table are approved, too.
             proof: What a passkey has signed.
             declare: Declares the table on the ledger. If it cannot, nothing is approved.
@@ -310,11 +312,11 @@ class Approvals:
         return self._decide(Decision(APPROVED, asked, approver.name, how, _now(), newer=newer, proof=proof))
 
     def refuse(self, task: str, digest: str, who: str, how: str, why: str) -> Decision:
-        """Refuse a page, and say why."""
+        """Decline a request, with the reason `why`."""
         return self._decide(Decision(REFUSED, self.require(task, digest), who, how, _now(), _reason(why)))
 
     def take_back(self, task: str, who: str, how: str, why: str) -> Decision:
-        """Take an approval back: nothing more leaves the house for this question.
+        """Withdraw an approval, so that nothing more is sent for this question.
 
         Raises:
             ApprovalError: Nothing is approved.
@@ -400,7 +402,7 @@ class Approvals:
         return [each.actor for each in self._house.colleagues() if each.can_approve]
 
     def require(self, task: str, digest: str | None = None) -> Asked:
-        """Return what was asked; refuse the digest of an earlier page.
+        """Return the latest request for a question, and reject the digest of an earlier page.
 
         Raises:
             ApprovalError: Nobody has asked, or the page has changed.
@@ -439,7 +441,7 @@ def needed(profile: Path) -> bool:
 
 
 def need(profile: Path, *, yes: bool) -> None:
-    """Say in participant.json whether the organisation takes part only with an approval; all else there stays.
+    """Set in participant.json whether the organisation needs approvals. Its other fields are kept.
 
     Raises:
         ApprovalError: The file cannot be written.
@@ -461,7 +463,7 @@ def _now() -> str:
 
 
 def _reason(why: str) -> str:
-    why = " ".join(why.split())[:_LONGEST_WHY]
+    why = " ".join(why.split())[:_MAX_REASON_LENGTH]
     if not why:
         raise ApprovalError("a reason is missing", remedy="Give a reason. Only your organisation can read it.")
     return why
@@ -479,7 +481,7 @@ def _read(file: Path) -> dict[str, Any]:
         raise ApprovalError(f"{file} cannot be read: {error}", remedy="Restore it from a backup.") from error
 
 
-def _asked(fields: dict[str, Any]) -> Asked:
+def _request_from_json(fields: dict[str, Any]) -> Asked:
     declares = fields.get("declares")
     if declares is not None:
         declares = Declaring(**declares | {"reading": reading_of(declares["reading"])})
@@ -489,5 +491,5 @@ def _asked(fields: dict[str, Any]) -> Asked:
     return Asked(**fields | known | {"declares": declares, "hands": hands, "export": export})
 
 
-def _decision(fields: dict[str, Any]) -> Decision:
-    return Decision(**fields | {"asked": _asked(fields["asked"])})
+def _decision_from_json(fields: dict[str, Any]) -> Decision:
+    return Decision(**fields | {"asked": _request_from_json(fields["asked"])})

@@ -14,7 +14,7 @@ from fabric_fl.data.formats.workbook import is_workbook
 from fabric_fl.data.mapping.infer_schema import draft_schema, flow, headers_of
 
 MOST_BYTES = 900_000
-"""How much of a file the page's script sends. A longer text is cut there."""
+"""The number of bytes of a file that the page's script sends. A longer text file is truncated."""
 
 
 def drafted_columns(content: bytes, target: str) -> dict[str, Any]:

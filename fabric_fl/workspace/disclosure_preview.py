@@ -1,4 +1,4 @@
-"""What would be sent for a task, worked out from an organisation's own table. Nothing is sent for it."""
+"""The disclosure preview: what an organisation would send for a task, computed locally from its table."""
 
 from __future__ import annotations
 
@@ -28,21 +28,21 @@ if TYPE_CHECKING:
     from fl_chaincode.records import Task
     from hlf.profile import ParticipantFile
 
-_FEW = 4
+_MAX_RARE = 4  # A category with at most this many people gets a warning.
 
 
 @dataclass(frozen=True)
 class Leaving:
-    """What an organisation's participant would send of its table.
+    """A preview of what an organisation would send from its table.
 
     Attributes:
-        schema: What the columns mean.
-        counts: Which are sent; none where the schema says how numbers are scaled.
-        sent_before: Whether these were sent before, so that the file is not counted again.
-        records: How many of the file's would be used.
-        held_out: How many more are kept for validation: no model learns from them.
+        schema: The schema with which the table was read.
+        counts: The initial counts to send; empty if the task needs none.
+        sent_before: Whether these counts were sent before, so that the file is not counted again.
+        records: The number of records that would be used.
+        held_out: The number of further records that would be held out.
         unread: Headers of the file that the schema does not name.
-        told: Of a study, what the organisation should know of its own patients before it joins, a sentence or two each.
+        told: Warnings about the organisation's own patients, to read before it joins; a sentence or two each.
         few: Groups of too few people who share several properties, the smallest first.
         obstacle: Message, code and remedy of what would keep the organisation from joining.
     """
@@ -64,11 +64,11 @@ def leaving(
     """Read a table as `participant run` would, and return what it would send.
 
     Args:
-        task: The task, or the one in which its data is counted.
-        terms: What the task says of everybody's tables.
+        task: The task, or that of its initial counts.
+        terms: The task's data specification.
         file: The table.
-        holdout: The share that is kept for validation.
-        reading: What the file leaves open.
+        holdout: The share of the records to hold out.
+        reading: The table's reading options.
         settings: The organisation's participant.json.
 
     Raises:
@@ -80,7 +80,7 @@ def leaving(
     table.rules = OwnRules(settings.least, settings.alone, settings.copies)
     table.memory = HoldoutMemory(private)
     if terms.crossing is not None:
-        return _linked(terms, terms.crossing, table, file, settings.msp_id)
+        return _linked_preview(terms, terms.crossing, table, file, settings.msp_id)
     if is_counting:
         version = version_of(task.model.architecture)
     else:
@@ -110,11 +110,11 @@ def leaving(
     held_out, unread = 0 if kept is None else len(kept), unread_headers(file, schema, reading)
     few, analysis = small_groups(trained, columns, schema.least), analysis_in(task)
     if analysis is not None and analysis.reveals_categories:
-        warnings += _rare(small_groups(trained, columns, _FEW + 1, together=1), schema)
+        warnings += _rare_category_warnings(small_groups(trained, columns, _MAX_RARE + 1, together=1), schema)
     return Leaving(schema, counts, sent_before, len(trained), held_out, unread, tuple(warnings), few, obstacle)
 
 
-def _rare(groups: Sequence[SmallGroup], schema: Schema) -> Iterator[str]:
+def _rare_category_warnings(groups: Sequence[SmallGroup], schema: Schema) -> Iterator[str]:
     """Yield in which categories the organisation has one to four people, and how to keep these numbers secret."""
     if not groups:
         return
@@ -130,7 +130,7 @@ def _rare(groups: Sequence[SmallGroup], schema: Schema) -> Iterator[str]:
     )
 
 
-def _linked(terms: DataSpec, crossing: Crossing, table: OwnTable, file: Path, owner: str) -> Leaving:
+def _linked_preview(terms: DataSpec, crossing: Crossing, table: OwnTable, file: Path, owner: str) -> Leaving:
     """Return what one party of a linked analysis would send: its own columns, and keys that identify people."""
     part = crossing.part(owner)
     if part is None:

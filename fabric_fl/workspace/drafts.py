@@ -1,4 +1,4 @@
-"""Questions that people are writing, or have sent: what they said of a table, and the files of the task that follows.
+"""Store draft questions: an analyst's answers about a table, and the task files that follow from them.
 
 `drafts/ID/task.yaml` and the `schema.yaml` beside it are what `fabric-fl task create` takes, too.
 """
@@ -24,7 +24,7 @@ _DRAFT, TASK, SCHEMA = "draft.json", "task.yaml", "schema.yaml"
 
 
 class DraftMissing(FabricFLError):  # noqa: N818 -- what it is
-    """A question that somebody was writing is not there."""
+    """A draft question does not exist."""
 
     code = "FL-DRAFT-UNKNOWN"
     remedy = "Add the table again."
@@ -35,15 +35,15 @@ class Draft:
     """A question that is being written.
 
     Attributes:
-        file: The table's id at the desk.
-        name: What its owner calls the table.
-        person: Who writes it: nobody else sees the table's records.
+        file: The table's ID in the workspace.
+        name: The table's display name.
+        person: The name of the author, who is the only one to see the table's records.
         since: When the draft was begun, in UTC.
-        asked: MSP ids of those who are asked; none while nobody has chosen.
-        until: The last day on which somebody joins.
-        message: To the others.
-        task: Under which id it was sent; "" before.
-        person_id: The ID of who writes it; empty for a draft that an earlier version stored.
+        asked: MSP ids of the invited organisations; empty until they are chosen.
+        until: The last day on which an organisation can join.
+        message: The author's message to the other organisations.
+        task: The ID under which the question was sent; "" until then.
+        person_id: The author's ID; empty for a draft that an earlier version stored.
     """
 
     id: str
@@ -60,19 +60,19 @@ class Draft:
 
     @property
     def owner(self) -> Actor:
-        """Who writes it."""
+        """The draft's author."""
         return Actor(self.person, self.person_id)
 
 
 class Drafts:
-    """The questions of one desk."""
+    """The draft questions in one organisation's workspace."""
 
     def __init__(self, desk: Desk) -> None:
-        """Name the desk."""
+        """Use the drafts in this workspace."""
         self._desk = desk
 
     def begin(self, file: str, name: str, person: Actor | str, said: QuestionForm | None = None) -> Draft:
-        """Begin a question about a table, of which something may be known already."""
+        """Create a draft question about a table, optionally with answers that are already known."""
         now = datetime.datetime.now(datetime.UTC)
         owner, since = Actor.of(person), f"{now:%Y-%m-%d %H:%M}"
         draft = Draft(secrets.token_hex(8), file, name, owner.name, since, said or QuestionForm(), person_id=owner.id)
@@ -81,7 +81,7 @@ class Drafts:
         return draft
 
     def find(self, number: str) -> Draft:
-        """Return a question.
+        """Return the draft with the ID `number`.
 
         Raises:
             DraftMissing: There is none of this id.
@@ -111,24 +111,24 @@ class Drafts:
         return sorted(drafts, key=lambda draft: (draft.since, draft.id), reverse=True)
 
     def keep(self, draft: Draft) -> None:
-        """Write down what somebody has said."""
+        """Save a draft."""
         text = json.dumps(asdict(draft), ensure_ascii=False, indent=1)
         write_whole(self.folder(draft.id) / _DRAFT, text, mode=PRIVATE)
 
     def write_task(self, draft: Draft, task: str, schema: str) -> Path:
-        """Write the files from which the task is created; return the task's."""
+        """Write a draft's task file and schema file, and return the path of the task file."""
         folder = self.folder(draft.id)
         write_whole(folder / SCHEMA, schema, mode=PRIVATE)
         write_whole(folder / TASK, task, mode=PRIVATE)
         return folder / TASK
 
     def delete(self, number: str) -> None:
-        """Forget a question that was not sent."""
+        """Delete a draft, if it exists."""
         with suppress(DraftMissing):
             shutil.rmtree(self.folder(self.find(number).id), ignore_errors=True)
 
     def folder(self, number: str) -> Path:
-        """Return where a question lies."""
+        """Return the folder of the draft with the ID `number`."""
         return self._desk.drafts / number
 
 

@@ -23,8 +23,8 @@ class Export:
     """A sketch of a table's rows, with all of their columns.
 
     Attributes:
-        rows: How many there are, up to 200,000.
-        sample: The smallest of their hashes. These are the same rows in every table that has them.
+        rows: The number of rows, up to 200,000.
+        sample: The smallest row hashes (a bottom-k sketch), which select the same rows in every table that has them.
     """
 
     rows: int

@@ -1,4 +1,4 @@
-"""The folder `desk` of an organisation, for the owner of its processes alone."""
+"""The layout of an organisation's workspace: the folder `desk`, which only the operating-system user can read."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pathlib import Path
 
 
 class Desk:
-    """Where pages and commands of one organisation keep what people have brought and decided.
+    """An organisation's workspace, in which pages and commands store tables, drafts, jobs and approvals.
 
     Each folder is made when it is first asked for. Files in it are written with `write_whole(…, mode=PRIVATE)`.
 
@@ -15,17 +15,17 @@ class Desk:
     """
 
     def __init__(self, profile: Path) -> None:
-        """Name the desk of the organisation whose folder this is."""
+        """Use the workspace in this organisation's folder."""
         self.profile = profile
 
     @property
     def root(self) -> Path:
-        """Return the folder of what belongs to no single question, such as the people of the house."""
+        """Return the workspace's top folder, for files that belong to no single question, such as the users."""
         return self._made(self.profile / "desk")
 
     @property
     def files(self) -> Path:
-        """Return the folder of the tables that people have brought."""
+        """Return the folder of the tables that people have added."""
         return self._made(self.root / "files")
 
     @property
@@ -35,7 +35,7 @@ class Desk:
 
     @property
     def parts(self) -> Path:
-        """Return the folder of participations: what shall run, and what it said."""
+        """Return the folder of the desired jobs, their logs, and the saved column mappings."""
         return self._made(self.root / "parts")
 
     @property
@@ -45,7 +45,7 @@ class Desk:
 
     @property
     def checks(self) -> Path:
-        """Return the folder of what came out when models were checked on own patients."""
+        """Return the folder of the results of validating models on the organisation's own patients."""
         return self._made(self.root / "checks")
 
     @staticmethod

@@ -1,4 +1,4 @@
-"""Read people's tables in a process of its own: one that unpacks to gigabytes or never ends harms no page."""
+"""Read users' tables in a subprocess with limits on time and memory, so that no file can block the web server."""
 
 from __future__ import annotations
 
@@ -21,30 +21,30 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 SECONDS = 120.0
 BYTES = 3 << 30
-"""Of memory, beside what the program takes itself."""
-_MODULES = [
+"""The subprocess's memory limit, in addition to what the program itself takes."""
+_PRELOADED_MODULES = [
     "fabric_fl.workspace.approval_requests",
     "fabric_fl.workspace.matching",
     "fabric_fl.analyses.questions.builder",
 ]
 _BYTES_A_SECOND = 2 << 20
-_TURNS = threading.BoundedSemaphore(2)
-"""Tables that are read at once. Others wait, because each may take `BYTES`."""
+_SLOTS = threading.BoundedSemaphore(2)
+"""Limits how many tables are read at once, because each may take `BYTES`."""
 
 
 def run_in_subprocess(function: Callable[..., T], *arguments: Any, seconds: float = SECONDS, most: int = BYTES) -> T:
-    """Return what a function of a module gives, computed in another process.
+    """Call a function in another process, with limits on time and memory, and return its result.
 
     Args:
-        function: Is found there by its name.
-        arguments: Copied, as the result is.
-        seconds: After which it is ended.
-        most: Bytes of memory that it may take.
+        function: A module-level function, which the subprocess imports by name.
+        arguments: The function's arguments. They are pickled, as its result is.
+        seconds: The time after which the subprocess is killed.
+        most: The subprocess's memory limit, in bytes.
 
     Raises:
         TableError: As the function raises it; or it took too long or too much memory (FL-DATA-SIZE).
     """
-    with _TURNS, tempfile.TemporaryDirectory(prefix="fabric-fl-table-") as folder:
+    with _SLOTS, tempfile.TemporaryDirectory(prefix="fabric-fl-table-") as folder:
         result, refused = _await(seconds, (most, folder, function, arguments))
     if refused is not None:
         message, code, remedy = refused
@@ -80,7 +80,7 @@ def _start(arguments: tuple[Any, ...]) -> BaseProcess:
     process: BaseProcess
     if portability.is_posix():
         server = multiprocessing.get_context("forkserver")
-        server.set_forkserver_preload(_MODULES)
+        server.set_forkserver_preload(_PRELOADED_MODULES)
         # The server's socket is in the temporary folder, whose path may be too long for one, or which was emptied.
         with suppress(OSError):
             process = server.Process(target=_run, args=arguments, daemon=True)
@@ -100,7 +100,7 @@ def _run(sender: Connection, most: int, folder: str, function: Callable[..., Any
         sender.send((None, (error.message, error.code, error.remedy)))
     except MemoryError:
         sender.close()
-    except Exception:  # a mistake of the program; what it was stands in the page's log
+    except Exception:  # This is a bug, whose details go to the web server's log.
         logger.exception("a table could not be read")
         remedy = "Save it as CSV, with names above the columns, and add it again."
         sender.send((None, ("this table could not be read", "FL-DATA-TABLE", remedy)))

@@ -1,8 +1,8 @@
-"""Participations that an organisation's page looks after: what shall run, and what does.
+"""Supervise the `participant run` jobs that were started from the web interface.
 
-A wish is a file in `desk/parts`; the truth is the lock that a job holds on its task (`jobs/lock.py`). A keeper compares
-them and starts what is missing, as a process that outlives the page. Whoever has the lock is left alone: so two pages
-of one house do not disturb each other, nor somebody who takes part at the command line.
+Each desired job is a file in `desk/parts`, and a running job holds its task's lock (`jobs/lock.py`). The supervisor
+starts every desired job whose lock is free, as a process that outlives the web server. It never disturbs a process that
+holds the lock, so two web servers of one organisation, and jobs from the command line, can run side by side.
 """
 
 from __future__ import annotations
@@ -35,22 +35,23 @@ from hlf.osutil.atomic_write import PRIVATE, write_whole
 logger = logging.getLogger(__name__)
 
 _TASK = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
-_LOOK_S = 10.0
-_FIRST_S, _LONGEST_S = 5.0, 300.0
-"""How long after its end a participation begins again: later and later."""
+_POLL_S = 10.0
+_FIRST_DELAY_S, _MAX_DELAY_S = 5.0, 300.0
+"""The first and the longest delay before a job is restarted, in seconds (exponential backoff)."""
 _STEADY_S = 600.0
-"""Whoever ran so long is not counted among those that fail at once."""
+"""A job that ran for this many seconds resets the backoff."""
 _LOG_BYTES = 1 << 20
-_REMEMBERED = 7  # processes: two pages may start one each, of which the second ends at once
+# Earlier process IDs are kept, because two servers may each start a job, of which the second exits at once.
+_KEPT_PIDS = 7
 
 _outliving: list[subprocess.Popen[bytes]] = []
-"""What this process has started and may leave behind: Python warns of those that it forgets."""
+"""The child processes that may outlive this one. Python warns if a running `Popen` is garbage-collected."""
 
 RUNS, WAITS, NEEDS, DONE = "runs", "waits", "needs", "done"
 
 
 class PartError(FabricFLError):
-    """A participation cannot be begun or ended like this."""
+    """A job cannot be started or stopped as requested."""
 
     code = "FL-PART"
     remedy = "`fabric-fl task list` shows the tasks."
@@ -58,15 +59,15 @@ class PartError(FabricFLError):
 
 @dataclass(frozen=True)
 class DesiredJob:
-    """What shall run.
+    """A job that should be running until its task has ended.
 
     Attributes:
         task: The task's id, as people know it.
         words: Options of `participant run`.
-        person: Who has begun it.
-        since: When, in UTC.
-        file: The table at the desk that is deleted when the task has ended; "" where there is none.
-        processes: Those that pages have started last.
+        person: The name of the person who started the job.
+        since: The time at which it was started, in UTC.
+        file: The ID of a stored table to delete when the task has ended; "" if there is none.
+        processes: The IDs of the latest processes that a web server started for it.
     """
 
     task: str
@@ -79,13 +80,13 @@ class DesiredJob:
 
 @dataclass(frozen=True)
 class State:
-    """How a participation is.
+    """The state of an organisation's job for one task.
 
     Attributes:
         name: runs, waits (to be started again), needs (a person), or done.
-        wish: What shall run; None where somebody takes part at the command line alone.
-        job: The process that takes part; None where none does.
-        last: What the last one said at its end; None where it was killed.
+        wish: The desired job; None if the job was started only at the command line.
+        job: The running process; None if there is none.
+        last: The exit status of the previous process; None if it left none, as when it was killed.
     """
 
     name: str
@@ -95,11 +96,11 @@ class State:
 
 
 class Parts:
-    """The participations of one organisation.
+    """The desired jobs of one organisation, and their states.
 
     Args:
-        desk: Its desk.
-        private: Its private folder, where jobs have their locks.
+        desk: The organisation's workspace.
+        private: The organisation's private folder, which holds the jobs' locks.
     """
 
     def __init__(self, desk: Desk, private: Path) -> None:
@@ -115,21 +116,21 @@ class Parts:
         file: str = "",
         reading: ReadingOptions | None = None,
     ) -> DesiredJob:
-        """Wish that a participation runs until its task has ended; a keeper starts it.
+        """Record that a job should run until its task has ended. The supervisor starts it.
 
         Args:
             task: The task's id.
             words: Options of `participant run`, such as `--data`.
-            person: Who wishes it.
-            file: The table at the desk that is to be deleted at the end.
-            reading: How it is read. This quotes cells, so it is passed in a file: all users can read arguments.
+            person: The name of the person who starts the job.
+            file: The ID of a stored table to delete when the task has ended.
+            reading: The reading options. They quote cells, so they are passed in a file: all users can read arguments.
 
         Raises:
-            PartError: It runs already.
+            PartError: A job for this task is already running.
         """
         if runs(self._private, task):
             raise PartError(f"this organisation takes part in {task} already", remedy="Stop that job first.")
-        forget(self._private, task)  # it was about what ran before
+        forget(self._private, task)  # The exit status belongs to an earlier job.
         if reading is not None:
             options = self._file(task).with_suffix(".reading").absolute()
             write_whole(options, json.dumps(asdict(reading), ensure_ascii=False), mode=PRIVATE, durable=True)
@@ -140,10 +141,10 @@ class Parts:
         return wish
 
     def end(self, task: str) -> None:
-        """Wish it no longer, and end its process. Nothing is lost: it can begin again where it was.
+        """Remove a desired job, and stop its process. Nothing is lost: it can resume later.
 
         Raises:
-            PartError: Somebody else's process takes part, which is left alone.
+            PartError: The running process was not started by the web interface. It keeps running.
         """
         wish = self.wish(task)
         self._file(task).unlink(missing_ok=True)
@@ -159,23 +160,23 @@ class Parts:
             os.kill(job.process, signal.SIGTERM)
 
     def wish(self, task: str) -> DesiredJob | None:
-        """Return what shall run for a task; None where nothing shall."""
+        """Return the desired job for a task; None if there is none."""
         with suppress(OSError, ValueError, TypeError):
             return DesiredJob(**json.loads(self._file(task).read_text(encoding="utf-8")))
         return None
 
     def wishes(self) -> list[DesiredJob]:
-        """Return what shall run."""
+        """Return all desired jobs."""
         names = sorted(file.stem for file in self._desk.parts.glob("*.json") if _TASK.fullmatch(file.stem))
         return [wish for name in names if (wish := self.wish(name)) is not None]
 
     def need(self, file: str) -> bool:
-        """Return whether a participation that has not ended yet reads this table of the desk."""
+        """Return whether an unfinished job reads the stored table with this ID."""
         tasks = [wish.task for wish in self.wishes() if wish.file == file]
         return any((state := self.state(task)) is not None and state.name != DONE for task in tasks)
 
     def state(self, task: str) -> State | None:
-        """Return how a participation is; None where there is none."""
+        """Return the state of a task's job; None if it is neither desired nor running."""
         wish, job = self.wish(task), running_job(self._private, task)
         if job is not None:
             return State(RUNS, wish, job)
@@ -190,20 +191,20 @@ class Parts:
         return State(NEEDS if is_open else WAITS, wish, last=last)
 
     def _was_approved(self, task: str, last: ExitStatus) -> bool:
-        """Return whether somebody has approved since what a participation lacked an approval for."""
+        """Return whether a job stopped for lack of an approval, and one has been given since."""
         if not last.code.startswith("FL-APPROVAL-"):
             return False
-        standing = Approvals(self._desk).stands(task)
-        return standing is not None and standing.at >= last.at
+        approval = Approvals(self._desk).stands(task)
+        return approval is not None and approval.at >= last.at
 
     def log(self, task: str) -> Path:
-        """Return the file with what a participation has said."""
+        """Return the path of a job's log file."""
         return self._file(task).with_suffix(".log")
 
     def started(self, wish: DesiredJob, process: int) -> None:
-        """Write down which process was started for a wish that still stands."""
+        """Record the process that was started for a job, if that job is still desired."""
         if (now := self.wish(wish.task)) is not None:
-            self._write(replace(now, processes=(*now.processes[-_REMEMBERED:], process)))
+            self._write(replace(now, processes=(*now.processes[-_KEPT_PIDS:], process)))
 
     def _write(self, wish: DesiredJob) -> None:
         text = json.dumps(asdict(wish), ensure_ascii=False)
@@ -216,8 +217,8 @@ class Parts:
 
 
 @dataclass
-class _Tries:
-    """How often a participation has ended soon after its start."""
+class _Backoff:
+    """The restart state of one job: how often it has exited soon after starting, and when to start it next."""
 
     count: int = 0
     next: float = 0.0
@@ -226,13 +227,13 @@ class _Tries:
 
 
 class JobSupervisor:
-    """Start what shall run and does not, at once and whenever it has ended, later and later.
+    """Starts every desired job that is not running, and restarts it with exponential backoff.
 
     Args:
-        parts: The organisation's participations.
-        files: Its tables, of which those are deleted whose task has ended.
-        command: What takes part, without the task and its options.
-        clock: Tells seconds that never go back.
+        parts: The organisation's desired jobs.
+        files: The organisation's stored tables. A table is deleted when its tasks have ended.
+        command: The command that runs a job, without the task and its options.
+        clock: A monotonic clock, in seconds.
     """
 
     def __init__(
@@ -246,7 +247,7 @@ class JobSupervisor:
         self._files = files
         self._command = command
         self._clock = clock
-        self._tries: dict[str, _Tries] = {}
+        self._tries: dict[str, _Backoff] = {}
         self._looking = threading.Lock()
         self._woken = threading.Event()
         self._closed = False
@@ -254,50 +255,50 @@ class JobSupervisor:
         self._thread = threading.Thread(target=self._keep, name="participations", daemon=True)
 
     def start(self, tidy: Callable[[], None] = lambda: None) -> None:
-        """Look from now on, and call `tidy` after each look."""
+        """Start the supervising thread, which calls `tidy` after each check."""
         self._tidy = tidy
         self._thread.start()
 
     def close(self) -> None:
-        """Look no longer. What runs goes on."""
+        """Stop supervising. Running jobs continue."""
         self._closed = True
         self._woken.set()
         if self._thread.is_alive():
             self._thread.join()
 
     def wake(self) -> None:
-        """Look now: somebody has just wished something."""
+        """Trigger a check now, because a desired job was just added."""
         self._woken.set()
 
     def look(self) -> float:
-        """Compare once what shall run with what does. Return in how many seconds to look again."""
+        """Start the desired jobs that are due, and return the seconds until the next check."""
         with self._looking:
             wishes = {wish.task: wish for wish in self._parts.wishes()}
             for gone in self._tries.keys() - wishes.keys():
                 del self._tries[gone]
-            return min([_LOOK_S, *map(self._look_at, wishes.values())])
+            return min([_POLL_S, *map(self._look_at, wishes.values())])
 
     def _look_at(self, wish: DesiredJob) -> float:
-        tries = self._tries.setdefault(wish.task, _Tries())
-        if tries.process is not None and tries.process.poll() is not None:  # or it would stay as a zombie
+        tries = self._tries.setdefault(wish.task, _Backoff())
+        if tries.process is not None and tries.process.poll() is not None:  # Polling also reaps the process.
             tries.process = None
             has_lasted = self._clock() - tries.began > _STEADY_S
             tries.count = 1 if has_lasted else tries.count + 1
-            tries.next = self._clock() + min(_LONGEST_S, _FIRST_S * 2 ** (tries.count - 1))
+            tries.next = self._clock() + min(_MAX_DELAY_S, _FIRST_DELAY_S * 2 ** (tries.count - 1))
         state = self._parts.state(wish.task)
         if state is not None and state.name == DONE and wish.file and not self._parts.need(wish.file):
             self._files.delete(wish.file)
         if state is None or state.name != WAITS or tries.process is not None:
-            return _LOOK_S
+            return _POLL_S
         wait = tries.next - self._clock()
-        if wait > 0 and wish.processes:  # else somebody has just begun it, perhaps anew
+        if wait > 0 and wish.processes:  # A job without processes was just requested, and starts at once.
             return wait
         tries.began, tries.process = self._clock(), self._run(wish)
         self._parts.started(wish, tries.process.pid)
-        return _LOOK_S
+        return _POLL_S
 
     def _run(self, wish: DesiredJob) -> subprocess.Popen[bytes]:
-        """Start a process that goes on when this one has ended."""
+        """Start a job in a process that outlives this one."""
         log = self._parts.log(wish.task)
         if log.exists() and log.stat().st_size > _LOG_BYTES:
             log.replace(log.with_suffix(".log.1"))
@@ -319,7 +320,7 @@ class JobSupervisor:
             try:
                 wait = self.look()
                 self._tidy()
-            except Exception:  # the next look may see more
+            except Exception:  # The next check may succeed.
                 logger.exception("running jobs cannot be monitored")
-                wait = _LOOK_S
+                wait = _POLL_S
             self._woken.wait(wait)

@@ -1,4 +1,4 @@
-"""Look at a data manager's table for one question, and ask what only they know about it."""
+"""Preview a data manager's table for one question, including the questions about its patients."""
 
 from __future__ import annotations
 
@@ -33,24 +33,24 @@ def look_for(
     own: ParticipantFile,
     task: Task | None = None,
 ) -> TablePreview:
-    """Return how a table is understood for a question. Once it fits, add the questions about its patients.
+    """Return the preview of a table for a question. Once the table fits, add the questions about its patients.
 
     Args:
-        terms: What the question says of all tables.
+        terms: The question's data specification.
         file: The table.
-        said: What the data manager has said so far.
-        known: By column, how an earlier table had it.
+        said: The reading options that the data manager has given so far.
+        known: Each column's mapping in an earlier table.
         own: The organisation's participant.json.
         task: The task, if its analysis is to ask its own questions.
 
     Raises:
         TableError: It is not a table.
     """
-    seen = look(file, own_schema(terms, own.msp_id), said, known)
-    if not seen.is_ready or terms.crossing is not None:
-        return seen
-    table = OwnTable(file, reading=seen.reading)
+    preview = look(file, own_schema(terms, own.msp_id), said, known)
+    if not preview.is_ready or terms.crossing is not None:
+        return preview
+    table = OwnTable(file, reading=preview.reading)
     asked = [*patients_of(terms, table, Notes(own.private)).questions] if terms.population else []
     if task is not None and (analysis := analysis_in(task)):
         asked += analysis.table_questions(table.records(terms.schema, held_out=False)[0])
-    return replace(seen, needs=[Need.of(question) for question in asked if question.key not in said.answers])
+    return replace(preview, needs=[Need.of(question) for question in asked if question.key not in said.answers])

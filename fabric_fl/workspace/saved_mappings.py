@@ -1,4 +1,4 @@
-"""A person's answers about a table, for one task and for earlier ones, so that the next table needs fewer."""
+"""Store a person's column mappings for a task, and reuse earlier ones so that the next table needs fewer answers."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from fabric_fl.workspace.folder import Desk
 from fabric_fl.workspace.users import Actor
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
-_KNOWN, _NOTHING = "match.json", "nothing.json"
+_MAPPINGS_FILE, _MISSING_WORDS_FILE = "match.json", "nothing.json"
 
 
 @dataclass(frozen=True)
 class Choice:
-    """With what somebody would take part in a task.
+    """The table and reading options that were chosen for a task.
 
     Attributes:
-        file: The table's id at the desk; "" where none was brought.
-        said: How it is to be read.
-        hands: Who has said that.
+        file: The table's ID in the workspace; "" if none was added.
+        said: The table's reading options.
+        hands: The people who gave these options.
     """
 
     file: str = ""
@@ -35,14 +35,14 @@ class Choice:
 
 
 class Choices:
-    """What was said at one desk."""
+    """The saved table choices and column mappings in one organisation's workspace."""
 
     def __init__(self, desk: Desk) -> None:
-        """Name the desk."""
+        """Use the choices in this workspace."""
         self._desk = desk
 
     def of(self, task: str) -> Choice:
-        """Return what was said for a task; at first what holds for each table here."""
+        """Return the saved choice for a task; by default, one with only the remembered missing-value words."""
         with suppress(OSError, ValueError, KeyError, TypeError):
             fields = json.loads(self._file(task).read_text(encoding="utf-8"))
             hands = tuple(map(Actor.from_json, fields.get("hands", ())))
@@ -55,19 +55,19 @@ class Choices:
         return {task: choice for task in tasks if (choice := self.of(task)).file}
 
     def keep(self, task: str, choice: Choice) -> None:
-        """Keep what was said for a task, until it is said anew."""
+        """Save the choice for a task, in place of an earlier one."""
         _write(self._file(task), asdict(choice))
 
     @property
     def known(self) -> Mapping[str, Known]:
-        """Return how earlier tables had columns."""
+        """Return each column's mapping in earlier tables."""
         with suppress(OSError, ValueError, TypeError):
-            fields = json.loads((self._desk.root / _KNOWN).read_text(encoding="utf-8"))
+            fields = json.loads((self._desk.root / _MAPPINGS_FILE).read_text(encoding="utf-8"))
             return {name: Known(**known) for name, known in fields.items()}
         return {}
 
     def remember(self, reading: ReadingOptions) -> None:
-        """Remember for the next tables how one was read that took part."""
+        """Remember the column mappings of a table that took part, as proposals for later tables."""
         new = {
             name: Known(
                 header,
@@ -81,19 +81,19 @@ class Choices:
         }
         replaced = {column_of(name) for name in new}  # a time is either a column or counted between dates
         old = {name: known for name, known in self.known.items() if column_of(name) not in replaced}
-        _write(self._desk.root / _KNOWN, {name: asdict(known) for name, known in (old | new).items()})
+        _write(self._desk.root / _MAPPINGS_FILE, {name: asdict(known) for name, known in (old | new).items()})
         self.remember_nothing(reading)
 
     @property
     def nothing(self) -> tuple[str, ...]:
-        """Return the words that said in the last table that a value is not known."""
+        """Return the words that meant a missing value in the last table."""
         with suppress(OSError, ValueError, TypeError):
-            return tuple(map(str, json.loads((self._desk.root / _NOTHING).read_text(encoding="utf-8"))))
+            return tuple(map(str, json.loads((self._desk.root / _MISSING_WORDS_FILE).read_text(encoding="utf-8"))))
         return ()
 
     def remember_nothing(self, reading: ReadingOptions) -> None:
-        """Remember these words for the next tables, but for numbers: there they may be values."""
-        _write(self._desk.root / _NOTHING, [word for word in reading.missing if not re.search(r"\d", word)])
+        """Remember the missing-value words for later tables, except those with digits, which may be values there."""
+        _write(self._desk.root / _MISSING_WORDS_FILE, [word for word in reading.missing if not re.search(r"\d", word)])
 
     def _file(self, task: str) -> Path:
         return self._desk.parts / f"{re.sub('[^a-z0-9-]', '_', task)}.match"

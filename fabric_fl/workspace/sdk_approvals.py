@@ -65,7 +65,7 @@ def approval_of(
 
 
 def _part(settings: ParticipantFile, table: OwnTable | None) -> Part:
-    """Return with what a program takes part. An approval of data in its memory can only cover the task."""
+    """Return a program's data and settings. An approval of data in its memory can only cover the task."""
     data, holdout = (None, None) if table is None else map(_as_path, table.source)
     if table is None or not isinstance(data, Path) or not isinstance(holdout, Path | float | None):
         return Part(settings)

@@ -1,6 +1,6 @@
-"""Tables that people bring to their desk: written to disk as they come, and deleted when they have served.
+"""Store the tables that people add to the workspace: streamed to disk, and deleted when no longer needed.
 
-A table is kept as it came, under a name that the desk chooses. What its owner calls it is text, never a path.
+A table is stored unchanged, under a random ID. The name that its owner gave it is only text, never a path.
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 MOST_BYTES = 2 << 30
-"""Of one table."""
+"""The size limit of one table, in bytes."""
 QUOTA = 10 << 30
-"""Bytes of all tables at a desk."""
-_LOOK = 32 << 20  # bytes after which the others' tables are measured again
+"""The size limit of all tables in a workspace, in bytes."""
+_RECHECK_BYTES = 32 << 20  # Free space is measured again after this many bytes, because other tables may be arriving.
 _TABLE, _ABOUT, _COMING = "table", "about.json", ".coming-"
-_LONGEST_NAME = 200
+_MAX_NAME_LENGTH = 200
 
 
 class FileRefused(FabricFLError):  # noqa: N818 -- what it is
-    """A table is not taken, or is not there (any more)."""
+    """A table cannot be stored, or is no longer stored."""
 
     code = "FL-FILE"
     remedy = "Add the table again."
@@ -43,15 +43,15 @@ class FileRefused(FabricFLError):  # noqa: N818 -- what it is
 
 @dataclass(frozen=True)
 class BroughtFile:
-    """A table at the desk.
+    """A table that is stored in the workspace.
 
     Attributes:
-        id: By which pages and commands name it.
-        path: Where it lies.
-        name: What its owner calls it.
-        size: Bytes.
-        person: Who has brought it.
-        since: When, in UTC.
+        id: The ID by which pages and commands refer to the table.
+        path: The path of its file.
+        name: The name that its owner gave it.
+        size: Its size in bytes.
+        person: The name of the person who added it.
+        since: The time at which it was added, in UTC.
         person_id: That person's ID; empty for a table that an earlier version stored.
     """
 
@@ -65,7 +65,7 @@ class BroughtFile:
 
     @property
     def owner(self) -> Actor:
-        """Who has added it."""
+        """The person who added the table."""
         return Actor(self.person, self.person_id)
 
     def named(self, error: TableError) -> TableError:
@@ -81,7 +81,7 @@ class Arriving:
 
     Attributes:
         size: Bytes that were written.
-        file: The table, once it was taken whole.
+        file: The stored table, once it has arrived completely.
     """
 
     def __init__(self, files: Files, out: IO[bytes]) -> None:
@@ -96,10 +96,10 @@ class Arriving:
         """Write the next bytes.
 
         Raises:
-            FileRefused: The table is too large, or the desk or the disk is full.
+            FileRefused: The table is too large, or the workspace or the disk is full.
         """
         self.size += len(piece)
-        if self.size - self._looked > _LOOK:
+        if self.size - self._looked > _RECHECK_BYTES:
             self._looked = self.size
             self._free = self._files.free() + self.size  # what has come so far counts as used
         self._files.require(self.size, self._free)
@@ -114,12 +114,12 @@ class Arriving:
 
 
 class Files:
-    """The tables of one desk.
+    """The stored tables of one organisation's workspace.
 
     Args:
-        desk: Where they lie.
-        most: Bytes of one table.
-        quota: Bytes of all.
+        desk: The organisation's workspace.
+        most: The size limit of one table, in bytes.
+        quota: The size limit of all tables, in bytes.
     """
 
     def __init__(self, desk: Desk, most: int = MOST_BYTES, quota: int = QUOTA) -> None:
@@ -129,14 +129,14 @@ class Files:
 
     @contextmanager
     def arriving(self, name: str, person: Actor | str) -> Iterator[Arriving]:
-        """Take a table piece by piece. One that does not come whole is deleted.
+        """Yield a writer that receives a table piece by piece. An incomplete table is deleted.
 
         Args:
-            name: What its owner calls it.
-            person: Who brings it.
+            name: The name that the owner gives the table.
+            person: The person who adds the table.
 
         Raises:
-            FileRefused: This person is bringing another one.
+            FileRefused: This person is already adding another table.
         """
         owner = Actor.of(person)
         with self._only_one(owner.id or owner.name):
@@ -146,7 +146,7 @@ class Files:
             try:
                 with (folder / _TABLE).open("xb") as out:
                     portability.set_mode(out.fileno(), PRIVATE)
-                    portability.lock(out, wait=False)  # so that nobody takes it for what a killed process has left
+                    portability.lock(out, wait=False)  # The lock keeps `delete_broken` from deleting the file.
                     coming = Arriving(self, out)
                     yield coming
                 if not coming.size:
@@ -161,7 +161,7 @@ class Files:
                 shutil.rmtree(folder, ignore_errors=True)
 
     def find(self, number: str) -> BroughtFile:
-        """Return a table.
+        """Return the table with the ID `number`.
 
         Raises:
             FileRefused: There is none of this id.
@@ -197,15 +197,15 @@ class Files:
             shutil.rmtree(self.find(number).path.parent, ignore_errors=True)
 
     def delete_broken(self) -> None:
-        """Delete what came in part before its process was killed."""
+        """Delete incomplete tables that a killed process has left."""
         for folder in self._desk.files.glob(f"{_COMING}*"):
             with suppress(OSError):
                 with (folder / _TABLE).open("r+b") as file:
-                    portability.lock(file, wait=False)  # an error while it is still coming
+                    portability.lock(file, wait=False)  # This fails while the table is still arriving.
                 shutil.rmtree(folder, ignore_errors=True)
 
     def free(self) -> int:
-        """Return how many bytes the desk still takes."""
+        """Return how many bytes of the workspace's quota are free."""
         used = 0
         for file in self._desk.files.rglob(_TABLE):
             with suppress(OSError):  # deleted meanwhile
@@ -216,11 +216,11 @@ class Files:
         """Refuse a table of this size if there is no room for it.
 
         Args:
-            size: Bytes.
-            free: What the desk still takes; measured if it is not given.
+            size: The table's size in bytes.
+            free: The free bytes of the quota; measured if not given.
 
         Raises:
-            FileRefused: It is too large, or the desk is full.
+            FileRefused: The table is too large, or the workspace is full.
         """
         if size > self.most:
             raise FileRefused(
@@ -238,7 +238,7 @@ class Files:
 
     @contextmanager
     def _only_one(self, person: str) -> Iterator[None]:
-        """Keep one person from bringing two tables at once, also through two pages of one organisation."""
+        """Keep one person from adding two tables at once, even through two web servers of one organisation."""
         lock = self._desk.files / f".person-{hashlib.sha256(person.encode()).hexdigest()[:16]}"
         with lock.open("w") as file:
             try:
@@ -253,13 +253,13 @@ class Files:
 
 
 def label(name: str) -> str:
-    """Return what people call a file: its last part, without what is no letter, sign or blank."""
+    """Return a file's display name: the last part of its path, without unprintable characters."""
     last = name.replace("\\", "/").rpartition("/")[2]
-    return "".join(letter for letter in last if letter.isprintable())[:_LONGEST_NAME].strip() or "table"
+    return "".join(letter for letter in last if letter.isprintable())[:_MAX_NAME_LENGTH].strip() or "table"
 
 
 def spoken(size: int) -> str:
-    """Return a number of bytes as people say it."""
+    """Return a size in bytes as text, such as "1.5 GB"."""
     for unit, bytes_ in (("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10)):
         if size >= bytes_:
             return f"{size / bytes_:.3g} {unit}"

@@ -1,7 +1,7 @@
-"""The people of an organisation's house: who may do what on its pages, and a log of who did it.
+"""The users of an organisation's web interface: their roles, invitations and passkeys, and a log of their actions.
 
-`desk/people.json` lists colleagues whom an administrator has let in, `desk/people.log` has a line for each thing that
-somebody did. People with a certificate of the organisation need no entry: its roles on the ledger say what they may do.
+`desk/people.json` lists the colleagues whom an administrator has invited, and `desk/people.log` has a line for each
+action. People with a certificate of the organisation need no entry: its roles on the ledger say what they may do.
 """
 
 from __future__ import annotations
@@ -32,12 +32,17 @@ READER, DATA_MANAGER, APPROVER, ASKER, ADMINISTRATOR = ROLES = (
     "administrator",
 )
 INVITED_SECONDS = 3 * 86400
-"""How long the link of an invitation is good."""
+"""How long an invitation link is valid, in seconds."""
 CERTIFICATE = "certificate:"
 """Begins the ID of a person who logs in with a certificate."""
-_LONGEST_NAME = 80
+_MAX_NAME_LENGTH = 80
 _NOTICE_DAYS = 14
-_LEDGERS = {"trainer": {DATA_MANAGER}, "validator": {DATA_MANAGER}, "coordinator": {ASKER}, "admin": set(ROLES)}
+_ROLES_BY_LEDGER_ROLE = {
+    "trainer": {DATA_MANAGER},
+    "validator": {DATA_MANAGER},
+    "coordinator": {ASKER},
+    "admin": set(ROLES),
+}
 
 
 def role_name(role: str) -> str:
@@ -46,7 +51,7 @@ def role_name(role: str) -> str:
 
 
 class PeopleError(FabricFLError):
-    """The people of the house cannot be read, or somebody is not among them."""
+    """The organisation's list of users cannot be read, or cannot be changed as requested."""
 
     code = "FL-PEOPLE"
     remedy = "`/people` lists the colleagues and their roles."
@@ -57,7 +62,7 @@ class Actor:
     """A person who adds a table, asks or decides.
 
     Attributes:
-        name: As people read it.
+        name: The person's display name.
         id: A colleague's ID, or `certificate:` and the name in a certificate. It is empty if only the name is known:
             at the command line, and in what earlier versions stored.
         linked_by: IDs of the people who could have made this person's passkey, because they made the link.
@@ -88,12 +93,12 @@ class Actor:
 
 @dataclass(frozen=True)
 class Passkey:
-    """What a colleague logs in and approves with. The secret half stays in the device.
+    """A colleague's WebAuthn credential, for logging in and approving. The private key stays in the device.
 
     Attributes:
-        id: By which the device knows it, in base64url.
-        public_key: In DER, base64.
-        count: How often the device says it has signed; 0 from those that do not count.
+        id: The credential ID, in base64url.
+        public_key: The public key in DER, as base64.
+        count: The device's signature counter; 0 if it has none.
         added: Day on which it was made, in UTC.
     """
 
@@ -105,15 +110,15 @@ class Passkey:
 
 @dataclass(frozen=True)
 class Colleague:
-    """Somebody whom an administrator has let in.
+    """A user whom an administrator has invited.
 
     Attributes:
-        id: Stays, also where the name changes.
-        name: As the administrator wrote it.
-        roles: Of `ROLES`.
+        id: A permanent ID, which does not change with the name.
+        name: The name as the administrator wrote it.
+        roles: The person's roles, from `ROLES`.
         passkeys: The person's passkeys; none before the first visit.
-        invited: SHA-256 of the word in a link that has not been used; "" where there is none.
-        until: When that link ends, in seconds since 1970.
+        invited: The SHA-256 of the token in an unused invitation link; "" if there is none.
+        until: The time at which that link expires, in seconds since 1970.
         linked_by: See `Actor`.
         link_makers: What `linked_by` becomes when the open link is used.
     """
@@ -144,19 +149,19 @@ def too_old() -> PeopleError:
 
 
 def roles_of(ledgers: Iterable[str]) -> frozenset[str]:
-    """Return what somebody may do on the pages, by the roles that a certificate has on the ledger."""
-    return frozenset({READER}.union(*(_LEDGERS.get(role, set()) for role in ledgers)))
+    """Return the roles in the web interface that follow from a certificate's roles on the ledger."""
+    return frozenset({READER}.union(*(_ROLES_BY_LEDGER_ROLE.get(role, set()) for role in ledgers)))
 
 
 class UserStore:
-    """Keep who is let in. Several processes may do so at once."""
+    """The organisation's users, their roles and the log of their actions. Several processes may use it at once."""
 
     def __init__(self, desk: Desk) -> None:
-        """Name the desk whose people these are."""
+        """Use the users of this workspace."""
         self._desk = desk
 
     def colleagues(self) -> tuple[Colleague, ...]:
-        """Return everybody who was let in, in that order.
+        """Return all colleagues, in the order of their invitation.
 
         Raises:
             PeopleError: people.json cannot be read.
@@ -185,7 +190,7 @@ class UserStore:
         return next((colleague for colleague in self.colleagues() if colleague.id == id_), None)
 
     def invite(self, name: str, roles: Iterable[str], by: Actor | str) -> tuple[Colleague, str]:
-        """Let somebody in. Return the colleague and the link's secret, which is valid once, for three days.
+        """Invite a colleague. Return the colleague and the link's token, which is valid once, for three days.
 
         Raises:
             PeopleError: The name is empty or taken, or there is no such role.
@@ -200,7 +205,7 @@ class UserStore:
         return invited, word
 
     def invite_again(self, id_: str, by: Actor | str) -> tuple[Colleague, str]:
-        """Return a colleague and the word of a new link: the passkey is lost, or the first link was too old."""
+        """Return a colleague and the token of a new link, after a passkey was lost or the first link expired."""
         word = ""
 
         def linked(colleague: Colleague) -> Colleague:
@@ -213,7 +218,7 @@ class UserStore:
         return colleague, word
 
     def invited(self, word: str) -> Colleague | None:
-        """Return whose link carries this word; None where it was used, or is too old."""
+        """Return the colleague whose invitation link has this token; None if it is unknown, used or expired."""
         digest, now = _digest(word), time.time()
         for colleague in self.colleagues():
             if colleague.invited and secrets.compare_digest(colleague.invited, digest) and colleague.until > now:
@@ -221,7 +226,7 @@ class UserStore:
         return None
 
     def exchange(self, word: str) -> str:
-        """Return a new word in place of a link's word, which stops working; "" if that one is not valid."""
+        """Replace a link's token by a new one, and return that; "" if the old token is not valid."""
         colleague, new = self.invited(word), secrets.token_urlsafe(24)
         if colleague is None:
             return ""
@@ -248,10 +253,10 @@ class UserStore:
         return colleague
 
     def count(self, id_: str, passkey: str, count: int) -> None:
-        """Remember how often a passkey has signed.
+        """Store a passkey's signature counter.
 
         Raises:
-            PeopleError: It has signed no more often than before: somebody has a copy.
+            PeopleError: The counter has not increased, so the passkey may have been copied.
         """
 
         def counted(colleague: Colleague) -> Colleague:
@@ -287,14 +292,14 @@ class UserStore:
         self.notify(by, f"made {colleague.name} {', '.join(map(role_name, given))}")
 
     def remove(self, id_: str, by: Actor | str) -> None:
-        """Let a colleague in no more. Their sessions end at once, and their actions stay in the log."""
+        """Remove a colleague. Their sessions end at once, and their actions stay in the log."""
         with self._changing() as people:
             colleague = people.pop(id_, None)
         if colleague is not None:
             self.notify(by, f"removed {colleague.name}")
 
     def log(self, who: str, did: str, **more: str) -> None:
-        """Write down who did something on the pages, also for whom the organisation's identity has signed."""
+        """Log who did what in the web interface, including actions that the organisation's identity signed for them."""
         now = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
         with open_private(self._desk.root / "people.log") as file:
             file.write(json.dumps({"at": now, "who": who, "did": did, **more}, ensure_ascii=False) + "\n")
@@ -304,7 +309,7 @@ class UserStore:
         self.log(Actor.of(who).name, did, about="people")
 
     def notices(self) -> list[dict[str, str]]:
-        """Return these changes of the last two weeks, the newest first."""
+        """Return the entries that `notify` logged in the last two weeks, newest first."""
         since = (datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=_NOTICE_DAYS)).isoformat()
         return [line for line in self.logged(sys.maxsize) if line.get("about") == "people" and line["at"] > since]
 
@@ -326,7 +331,7 @@ class UserStore:
         return self._desk.root / "had-an-approver"
 
     def _with_link(self, colleague: Colleague, by: Actor) -> tuple[Colleague, str]:
-        """Return a colleague with a new link, and its word.
+        """Return a colleague with a new invitation link, and the link's token.
 
         Someone has to make the first links. So the holder of a certificate is not recorded until the organisation has
         had an approver: until then, they may approve their own requests anyway.
@@ -346,7 +351,7 @@ class UserStore:
 
     @contextmanager
     def _changing(self) -> Iterator[dict[str, Colleague]]:
-        """Lend everybody by id. What was changed is written when the block ends without an error."""
+        """Yield all colleagues by ID, under a lock. Changes are saved if the block ends without an error."""
         with open_private(self._desk.root / "people.lock") as lock:
             portability.lock(lock, wait=True)
             people = {colleague.id: colleague for colleague in self.colleagues()}
@@ -358,7 +363,7 @@ class UserStore:
 
 
 def open_private(path: Path) -> IO[str]:
-    """Open a file for its owner alone, to write at its end."""
+    """Open a file for appending. A new file is readable only by its owner."""
     return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, PRIVATE), "a", encoding="utf-8")
 
 
@@ -373,8 +378,8 @@ def checked_name(name: str) -> str:
         PeopleError: It is empty, too long, or not printable.
     """
     name = " ".join(name.split())
-    if not name or len(name) > _LONGEST_NAME or not name.isprintable():
-        raise PeopleError("a colleague needs a name", remedy=f"Enter one of up to {_LONGEST_NAME} characters.")
+    if not name or len(name) > _MAX_NAME_LENGTH or not name.isprintable():
+        raise PeopleError("a colleague needs a name", remedy=f"Enter one of up to {_MAX_NAME_LENGTH} characters.")
     return name
 
 

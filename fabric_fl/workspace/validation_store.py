@@ -1,4 +1,4 @@
-"""What came out when a model was checked on the organisation's own patients, until somebody signs it."""
+"""Store the result of validating a model on the organisation's own patients, until an approver signs it."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 @dataclass(frozen=True)
 class Check:
-    """One check of a model.
+    """The result of one external validation of a model.
 
     Attributes:
-        j: Which of the task's models.
-        digest: Of the model.
-        file: What the owner of the table calls it; the table itself is deleted.
-        person: Who has brought it.
-        made: What came out.
-        notes: What the table's owner should know.
-        signed: Whether it stands on the ledger.
+        j: The model's number in its task.
+        digest: The model's digest.
+        file: The name that the owner gave the table; the table itself is deleted.
+        person: The name of the person who added the table.
+        made: The measured performance.
+        notes: Messages for the table's owner.
+        signed: Whether the result is published on the ledger.
     """
 
     j: int
@@ -37,21 +37,21 @@ class Check:
 
 
 class Checks:
-    """The newest check of each task's model at one desk."""
+    """The latest validation result of each task's model in one organisation's workspace."""
 
     def __init__(self, desk: Desk) -> None:
-        """Name the desk."""
+        """Use the validation results in this workspace."""
         self._desk = desk
 
     def of(self, task: str) -> Check | None:
-        """Return what came out last; None where nobody has checked the task's model."""
+        """Return the latest result for a task; None if its model has not been validated here."""
         with suppress(OSError, ValueError, KeyError, TypeError):
             fields = json.loads(self._file(task).read_text(encoding="utf-8"))
             return Check(**{**fields, "made": Checked(**fields["made"]), "notes": tuple(fields["notes"])})
         return None
 
     def keep(self, task: str, check: Check) -> None:
-        """Keep what came out, in the place of an earlier check."""
+        """Save a task's result, in place of an earlier one."""
         write_whole(self._file(task), json.dumps(asdict(check), ensure_ascii=False), mode=PRIVATE)
 
     def _file(self, task: str) -> Path:

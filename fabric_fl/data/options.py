@@ -150,8 +150,8 @@ class ReadingOptions:
         words += [
             word
             for column, meant in self.levels.items()
-            for by_column, level in meant.items()
-            for word in ("--level", f"{_escaped(column)}={by_column}={_escaped(level)}")
+            for spelling, level in meant.items()
+            for word in ("--level", f"{_escaped(column)}={spelling}={_escaped(level)}")
         ]
         lists = {"--absent": self.absent, "--missing": self.missing}
         words += [word for option, given in lists.items() for value in given for word in (option, value)]

@@ -36,7 +36,7 @@ def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, priva
     Args:
         task: The analysis, also before it is on the ledger, or the task with its initial counts.
         terms: The task's data specification.
-        counts: The organisation's initial counts. They stand in for those of the others until these are known.
+        counts: The organisation's initial counts. They substitute for the others' until those are known.
         table: The organisation's table.
         private: Its private folder. No analysis is recorded there as begun.
 

@@ -44,7 +44,7 @@ from fabric_fl.data.schema import Category, Column, Level, Number, Schema, YesNo
 from fabric_fl.data.table import Table
 from fabric_fl.data.words import NO, YES, folded, is_birthday, word_of
 
-_LARGE_FILE_BYTES = 200 << 20  # The values of a larger file are buffered on disk.
+_LARGE_BYTES = 200 << 20  # The values of a larger file are buffered on disk.
 _COUNTED_RECORDS = 100_000  # Words are counted in this many records.
 _SHOWN_RECORDS = 3
 # A column holds dates if more than this share of its first distinct words are dates.
@@ -89,7 +89,7 @@ def look(data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, K
     """
     with TemporaryDirectory() as folder:
         return _PreviewBuilder(data, schema, said, known or {}).run(
-            Path(folder) if data.stat().st_size > _LARGE_FILE_BYTES else None
+            Path(folder) if data.stat().st_size > _LARGE_BYTES else None
         )[0]
 
 

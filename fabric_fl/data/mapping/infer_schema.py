@@ -498,14 +498,14 @@ class _ColumnProfile:
             return unknown
         unit, spread = (
             fitting[0],
-            {"low": _yaml_number(known.low), "high": _yaml_number(known.high), "decimals": decimals},
+            {"low": _unquoted(known.low), "high": _unquoted(known.high), "decimals": decimals},
         )
         about: dict[str, Any] = {"unit": known.unit} if known.unit else {}
         if known.units:
             about["units"] = {
-                other: {"factor": _yaml_number(factor), "zero": _yaml_number(known.zeros[other])}
+                other: {"factor": _unquoted(factor), "zero": _unquoted(known.zeros[other])}
                 if other in known.zeros
-                else _yaml_number(factor)
+                else _unquoted(factor)
                 for other, factor in known.units.items()
             }
         if unit != known.unit:
@@ -729,7 +729,7 @@ def _fits(numbers: Numbers, known: Plausible, unit: str | None) -> bool:
     return sum(count for number, count in numbers.items() if low <= number <= high) >= 0.95 * numbers.total()
 
 
-def _yaml_number(text: str) -> Any:
+def _unquoted(text: str) -> Any:
     """Return a number as YAML writes it without quotes; a ratio stays text."""
     return text if "/" in text else float(text) if "." in text else int(text)
 

@@ -168,9 +168,7 @@ def _total(score: tuple[float, float]) -> float:
 
 def _score(column: Column, own: Own) -> tuple[float, float]:
     """Return the name score and the value score of a possible match, each from 0 to 1."""
-    return max(_header_similarity(name, own.header) for name in (column.name, *column.aliases)), _value_score(
-        column, own
-    )
+    return max(_name_score(name, own.header) for name in (column.name, *column.aliases)), _value_score(column, own)
 
 
 def _value_score(column: Column, own: Own) -> float:
@@ -211,7 +209,7 @@ def _number_score(column: Number, cells: Sequence[object], unit: str | None, mar
     return float(inside * (0.4 + 0.6 * min(1.0, overlap * 1.6)))
 
 
-def _header_similarity(one: str, other: str) -> float:
+def _name_score(one: str, other: str) -> float:
     """Return the similarity of two headers, from 0 to 1."""
     first, second = _words(one), _words(other)
     if first == second:

@@ -14,11 +14,7 @@ from fabric_fl.data.options import ReadingOptions, and_also, meanings
 from fabric_fl.errors import FabricFLError
 
 _FIELD = re.compile(r"([a-z]+)[.:](.+)", re.DOTALL)
-_FILE_OPTION_SENTENCES = {
-    "decimal": "The decimal mark is “{}”",
-    "dates": "Dates are read {}",
-    "sheet": "The sheet “{}” is read",
-}
+_SENTENCES = {"decimal": "The decimal mark is “{}”", "dates": "Dates are read {}", "sheet": "The sheet “{}” is read"}
 
 
 def by_kind(fields: Mapping[str, str]) -> dict[str, dict[str, str]]:
@@ -94,9 +90,7 @@ def in_sentences(reading: ReadingOptions, headers: Mapping[str, str]) -> Iterato
         yield f"words.{name}", f"In “{headers.get(name, name)}”, {words}"
     yield from ((f"missing.{word}", f"“{word}” counts as missing") for word in reading.missing)
     yield from ((f"answer.{key}", meaning) for key, meaning in reading.meanings_of_answers.items())
-    yield from (
-        (name, text.format(value)) for name, text in _FILE_OPTION_SENTENCES.items() if (value := getattr(reading, name))
-    )
+    yield from ((name, text.format(value)) for name, text in _SENTENCES.items() if (value := getattr(reading, name)))
 
 
 def _undone(reading: ReadingOptions, reply: str) -> ReadingOptions:
@@ -108,7 +102,7 @@ def _undone(reading: ReadingOptions, reply: str) -> ReadingOptions:
         return replace(reading, missing=tuple(word for word in reading.missing if word != key))
     if kind == "answer":
         return replace(reading, answers={each: answer for each, answer in reading.answers.items() if each != key})
-    nothing: dict[str, Any] = {kind: None} if kind in _FILE_OPTION_SENTENCES else {}
+    nothing: dict[str, Any] = {kind: None} if kind in _SENTENCES else {}
     return replace(reading, **nothing)
 
 

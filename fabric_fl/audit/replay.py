@@ -255,5 +255,5 @@ def _split_findings(findings: list[Finding]) -> tuple[tuple[Finding, ...], tuple
     """Split findings into errors, outvoted dissents, and questions that the records cannot decide."""
     outvoted, undecided = ("dissent", "exchange"), ("undecided",)
     wrong = tuple(finding for finding in findings if finding.what not in (*outvoted, *undecided))
-    beside = (tuple(finding for finding in findings if finding.what in kinds) for kinds in (outvoted, undecided))
-    return wrong, *beside  # type: ignore[return-value]
+    others = (tuple(finding for finding in findings if finding.what in kinds) for kinds in (outvoted, undecided))
+    return wrong, *others  # type: ignore[return-value]

@@ -56,9 +56,9 @@ class Home:
 
     @property
     def supervisor_socket(self) -> Path:
-        beside = self.root / "supervisor.sock"
-        if len(os.fsencode(beside)) <= _LONGEST_SOCKET_PATH:
-            return beside
+        in_home = self.root / "supervisor.sock"
+        if len(os.fsencode(in_home)) <= _LONGEST_SOCKET_PATH:
+            return in_home
         name = hashlib.sha256(os.fsencode(self.root)).hexdigest()[:16]
         return private_directory() / f"{name}.sock"
 

@@ -46,11 +46,11 @@ def find_marked(variable: str, value: str) -> list[int]:
 
 def end_marked(variable: str, value: str, grace_s: float) -> None:
     """End all processes with this environment variable, as `end` does."""
-    asked = find_marked(variable, value)
-    _signal(asked, signal.SIGTERM)
+    signalled = find_marked(variable, value)
+    _signal(signalled, signal.SIGTERM)
     deadline = time.monotonic() + grace_s
     # a process that is ending has no environment any more, and still holds its ports
-    while (left := [*find_marked(variable, value), *filter(_is_ending, asked)]) and time.monotonic() < deadline:
+    while (left := [*find_marked(variable, value), *filter(_is_ending, signalled)]) and time.monotonic() < deadline:
         time.sleep(0.05)
     _signal(left, signal.SIGKILL)
 

@@ -191,7 +191,7 @@ def render(home: Home, programs: Sequence[Program]) -> str:
     Its paths are relative to the network's directory, where supervisord starts: no escape would get every character
     of an absolute one through its parser.
     """
-    beside = home.supervisor_socket.parent == home.root
+    is_in_home = home.supervisor_socket.parent == home.root
     sections = [
         _section(
             "supervisord",
@@ -203,7 +203,7 @@ def render(home: Home, programs: Sequence[Program]) -> str:
         ),
         _section(
             "unix_http_server",
-            file=home.supervisor_socket.name if beside else str(home.supervisor_socket),
+            file=home.supervisor_socket.name if is_in_home else str(home.supervisor_socket),
             chmod="0700",
         ),
         _section(

@@ -91,7 +91,7 @@ def changes(service: Service) -> Route:
     """Return the route /changes, which notifies open pages that they should reload."""
     crowd = Crowd(_PAUSE_SECONDS, _NOTIFICATIONS_PER_SECOND)
 
-    async def told(seen: int, reader: Reader) -> AsyncIterator[str]:
+    async def notifications(seen: int, reader: Reader) -> AsyncIterator[str]:
         with crowd:
             while reader.stays():
                 number = await service.news.after(seen, _QUIET_SECONDS)
@@ -105,7 +105,7 @@ def changes(service: Service) -> Route:
     async def endpoint(request: Request) -> StreamingResponse:
         seen = request.headers.get("last-event-id") or request.query_params.get("seen", "")
         number = int(seen) if seen.isascii() and seen.isdigit() and len(seen) < 19 else -1
-        return event_stream(told(number, Reader(request)))
+        return event_stream(notifications(number, Reader(request)))
 
     return Route("/changes", endpoint)
 

@@ -87,7 +87,7 @@ def proposal(
     like: dict[str, Any] = json.loads(values.get("like") or "{}")
     spec: dict[str, Any] = {"schema": 1, "quantisation": FIELDS["quantisation"].default, **like}
     spec.pop("sponsor", None)
-    spec.pop("series", None)  # a copy of a study that is repeated begins one of its own
+    spec.pop("series", None)  # a copy of a repeated analysis starts a new series
     spec |= {
         "trainers": list(trainers),
         "validators": list(validators),

@@ -21,7 +21,7 @@ from fabric_fl.network.fabric.topology import Orderer, Peer, Topology
 _STALLED_SECONDS = 90.0  # longer than a peer waits for private data that a block names and nobody has any more
 _SECONDS_PER_BLOCK = 1.0  # generous: a peer on a busy machine fetched 15 blocks a second
 _NOT_A_MEMBER_YET = "access denied"
-_TELL_SECONDS = 10.0
+_REPORT_SECONDS = 10.0
 _PAUSE_SECONDS = 0.2
 
 
@@ -145,7 +145,7 @@ class Admission:
                     f"{peer.name} has {fetched} of the channel's {height} blocks and gets no more{why}",
                     remedy=f"{self._home.command('network', 'logs', peer.name)} shows why. Then repeat this command.",
                 )
-            if moment > last_report + _TELL_SECONDS:
+            if moment > last_report + _REPORT_SECONDS:
                 last_report = moment
                 count = f"it has {fetched} of {height}" if fetched else f"there are {height}"
                 tell(f"{peer.name} fetches the channel's blocks: {count}.")

@@ -205,10 +205,10 @@ def _download(archive: Archive, source: str, file: Path, digests: Collection[str
     with file.open("rb") as content:
         digest = hashlib.file_digest(content, "sha256").hexdigest()
     expected, against = {each.lower() for each in digests}, "--sha256" if digests else None
-    beside = io.BytesIO()
+    digest_file = io.BytesIO()
     # Fabric's releases have no such file, but a mirror may.
-    if not digests and source != OFFICIAL and _copy(f"{location}.sha256", beside):
-        expected, against = set(_SHA256.findall(beside.getvalue().decode("latin-1").lower())), f"{location}.sha256"
+    if not digests and source != OFFICIAL and _copy(f"{location}.sha256", digest_file):
+        expected, against = set(_SHA256.findall(digest_file.getvalue().decode("latin-1").lower())), f"{location}.sha256"
     if against is not None and digest not in expected:
         raise _failure(
             f"the SHA-256 of {archive.name} is {digest}, which does not match {against}",

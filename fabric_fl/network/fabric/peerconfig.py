@@ -10,7 +10,7 @@ from fabric_fl.network.fabric.topology import Peer, Topology, listen_host
 
 # Gossip as Fabric ships it makes the first transaction across organisations wait 26 s; with these settings, 0.03 s.
 _GOSSIP = {
-    # keep retrying for about a day; Fabric's default of 120 attempts would end within minutes
+    # keep retrying for at least a day; Fabric's default of 120 attempts would end within minutes
     "maxConnectionAttempts": 86_400,
     "membershipTrackerInterval": "1s",
     "aliveTimeInterval": "500ms",

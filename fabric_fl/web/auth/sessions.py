@@ -62,7 +62,7 @@ class Person:
 
     @property
     def actor(self) -> Actor:
-        """Who this is, for what they own and decide. A renewed certificate stays the same person."""
+        """The user's identity for ownership and decisions. It stays the same when a certificate is renewed."""
         return Actor(self.name, self.id or CERTIFICATE + self.name, self.linked_by)
 
 
@@ -83,8 +83,10 @@ class People:
         self.organisation = organisation
         self._house = house
         self._msps = msps
-        secret = _kept(key, lambda: secrets.token_bytes(_KEY_BYTES))
-        self._metrics_token = _kept(key.with_name(METRICS_TOKEN), lambda: secrets.token_urlsafe(_KEY_BYTES).encode())
+        secret = _read_or_create_secret(key, lambda: secrets.token_bytes(_KEY_BYTES))
+        self._metrics_token = _read_or_create_secret(
+            key.with_name(METRICS_TOKEN), lambda: secrets.token_urlsafe(_KEY_BYTES).encode()
+        )
         self._sessions = URLSafeTimedSerializer(secret, salt=f"session of {organisation}")
         self._ended = EndedSessions(key.with_name("ended"), SESSION_SECONDS)
         self._forms = Signer(secret, salt="form")
@@ -325,7 +327,7 @@ class ExpiringStore:
         return text if until > time.monotonic() else None
 
 
-def _kept(path: Path, make: Callable[[], bytes]) -> bytes:
+def _read_or_create_secret(path: Path, make: Callable[[], bytes]) -> bytes:
     """Read a secret, or make it; of two processes that make it at once, both take the first one's."""
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     temporary = path.with_name(f".{secrets.token_hex(8)}-{path.name}")

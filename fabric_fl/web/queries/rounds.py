@@ -199,7 +199,7 @@ def _parts(
     task, number = round_.task, round_.number
     updates = {update.participant: update for update in records_under(reading, Update, task, number)}
     reveals = {reveal.participant: reveal for reveal in records_under(reading, Reveal, task, number)}
-    worths = worth(specification, settlement) if settlement else {}
+    round_scores = worth(specification, settlement) if settlement else {}
     payments = split_round(specification, settlement, model.included) if settlement and model else {}
 
     def part(participant: str) -> Part:
@@ -213,7 +213,7 @@ def _parts(
             outcome=_outcome(participant, round_, model),
             result=attestation.result if attestation else None,
             agrees=attestation.result == model.result if model and attestation else None,
-            score=worths.get(participant, RoundScore()).mark,
+            score=round_scores.get(participant, RoundScore()).mark,
             paid=settlement.payments.get(participant, 0) if settlement else None,
             training=payment.training,
             checking=payment.checking,

@@ -109,7 +109,7 @@ def ward_of(ledger: FLLedger, organisation: Organisation, task: Task) -> Ward:
 
 @dataclass(frozen=True, kw_only=True)
 class CalculatorPage(StillPage):
-    """A task's calculator on a page of its own."""
+    """A task's calculator on a separate page."""
 
     template = "calculator.html"
 

@@ -52,7 +52,7 @@ class JoinRequestPage(StillPage):
     template = "asks.html"
 
     it: MemberQuestion
-    """Who it is about, and the votes so far."""
+    """The organisation concerned, and the votes so far."""
 
 
 async def _sent(request: Request) -> dict[str, str]:

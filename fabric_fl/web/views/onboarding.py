@@ -1,6 +1,6 @@
 """The web page that guides an invited organisation through joining: try the model, send a request, become a member.
 
-There is no log-in. Instead, the path of every route contains an unguessable token.
+There is no log-in. Instead, the page's address contains an unguessable token.
 """
 
 from __future__ import annotations

@@ -261,7 +261,7 @@ class PartPage(Page):
     shown: str
     """Identifies that understanding, so that nothing starts with one that the data manager has not seen."""
     warnings: Sequence[str]
-    """What the organisation should know before it joins."""
+    """Notices that the organisation should read before it joins."""
     obstacle: FabricFLError | None
     """What would stop its participation later."""
     look_again: bool

@@ -30,7 +30,7 @@ class SentPage(Page):
     question: QuestionLine
     """Its words and its state."""
     agreed: Agreed
-    """Who is asked, and the plan."""
+    """The invited organisations, and the plan."""
     is_counted: bool
     """Whether the initial counts are complete."""
     failure: str

@@ -59,7 +59,7 @@ class AnswerPage(Page):
     usage: Usage | None
     """How programs use the model."""
     agreed: Agreed
-    """Who took part, and the plan."""
+    """The organisations that took part, and the plan."""
     creator: Contact
     """Whom to tell if something is wrong."""
     steer: Steering

@@ -78,7 +78,7 @@ class RoundPage(Page):
     template = "round.html"
 
     it: queries.RoundReport
-    """Who did what, and the transactions."""
+    """Each organisation's actions, and the transactions."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -81,7 +81,7 @@ class Checker:
 
 @dataclass(frozen=True)
 class Checks:
-    """Who checked some rounds of a task.
+    """The validators' results for some rounds of a task.
 
     Attributes:
         task: Its ID.
@@ -125,13 +125,13 @@ class TrainingPage(Page):
     earnings: Earnings
     """Each organisation's contribution and payment."""
     checks: Checks
-    """Who checked the newest rounds."""
+    """The validators' results for the newest rounds."""
     steps: tuple[queries.Step, ...]
     """What people should do so that it continues."""
     usage: Usage | None
     """How to use the model; None before the first."""
     agreed: Agreed
-    """Who takes part, and the plan."""
+    """The organisations that take part, and the plan."""
     steer: Steering
     """What this organisation can change."""
 

@@ -46,7 +46,7 @@ class PeoplePage(StillPage):
     days: int
     """How long an invitation is valid."""
     new: Colleague | None
-    """Who was invited just now."""
+    """The colleague who was just invited."""
     link: str
     """That colleague's link; "" if there is none."""
     alone: bool
@@ -56,7 +56,7 @@ class PeoplePage(StillPage):
     is_new: bool
     """Whether no colleague was ever invited."""
     ending: Actor | None
-    """Who has proposed to end approvals."""
+    """The user who has proposed to make approvals optional."""
 
 
 def people_routes(people: People, pages: Pages, rules: Rules, profile: Path | None = None) -> list[Route]:

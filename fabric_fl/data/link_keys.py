@@ -108,10 +108,12 @@ def _texts(column: Sequence[object]) -> Iterator[str]:
 
 def _parse_dates(name: str, column: Sequence[object], options: ReadingOptions | None) -> list[str]:
     """Return ISO dates, parsed in the order of day and month under which most cells are valid."""
-    asked, answers = (options.dates, options.answers) if options is not None else (None, {})
+    chosen_order, answers = (options.dates, options.answers) if options is not None else (None, {})
     is_swapped = answers.get(f"{name}:{ORDER}") == "swapped"
-    orders = (asked,) if asked else ORDERS
-    read = {order: days_of(column, order, answers, is_swapped=is_swapped, is_told=bool(asked)) for order in orders}
+    orders = (chosen_order,) if chosen_order else ORDERS
+    read = {
+        order: days_of(column, order, answers, is_swapped=is_swapped, is_told=bool(chosen_order)) for order in orders
+    }
     counts = {order: sum(map(bool, days)) for order, days in read.items()}
     best = [order for order, count in counts.items() if count == max(counts.values())]
     if any(read[order] != read[best[0]] for order in best):

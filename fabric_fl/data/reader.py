@@ -473,13 +473,11 @@ class _RowReader:
         table = Table(self._schema, values, places, groups=groups)
         if self._meaning is not None and not findings.problems:
             table = self._meaning.settle(table, findings)
-        if not findings.problems and (asked := one_answer(table)):
-            findings.doubts.append(asked)
+        if not findings.problems and (warning := one_answer(table)):
+            findings.doubts.append(warning)
         notes = tuple(dict.fromkeys((*self._layout.notes, *findings.notes, *findings.doubts)))
-        questions, asked_about = tuple(findings.questions), [question.sentence for question in findings.questions]
-        table = replace(
-            table, notes=(*notes, *asked_about), doubts=(*findings.doubts, *asked_about), questions=questions
-        )
+        questions, sentences = tuple(findings.questions), [question.sentence for question in findings.questions]
+        table = replace(table, notes=(*notes, *sentences), doubts=(*findings.doubts, *sentences), questions=questions)
         return Examination(table, tuple(findings.problems), notes, tuple(sorted(self._unfit)), questions)
 
     def _judge_rows(self, places: Numbers) -> None:
@@ -511,13 +509,13 @@ class _RowReader:
     def _values(self, plan: ColumnPlan) -> Integers:
         """Return a column's values under the remaining candidate format, and report their problems."""
         reading, findings = self._possible[plan.open][0], self._findings
-        values, is_asked = plan.strands[reading].parts.whole(), False
+        values, has_question = plan.strands[reading].parts.whole(), False
         if (meanings := plan.meanings(self._options.missing)) is not None:
-            is_asked = self._ask_meaning(plan, meanings, values)
+            has_question = self._ask_meaning(plan, meanings, values)
             values = meanings.settle(values)
             findings.notes += filter(None, [meanings.note()])
         problems = len(findings.problems)
-        if not is_asked:  # A question about the words replaces the messages about single cells.
+        if not has_question:  # A question about the words replaces the messages about single cells.
             self._judge(plan, reading)
         can_check_distribution = (
             len(findings.problems) == problems and not self._each_by_itself and not self._schema.is_unanswered
@@ -819,8 +817,8 @@ def _ambiguity_error(column: str, question: str, row: int = 0) -> TableError:
         DATES: ("is the day or the month first?", " or ".join(ORDERS)),
     }[question]
     remedy = f"Say which: --{question} {answers}."
-    asked = Question(f"{where}: {open_}", "", _ANSWERS[question], question)
-    return OpenQuestionError(f"{where}: {open_} Both are plausible", asked, remedy, column)
+    open_question = Question(f"{where}: {open_}", "", _ANSWERS[question], question)
+    return OpenQuestionError(f"{where}: {open_} Both are plausible", open_question, remedy, column)
 
 
 def _are_equal(one: ColumnCandidate, other: ColumnCandidate) -> bool:

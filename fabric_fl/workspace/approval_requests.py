@@ -135,7 +135,7 @@ def ask(
     me, known = part.settings.msp_id, MaskedTasks(ledger) if record.masking else None
     names = distinct({participant.msp_id: participant.name for participant in ledger.participants()})
     examined = read(record, part)
-    asked = statement(
+    text = statement(
         *(record, me, names, known),
         leaving=examined.leaving,
         file=called or (part.data.name if part.data else ""),
@@ -145,9 +145,7 @@ def ask(
     declares = None
     if record.purpose is not None and part.data is not None and not part.is_log:
         declares = Declaring(record.purpose, str(part.data.absolute()), part.reading)
-    return Approvals(desk).ask(
-        name_of(record), asked, examined.basis, by, declares, hands=hands, export=examined.export
-    )
+    return Approvals(desk).ask(name_of(record), text, examined.basis, by, declares, hands=hands, export=examined.export)
 
 
 def require_open(ledger: FLLedger, task: str) -> None:

@@ -199,14 +199,14 @@ class Approvals:
         involved = [*hands, asker]
         if known is not None and known.basis.table == basis.table:  # asking again does not remove anyone
             involved[:0] = known.hands or (Actor(known.by),)
-        asked = Asked(task, statement, basis, asker.name, _now(), secrets.token_hex(32))
+        request = Asked(task, statement, basis, asker.name, _now(), secrets.token_hex(32))
         if known is not None and (known.statement, known.basis) == (statement, basis):
-            asked = known
+            request = known
         else:
             self._house.log(asker.name, f"asked for an approval of {task}")
-        asked = replace(asked, declares=declares, hands=tuple(dict.fromkeys(involved)), export=export)
-        _write(self._folder(task) / "asked.json", asdict(asked))
-        return asked
+        request = replace(request, declares=declares, hands=tuple(dict.fromkeys(involved)), export=export)
+        _write(self._folder(task) / "asked.json", asdict(request))
+        return request
 
     def asked(self, task: str) -> Asked | None:
         """Return the latest request for a question; None if there is none."""
@@ -274,7 +274,7 @@ class Approvals:
         """Return the requests that wait for a decision, of all questions."""
         folders = sorted(folder.name for folder in self._desk.approvals.iterdir() if _TASK.fullmatch(folder.name))
         requests = filter(None, map(self.asked, folders))
-        return [asked for asked in requests if not self.is_decided(asked) and not self.consent_to(asked).allows]
+        return [request for request in requests if not self.is_decided(request) and not self.consent_to(request).allows]
 
     def approve(
         self,
@@ -301,15 +301,15 @@ class Approvals:
         Raises:
             ApprovalError: The page has changed meanwhile, or this person had a hand in the request.
         """
-        asked, approver = self.require(task, digest), Actor.of(who)
-        if objection := self.objection(asked, approver, how):
+        request, approver = self.require(task, digest), Actor.of(who)
+        if objection := self.objection(request, approver, how):
             raise objection
         used = {(decision.proof or {}).get("number") for decision in self.decisions(task)}
         if proof is not None and proof["number"] in used:
             raise ApprovalError("this signature was used before")
-        if declare is not None and asked.declares is not None:
-            declare(asked)
-        return self._decide(Decision(APPROVED, asked, approver.name, how, _now(), newer=newer, proof=proof))
+        if declare is not None and request.declares is not None:
+            declare(request)
+        return self._decide(Decision(APPROVED, request, approver.name, how, _now(), newer=newer, proof=proof))
 
     def refuse(self, task: str, digest: str, who: str, how: str, why: str) -> Decision:
         """Decline a request, with the reason `why`."""
@@ -407,12 +407,12 @@ class Approvals:
         Raises:
             ApprovalError: Nobody has asked, or the page has changed.
         """
-        asked = self.asked(task)
-        if asked is None:
+        request = self.asked(task)
+        if request is None:
             raise ApprovalError(f"nobody has asked for an approval of {task}", remedy=ApprovalMissing.remedy)
-        if digest is not None and not hmac.compare_digest(asked.digest.encode(), digest.encode()):
+        if digest is not None and not hmac.compare_digest(request.digest.encode(), digest.encode()):
             raise ApprovalError("the page has changed since you read it")
-        return asked
+        return request
 
     def is_decided(self, asked: Asked) -> bool:
         """Return whether the latest decision is about this request."""

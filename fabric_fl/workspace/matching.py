@@ -50,7 +50,7 @@ def look_for(
     if not preview.is_ready or terms.crossing is not None:
         return preview
     table = OwnTable(file, reading=preview.reading)
-    asked = [*patients_of(terms, table, Notes(own.private)).questions] if terms.population else []
+    questions = [*patients_of(terms, table, Notes(own.private)).questions] if terms.population else []
     if task is not None and (analysis := analysis_in(task)):
-        asked += analysis.table_questions(table.records(terms.schema, held_out=False)[0])
-    return replace(preview, needs=[Need.of(question) for question in asked if question.key not in said.answers])
+        questions += analysis.table_questions(table.records(terms.schema, held_out=False)[0])
+    return replace(preview, needs=[Need.of(question) for question in questions if question.key not in said.answers])

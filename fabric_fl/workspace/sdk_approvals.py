@@ -57,9 +57,9 @@ def approval_of(
         if settings.approval_for_programs:
             raise
         warn(f'{name} has no approval for these data. Programs need one only with `"approval": "always"`.')
-        house, did = UserStore(desk), f"took part in {name} without an approval"
-        if not any(notice["did"] == did for notice in house.notices()):
-            house.notify(_WHO, did)
+        users, did = UserStore(desk), f"took part in {name} without an approval"
+        if not any(notice["did"] == did for notice in users.notices()):
+            users.notify(_WHO, did)
         return given
     return given if decision is None else decision.asked.digest
 

@@ -87,8 +87,8 @@ def confirm_offer(ledger: FLLedger, offer: str, reference: str) -> Done[Offer]:
 def cancel_offer(ledger: FLLedger, seller: str, offer: str) -> Done[Offer]:
     """Ask to cancel an offer that was taken. It is cancelled when both buyer and seller have asked."""
     record = ledger.cancel_offer(seller, offer)
-    asked = " Asked for by " + organisations(record.cancelled_by) + "." if record.ended_by is None else ""
-    return Done(offer_told(record) + asked, record)
+    requesters = " Asked for by " + organisations(record.cancelled_by) + "." if record.ended_by is None else ""
+    return Done(offer_told(record) + requesters, record)
 
 
 def _order(record: Order) -> Done[Order]:

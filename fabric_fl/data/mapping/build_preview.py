@@ -130,14 +130,14 @@ class _PreviewBuilder:
             needs = [self._about_file(error)]
         else:
             table, notes = examined.table, [*filter(None, map(without_options, examined.notes))]
-            asked = (
+            questions = (
                 Need.of(question, question.key.rpartition(":")[0] or question.key) for question in examined.questions
             )
             needs = [*self._about_columns(lacking)]
             settled = {need.column for need in needs}
             for problem in _first_of_each_word(examined.problems):
                 needs += () if problem.column in settled else self._about(problem)
-            needs = [*{(need.field, need.text): need for need in (*needs, *asked)}.values()]
+            needs = [*{(need.field, need.text): need for need in (*needs, *questions)}.values()]
         complete = 0 if table is None else int(np.count_nonzero(table.complete()))
         if not needs and complete < self._schema.least:
             needs = [self._too_few(complete)]

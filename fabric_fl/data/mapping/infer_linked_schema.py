@@ -43,9 +43,9 @@ class PartDraft:
     @property
     def questions(self) -> list[str]:
         """Return descriptions of the values that a person must still fill in."""
-        asked = ["the organisation that holds it"] if self.owner == UNANSWERED else []
-        asked += ["which header identifies a person"] if UNANSWERED in self.people.values() else []
-        return asked + [f"what is plausible for {name}" for name in self.schema.questions]
+        blanks = ["the organisation that holds it"] if self.owner == UNANSWERED else []
+        blanks += ["which header identifies a person"] if UNANSWERED in self.people.values() else []
+        return blanks + [f"what is plausible for {name}" for name in self.schema.questions]
 
     def to_yaml(self) -> str:
         """Return the part's file."""

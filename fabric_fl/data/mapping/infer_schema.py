@@ -595,12 +595,12 @@ def _profile_table(
     counted = count_column(header, rows, options.answers.get(ROWS))
     if counted is not None and heading(names[counted]) != heading(target or ""):
         weights, unused[counted] = [count_in(row[counted]) or 0 for row in rows], COUNTS
-    for place, beside in unit_columns(header, rows[:HEAD]).items():
-        unit = Counter(filter(None, (str(row[beside] or "").strip() for row in rows))).most_common(1)[0][0]
+    for place, unit_column in unit_columns(header, rows[:HEAD]).items():
+        unit = Counter(filter(None, (str(row[unit_column] or "").strip() for row in rows))).most_common(1)[0][0]
         units.setdefault(place, unit)
-        unused[beside] = f"it has the unit of {names[place]}"
+        unused[unit_column] = f"it has the unit of {names[place]}"
         for row in rows:  # the range is drafted from the values in the most frequent unit
-            row[place] = row[place] if unit_key(str(row[beside])) == unit_key(unit) else ""
+            row[place] = row[place] if unit_key(str(row[unit_column])) == unit_key(unit) else ""
     cells = []
     for place in places:
         counts = Counter[object]()

@@ -20,7 +20,7 @@ from fabric_fl.data.values import Integers, missing_in
 
 _SHORT_CODE = re.compile(r"-?[0-9]{1,2}")
 """Such a short code reveals nothing about a person, and can be logged."""
-_MAX_ASKED_WORDS = 6  # More distinct words than this are taken for mistakes, and not asked about.
+_MAX_WORDS = 6  # More distinct words than this are taken for mistakes, and not asked about.
 
 
 @dataclass(frozen=True)
@@ -93,7 +93,7 @@ class Meanings:
             return self._ask(self.unknown, "yes or no?") if self.unknown and self.opposite is None else None
         if self.unknown:
             words = sorted([*self.known, *self.unknown], key=lambda word: (len(word), word))
-            is_mistake = len(answers) == 2 or not all(map(is_code, self.known)) or len(words) > _MAX_ASKED_WORDS
+            is_mistake = len(answers) == 2 or not all(map(is_code, self.known)) or len(words) > _MAX_WORDS
             if is_mistake or (len(words) == 1 and not is_code(words[0])):
                 return None
             return self._ask(words, "which is yes?" if len(words) > 1 else "yes or no?")

@@ -185,12 +185,12 @@ class ColumnPlan:
 
     def _qualified(self, numbers: NumberCells, rows: Stretch, cells: Sequence[object]) -> Sequence[object]:
         """Return the cells with the limits, signs and units from other columns applied."""
-        beside = {kind: rows.column(position) for kind, (position, _) in self._beside.items()}
-        if LIMITS in beside:
-            cells = without_limits(cells, beside[LIMITS])
-        if SIGNS in beside:
-            cells = with_signs(cells, beside[SIGNS], self._beside[SIGNS][1], numbers.is_missing)
-        return numbers.with_units(cells, beside[UNITS]) if UNITS in beside else cells
+        qualifiers = {kind: rows.column(position) for kind, (position, _) in self._beside.items()}
+        if LIMITS in qualifiers:
+            cells = without_limits(cells, qualifiers[LIMITS])
+        if SIGNS in qualifiers:
+            cells = with_signs(cells, qualifiers[SIGNS], self._beside[SIGNS][1], numbers.is_missing)
+        return numbers.with_units(cells, qualifiers[UNITS]) if UNITS in qualifiers else cells
 
     def at_fault(self, rows: Stretch, cells: Sequence[object], reading: str, block: Block) -> Sequence[object]:
         """Return the cells that a message quotes: of two dates, the one that does not fit."""

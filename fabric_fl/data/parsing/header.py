@@ -244,7 +244,7 @@ def with_units(header: Header, head: Sequence[Row], schema: Schema, below: Mappi
         schema: The columns to read.
         below: The result of `units_row`: the units in the row below the header, by column.
     """
-    places, beside = dict(header.places), unit_columns(head[0], head[1:])
+    places, unit_positions = dict(header.places), unit_columns(head[0], head[1:])
     labels = next((row.cells for row in head if isinstance(row, Labels)), ())
     for name, place in header.places.items():
         if not isinstance(column := schema.column(name), Number) or VALUE not in place.positions:
@@ -257,7 +257,7 @@ def with_units(header: Header, head: Sequence[Row], schema: Schema, below: Mappi
         elif unit is None and other is None and position < len(labels):
             named, other = unit_of_header(str(labels[position]), column)
             unit = named if named != column.unit else None
-        places[name] = replace(place, unit=unit, other_unit=other, unit_position=beside.get(position))
+        places[name] = replace(place, unit=unit, other_unit=other, unit_position=unit_positions.get(position))
     return replace(header, places=places)
 
 

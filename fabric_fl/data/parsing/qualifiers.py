@@ -108,10 +108,10 @@ class Qualifiers:
         is_of_money = kind != LIMITS and position not in self._measures
         money = [at for at, (column, _) in self._read.items() if is_of_money and is_currency(column.unit or "")]
         distance = min(abs(at - position) for at in self._numeric)
-        beside = (
+        neighbours = (
             (position + distance, position - distance) if kind == LIMITS else (position - distance, position + distance)
         )
-        nearest = [at for at in beside if at in self._read][:1]
+        nearest = [at for at in neighbours if at in self._read][:1]
         subjects = [max(named, key=lambda at: len(self._names[at]))] if named else money or nearest
         return [at for at in subjects if at in self._read and (kind != UNITS or self._has_open_unit(at))]
 

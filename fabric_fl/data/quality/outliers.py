@@ -46,13 +46,13 @@ def code_questions(
         # Other codes do not show the range of the real values, unless they are shorter than this one.
         is_other = ~np.isin(numbers, [each for each in codes if len(codes[each]) >= len(code) or each == steps])
         count = int(counts[numbers == steps][0])
-        if code not in answered and _stands_out(code, steps, count, numbers[is_other], counts[is_other]):
+        if code not in answered and _is_outlier(code, steps, count, numbers[is_other], counts[is_other]):
             share = f"{np.count_nonzero(values == steps):,} of {np.count_nonzero(values != missing_in(values)):,}"
             text = f"{column.name}: {share} values are exactly {code}. Does {code} mean that the value is missing?"
             yield Question.of(f"{column.name}:{code}", text, assumed="value")
 
 
-def _stands_out(code: str, steps: int, count: int, others: Integers, counts: Integers) -> bool:
+def _is_outlier(code: str, steps: int, count: int, others: Integers, counts: Integers) -> bool:
     if len(others) < 2:
         return False
     if code.startswith("-") and others[0] >= 0 > steps:

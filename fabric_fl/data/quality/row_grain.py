@@ -168,11 +168,11 @@ class RowMeaning:
         return len(table) if table.groups is None else int(table.by_group().max(initial=-1)) + 1
 
     def _several_rows(self, table: Table, people: int, findings: Findings) -> None:
-        whose = f"{len(table):,} rows belong to {people:,} patients or machines"
+        summary = f"{len(table):,} rows belong to {people:,} patients or machines"
         if self._periods is not None:
             start, stop = (self._row[position] for position in self._periods)
             findings.doubts.append(
-                f"{whose}, and each row is a period from {start} to {stop}. An analysis of the time until an event "
+                f"{summary}, and each row is a period from {start} to {stop}. An analysis of the time until an event "
                 "needs one row per patient"
             )
             if self._backwards:
@@ -181,7 +181,7 @@ class RowMeaning:
                     Problem(f"{stop} is before {start} in {len(self._backwards)} rows, such as {rows}")
                 )
         elif table.groups is not None:
-            findings.notes.append(f"{whose}: each row is one record, and a patient can have several")
+            findings.notes.append(f"{summary}: each row is one record, and a patient can have several")
         has_target, least = table.given(self._schema.target), self._schema.least
         for column in self._schema.features if ROWS not in self._answers and has_target.sum() >= least else ():
             given = table.given(column.name)

@@ -58,7 +58,7 @@ def rehearse(ledger: FLLedger, journal: Journal, task_id: str, me: str, wait: Ca
     records = {record.participant: record for record in ledger.records(Masking, {"task": task_id})}
     number = _rehearsal_number(ledger, task_id, group, me)
     secrets = _pair_secrets(entry, records, task_id, number, me, group)
-    masked = _masked_zeros(me, secrets)
+    masked = _masked(me, secrets)
     ledger.rehearse(task_id, number, masked)
     parts = _await_records(ledger, task_id, number, group, lambda _: True, wait)
     total = sum(np.frombuffer(bytes.fromhex(part.masked), "<u4").astype(np.uint64) for part in parts.values())
@@ -74,7 +74,7 @@ def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
     """Yield each member whose masks contradict its secrets, or whose secrets most partners lack, with the reason."""
     for member, part in parts.items():
         secrets = {other: bytes.fromhex(secret) for other, secret in (part.secrets or {}).items()}
-        if part.masked != _masked_zeros(member, secrets):
+        if part.masked != _masked(member, secrets):
             yield member, "its masks do not follow from its secrets: its program masks incorrectly"
     for member, part in parts.items():
         mismatched = [
@@ -107,7 +107,7 @@ def _pair_secrets(
     return entry.key.secrets(REHEARSAL, task, number, me, others)
 
 
-def _masked_zeros(member: str, secrets: dict[str, bytes]) -> str:
+def _masked(member: str, secrets: dict[str, bytes]) -> str:
     return pair_mask(member, secrets, ELEMENTS).astype("<u4").tobytes().hex()
 
 

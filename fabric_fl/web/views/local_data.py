@@ -139,7 +139,7 @@ def data_routes(
     def forget(own: Organisation, given: Given) -> Done[None]:
         if own.private is None:
             raise FabricFLError(
-                "this web interface has no private folder", remedy="`fabric-fl data forget NAME` deletes him."
+                "this web interface has no private folder", remedy="`fabric-fl data forget NAME` erases the patient."
             )
         return actions.forget_patient(own.connected.ledger, own.private, given.text("name"))
 

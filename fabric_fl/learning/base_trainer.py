@@ -1,4 +1,4 @@
-"""What trainers of one organisation begin with: arrays as given, or a table that is read in the terms of each task."""
+"""Base class of the built-in trainers: holds training and held-out data, given as arrays or as a table."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ class BaseTrainer(ABC):
     """A trainer that holds its organisation's examples.
 
     Args:
-        data: What to train on.
-        holdout: What to score on, never trained on; or a share of the data, such as 0.2.
-        reading: What a table leaves open.
+        data: Training data.
+        holdout: Held-out data, or the fraction of `data` to hold out, such as 0.2.
+        reading: Options for reading a table, such as its headers and units.
 
     Attributes:
-        table: Where the examples come from; None where they were given as arrays.
+        table: The source table; None if the examples were given as arrays.
     """
 
     _data: Any
     _holdout: Any = None
     _class_weight: Mapping[int, float] | None = None  # A subclass sets it before it calls `__init__`.
-    _terms: str | None = None  # in which the table was read
+    _terms: str | None = None  # The schema with which the table was last read.
     _selected: tuple[Held, Held] | None = None  # all examples, and those that train
     _share: Share | None = None
     _unsplit: Any = None  # All examples, while their split may still depend on the organisation's memory.
@@ -79,14 +79,14 @@ class BaseTrainer(ABC):
 
     @abstractmethod
     def _to_train_on(self, data: Any) -> Any:
-        """Return examples as the trainer takes them."""
+        """Convert training data to the form that the trainer uses."""
 
     @abstractmethod
     def _to_score_on(self, data: Any) -> Any:
-        """Return held-out examples as the trainer takes them."""
+        """Convert held-out data to the form that the trainer uses."""
 
     def select(self, choose: Callable[[Parts], Mask]) -> bool:
-        """Train on those examples alone that `choose` takes; return whether any is left out."""
+        """Train only on the examples that `choose` selects; return whether any is excluded."""
         known = self._selected is not None and self._selected[1] is self._data  # or they were read anew
         everything: Held = self._selected[0] if known and self._selected is not None else self._data
         chosen = choose(everything.parts())
@@ -95,7 +95,7 @@ class BaseTrainer(ABC):
         return not chosen.all()
 
     def _read(self, task: TrainingTask) -> None:
-        """Read a table in the task's terms, unless it was read in them."""
+        """Read the table with the task's schema, unless it was last read with the same schema."""
         if self.table is not None and (self._terms is None or self._terms != task.data):
             self._hold(*self.table.examples(task.data))
             self._terms = task.data

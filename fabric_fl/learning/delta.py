@@ -1,4 +1,4 @@
-"""An update as trainers return it: arrays that belong to a model's weights, whatever they are named by."""
+"""Convert the weight delta that a trainer returns to tensors with the model's names and shapes."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ def tensors_of(delta: Mapping[str, ArrayLike] | Iterable[ArrayLike]) -> Tensors:
         TrainerError: There is none, or one holds something that is not a number.
     """
     if isinstance(delta, Mapping):
-        named = [(_plain(str(name)), array) for name, array in delta.items()]
+        named = [(_without_index(str(name)), array) for name, array in delta.items()]
     else:
         several = isinstance(delta, Iterable) and not isinstance(delta, np.ndarray | str)
         named = [("", array) for array in (delta if several else [delta])]
-    arrays = [_numbers(array) for _, array in named]
+    arrays = [_numeric_array(array) for _, array in named]
     if not arrays:
         raise TrainerError("TrainResult was given no arrays: it takes initial minus final weights, one for each array")
     dtype = np.float32 if all(array.dtype == np.float32 for array in arrays) else np.float64
@@ -39,9 +39,9 @@ def align_to_weights(delta: Tensors, weights: Tensors, method: str) -> Tensors:
     """Return an update with the names of the weights that it belongs to.
 
     Args:
-        delta: What a trainer returned.
-        weights: Those of the model.
-        method: Which of its methods did, for messages.
+        delta: The update that the trainer returned.
+        weights: The model's weights.
+        method: Name of the trainer's method, for error messages.
 
     Raises:
         TrainerError: Names or shapes are not those of the model.
@@ -50,14 +50,16 @@ def align_to_weights(delta: Tensors, weights: Tensors, method: str) -> Tensors:
         arrays = _in_order(delta, weights, method)
         for (name, weight), array in zip(weights.items(), arrays, strict=True):
             if array.shape != weight.shape:
-                raise TrainerError(f"{method} returned {array.shape} for {_plain(name)}, whose shape is {weight.shape}")
+                raise TrainerError(
+                    f"{method} returned {array.shape} for {_without_index(name)}, whose shape is {weight.shape}"
+                )
         delta = Tensors(dict(zip(weights.names, arrays, strict=True)))
     return delta if delta.dtype in (np.float32, np.float64) else delta.astype(np.float64)
 
 
 def _in_order(delta: Tensors, weights: Tensors, method: str) -> list[Array]:
     """Return the update's arrays in the order of the model's."""
-    given, wanted = [_plain(name) for name in delta], [_plain(name) for name in weights]
+    given, wanted = [_without_index(name) for name in delta], [_without_index(name) for name in weights]
     nameless = set(given) == {_NAMELESS}
     if given == wanted or (nameless and len(given) == len(wanted)):
         return delta.arrays()
@@ -65,16 +67,16 @@ def _in_order(delta: Tensors, weights: Tensors, method: str) -> list[Array]:
         by_name = dict(zip(given, delta.arrays(), strict=True))
         return [by_name[name] for name in wanted]
     returned = f"{len(given)} array{'' if len(given) == 1 else 's'}" if nameless else ", ".join(given)
-    of_model = ", ".join(f"{_plain(name)} {array.shape}" for name, array in weights.items())
+    of_model = ", ".join(f"{_without_index(name)} {array.shape}" for name, array in weights.items())
     raise TrainerError(f"{method} returned {returned}, and the model has {of_model}")
 
 
-def _plain(name: str) -> str:
+def _without_index(name: str) -> str:
     """Return a tensor's name without its number."""
     return _NUMBER.sub("", name, count=1) if _NUMBER.match(name) else name
 
 
-def _numbers(values: ArrayLike) -> Array:
+def _numeric_array(values: ArrayLike) -> Array:
     try:
         array = np.asarray(values)
     except (TypeError, ValueError) as error:  # rows of different lengths

@@ -1,4 +1,4 @@
-"""What goes wrong with data, models and training.
+"""Errors about data, models and training.
 
 FabricFLError
 └── LearningError

@@ -1,4 +1,4 @@
-"""The trainer that a task's model needs, on an organisation's data."""
+"""Create the trainer for a task's kind of model from an organisation's data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Fixed inputs and fixed weights, by which everybody finds out whether models of other libraries say the same."""
+"""Model fingerprints: outputs for fixed inputs and weights, to check that all organisations build the same model."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ import numpy as np
 from fabric_fl.learning.datasets.convert import Array
 
 APART = 1e-3
-"""From this share of the largest answer on, two models are not the same."""
+"""Two models differ from this distance on, which is relative to the largest expected output."""
 
 _PERIOD = 65_521  # a prime, so that no two rows of a matrix begin alike
-_KEPT = 64
+_COMPARED_OUTPUTS = 64
 
 
 @dataclass(frozen=True)
 class Probe:
-    """What a module says of fixed inputs, with fixed numbers as trained weights.
+    """A model's fingerprint: its outputs for fixed inputs, with fixed values in place of its trainable weights.
 
     Attributes:
-        shape: Of one input.
-        high: Inputs are whole numbers below this; None where they are numbers from -1 to 1.
-        answers: Some of the outputs, evenly chosen.
+        shape: Shape of one input.
+        high: Exclusive upper bound of integer inputs; None if inputs are floats from -1 to 1.
+        answers: An evenly spaced sample of the outputs.
     """
 
     shape: tuple[int, ...]
@@ -38,11 +38,11 @@ class Probe:
     def kept(self, outputs: Array) -> tuple[float, ...]:
         """Return those of a module's outputs that are compared."""
         flat = outputs.reshape(-1)
-        chosen = flat[np.linspace(0, len(flat) - 1, min(_KEPT, len(flat))).astype(np.int64)]
+        chosen = flat[np.linspace(0, len(flat) - 1, min(_COMPARED_OUTPUTS, len(flat))).astype(np.int64)]
         return tuple(float(f"{value:.7g}") for value in chosen)
 
     def distance(self, outputs: Array) -> float:
-        """Return how far a module's outputs are from `answers`, by the largest of these."""
+        """Return the largest absolute difference from `answers`, divided by the largest magnitude in `answers`."""
         given, expected = np.array(self.kept(outputs)), np.array(self.answers)
         if given.shape != expected.shape or not np.isfinite(given).all():
             return float("inf")
@@ -50,7 +50,7 @@ class Probe:
 
 
 def fixed_numbers(shape: tuple[int, ...], place: int) -> Array:
-    """Return float32 numbers from -1 to 1 that are the same everywhere and for ever; another row for each place."""
+    """Return pseudo-random float32 values from -1 to 1, identical on all platforms. `place` selects the sequence."""
     drawn = hashlib.shake_256(b"fl/probe/v1").digest(2 * _PERIOD)
     numbers = (np.frombuffer(drawn, "<u2") / 32768 - 1).astype(np.float32)
     return np.resize(np.roll(numbers, -101 * place), shape)

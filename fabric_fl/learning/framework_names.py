@@ -1,4 +1,4 @@
-"""Losses, optimizers and metrics of Keras, TensorFlow Federated and PyTorch, as the names and numbers of a task.
+"""Convert losses, optimizers and metrics of Keras, TensorFlow Federated and PyTorch to the fields of a task.
 
 Each object is compared with the one that trainers will build from these. If they differ, the object is rejected.
 """

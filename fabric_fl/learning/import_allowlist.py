@@ -1,7 +1,7 @@
-"""Which code may be imported to make a task's model: nothing, unless the organisation says so.
+"""Allowlist of the model factories that may be imported for a task. It is empty by default.
 
-Tasks come from others. Whoever runs a command or a program names the code that it trusts, by whole names; a permission
-never comes from a task file, the ledger or a page.
+Tasks come from other organisations, so the person who runs a command or program lists the trusted factories by their
+full names. A permission never comes from a task file, the ledger or a web page.
 """
 
 from __future__ import annotations
@@ -24,5 +24,5 @@ def allowing(*names: str) -> Iterator[None]:
 
 
 def allowed(given: Collection[str] = ()) -> frozenset[str]:
-    """Return the names that are allowed here, with those given, of which there may be a single one as text."""
+    """Return the currently allowed factory names together with `given`, which may be a single string."""
     return _names.get() | frozenset((given,) if isinstance(given, str) else given)

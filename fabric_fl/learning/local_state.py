@@ -10,14 +10,14 @@ from fabric_fl.aggregation import BlobError, ModelBlob, Tensors, decode_model, e
 from fabric_fl.learning.errors import LearningError
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
-_KEPT = 2  # A round may be trained again, from the state before it.
+_ROUNDS_KEPT = 2  # A round may be trained again, from the state before it.
 
 
 class LocalState:
     """The tensors after each of the last rounds, by the number of the model that the round was for.
 
     Args:
-        folder: Holds nothing else.
+        folder: Folder for the tensors, used for nothing else.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -55,7 +55,7 @@ class LocalState:
         try:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             write_whole(self._path(number), encode(ModelBlob(tensors.astype(np.float32))), mode=PRIVATE, durable=True)
-            for old in self.numbers()[:-_KEPT]:
+            for old in self.numbers()[:-_ROUNDS_KEPT]:
                 self._path(old).unlink()
         except OSError as error:
             raise LearningError(

@@ -14,15 +14,15 @@ from fabric_fl.learning.trainer_checks import train_and_validate
 def train_alone(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
 ) -> ModelBlob:
-    """Train from the same initial weights for as many rounds as the common model had, on the trainer's data alone.
+    """Train a local model for comparison, from the common model's initial weights and for as many rounds.
 
     Args:
-        trainer: The organisation's.
-        task: What it has to know of the task.
-        name: The task's id.
-        msp_id: The organisation.
+        trainer: The organisation's trainer.
+        task: The task's training settings.
+        name: ID of the task.
+        msp_id: MSP ID of the organisation.
         initial: The task's initial model.
-        times: How many models were committed.
+        times: Number of rounds to train.
     """
     model, task = initial, replace(task, is_alone=True)
     for number in range(1, times + 1):

@@ -1,4 +1,4 @@
-"""What a round of training frees stays with the process for the next one.
+"""Tune glibc's malloc to keep freed memory for the next round of training.
 
 The C library returns blocks above 32 MB to the kernel as soon as they are freed. Weights, update and quantised update
 of every round then begin in fresh pages, which the kernel has to clear; below a virtual machine its host has to find
@@ -15,25 +15,25 @@ import os
 import threading
 
 _M_TRIM_THRESHOLD, _M_MMAP_MAX = -1, -4
-_KEPT = {_M_MMAP_MAX: 0, _M_TRIM_THRESHOLD: 2**31 - 1}
+_KEEP_FREED = {_M_MMAP_MAX: 0, _M_TRIM_THRESHOLD: 2**31 - 1}
 _DEFAULT = {_M_MMAP_MAX: 65536, _M_TRIM_THRESHOLD: 128 * 1024}
-_SETTINGS = ("MALLOC_MMAP_MAX_", "MALLOC_TRIM_THRESHOLD_", "GLIBC_TUNABLES")
+_MALLOC_VARIABLES = ("MALLOC_MMAP_MAX_", "MALLOC_TRIM_THRESHOLD_", "GLIBC_TUNABLES")
 
 _lock = threading.Lock()
 _holders = 0
 
 
 class KeptMemory:
-    """Keep what is freed from `hold` to `release`, or until the last of several holders releases it.
+    """Keep freed memory in the process from `hold` until the last holder calls `release`.
 
-    Where the environment says how the C library is to allocate, or where that is not glibc, nothing changes.
+    Has no effect if environment variables configure malloc, or if the C library is not glibc.
     """
 
     def __init__(self) -> None:
         self._held = False
 
     def hold(self) -> None:
-        """From now on nothing is given back; calling it again changes nothing."""
+        """Stop returning freed memory to the kernel. Idempotent."""
         global _holders  # noqa: PLW0603 - the C library's settings are the process's own
         with _lock:
             if self._held:
@@ -41,10 +41,10 @@ class KeptMemory:
             self._held = True
             _holders += 1
             if _holders == 1:
-                _set(_KEPT)
+                _apply_malloc_options(_KEEP_FREED)
 
     def release(self) -> None:
-        """Give back what is free, and from now on as before."""
+        """Release the hold. The last holder restores malloc's defaults and returns free memory to the kernel."""
         global _holders  # noqa: PLW0603
         with _lock:
             if not self._held:
@@ -52,12 +52,12 @@ class KeptMemory:
             self._held = False
             _holders -= 1
             if _holders == 0:
-                _set(_DEFAULT)
+                _apply_malloc_options(_DEFAULT)
 
 
-def _set(values: dict[int, int]) -> None:
+def _apply_malloc_options(values: dict[int, int]) -> None:
     library = ctypes.CDLL(None)
-    if not hasattr(library, "mallopt") or any(name in os.environ for name in _SETTINGS):
+    if not hasattr(library, "mallopt") or any(name in os.environ for name in _MALLOC_VARIABLES):
         return
     for option, value in values.items():
         library.mallopt(option, value)

@@ -1,8 +1,7 @@
-"""What a model's answers are worth: accuracy, and the metrics that a task asks for by name.
+"""Evaluation metrics: accuracy, AUC, F1, precision, recall, MAE and RMSE.
 
-Of two classes, class 1 is what is looked for: the sick among the healthy. With more classes, or several labels an
-example, a metric is the mean of its values for each. `recall.2` is that of class 2 alone, and `recall.each` asks for
-all of them one by one.
+With two classes, class 1 is the positive class. With more classes or multiple labels, a metric is the macro average.
+`recall.2` is the recall of class 2, and `recall.each` asks for that of every class.
 
 References:
     Mann and Whitney 1947: the area under the ROC curve is the share of pairs, one example of the class and one of
@@ -23,7 +22,7 @@ from fabric_fl.learning.errors import ModelError
 
 logger = logging.getLogger(__name__)
 
-_OF_NUMBERS = ("mae", "rmse")
+_REGRESSION_METRICS = ("mae", "rmse")
 
 Flags = npt.NDArray[np.bool_]
 
@@ -60,22 +59,22 @@ def warn_of_logits(loss: str, outputs: Array) -> None:
 
 def is_known(loss: str, name: str) -> bool:
     """Return whether `measure` knows a metric for a model with this loss."""
-    return name in ("loss", *_known(loss)) or ("crossentropy" in loss and _PART.fullmatch(name) is not None)
+    return name in ("loss", *_known(loss)) or ("crossentropy" in loss and _PER_CLASS_NAME.fullmatch(name) is not None)
 
 
 def _known(loss: str) -> tuple[str, ...]:
-    return ("accuracy", *_OF_CLASS) if "crossentropy" in loss else _OF_NUMBERS
+    return ("accuracy", *_CLASS_METRICS) if "crossentropy" in loss else _REGRESSION_METRICS
 
 
 def measure(loss: str, predictions: Array, labels: Array, wanted: Iterable[str] = ()) -> dict[str, float]:
-    """Measure predictions: accuracy where there are classes, and what else is wanted.
+    """Return the wanted metrics of predictions, and for a classifier always the accuracy.
 
     Args:
-        loss: By its name in the task; it says what predictions and labels are.
-        predictions: As the model gives them, `[n, …]`.
-        labels: As the loss takes them, `[n, …]`.
-        wanted: Names of metrics. Left out is what is unknown, and what these examples cannot tell, such as the AUC
-            where all are of one class.
+        loss: The task's name for the loss, which determines the format of predictions and labels.
+        predictions: The model's outputs, `[n, …]`.
+        labels: Labels in the format of the loss, `[n, …]`.
+        wanted: Names of metrics. Unknown ones are omitted, and so are those that are undefined for these examples,
+            such as the AUC if all are of one class.
     """
     if "crossentropy" not in loss:
         error = predictions.astype(np.float64) - labels
@@ -84,45 +83,45 @@ def measure(loss: str, predictions: Array, labels: Array, wanted: Iterable[str] 
     answers = Answers(loss, predictions, labels)
     values: dict[str, float | None] = {"accuracy": answers.accuracy}
     for name in wanted:
-        if name in _OF_CLASS:
-            values[name] = answers.overall(_OF_CLASS[name])
-        elif part := _PART.fullmatch(name):
+        if name in _CLASS_METRICS:
+            values[name] = answers.overall(_CLASS_METRICS[name])
+        elif part := _PER_CLASS_NAME.fullmatch(name):
             kind, which = part.groups()
             chosen = range(answers.classes) if which == "each" else [int(which)]
-            values |= {f"{kind}.{number}": answers.of(number, _OF_CLASS[kind]) for number in chosen}
+            values |= {f"{kind}.{number}": answers.of(number, _CLASS_METRICS[kind]) for number in chosen}
     return {name: value for name, value in values.items() if value is not None}
 
 
 def to_probabilities(loss: str, predictions: Array) -> Array:
-    """Return a model's predictions as probabilities where there are classes; numbers as they are."""
+    """Convert logits to probabilities; return other predictions unchanged."""
     if not loss.endswith("_from_logits"):
         return predictions
     if loss.startswith("binary_"):
         return np.asarray(0.5 * (1 + np.tanh(0.5 * predictions.astype(np.float64))))
-    shares = np.exp(predictions - predictions.max(axis=-1, keepdims=True))
-    return np.asarray(shares / shares.sum(axis=-1, keepdims=True))
+    exponentials = np.exp(predictions - predictions.max(axis=-1, keepdims=True))
+    return np.asarray(exponentials / exponentials.sum(axis=-1, keepdims=True))
 
 
 def truth_of(loss: str, labels: Array, outputs: int) -> Array:
-    """Return the truth as a model with so many outputs would say it, `[n, outputs]`: a class as 0 and 1."""
+    """Return the labels as targets `[n, outputs]`, with class numbers one-hot encoded."""
     if loss.startswith("sparse_"):
         return np.asarray(labels.reshape(-1, 1).astype(np.int64) == np.arange(outputs), np.float64)
     return np.asarray(labels.reshape(-1, outputs), np.float64)
 
 
 def squared_errors(loss: str, predictions: Array, labels: Array) -> Array:
-    """Return how far off a model is on each example, squared: of probabilities where there are classes (Brier)."""
-    said = to_probabilities(loss, predictions).reshape(len(labels), -1)
-    return np.asarray(((said - truth_of(loss, labels, said.shape[1])) ** 2).sum(axis=1))
+    """Return each example's squared error; for a classifier, that of its probabilities (Brier score)."""
+    predicted = to_probabilities(loss, predictions).reshape(len(labels), -1)
+    return np.asarray(((predicted - truth_of(loss, labels, predicted.shape[1])) ** 2).sum(axis=1))
 
 
 class Answers:
-    """What is true and what the model chose: a class an example, or yes and no for each of several labels.
+    """True and predicted classes of a classifier, single-label or multi-label.
 
     Attributes:
         true: Class numbers `[n]`, or flags `[n, labels]`.
-        chosen: Likewise.
-        classes: How many there are.
+        chosen: Predicted classes, in the same form as `true`.
+        classes: Number of classes or labels.
     """
 
     def __init__(self, loss: str, predictions: Array, labels: Array) -> None:
@@ -150,7 +149,7 @@ class Answers:
         return float(np.mean(known)) if known else None
 
     def of(self, number: int, metric: _Metric) -> float | None:
-        """Return the metric of one class against all others; None if there is none, or the examples cannot tell."""
+        """Return a one-against-rest metric; None if the class does not exist or the metric is undefined."""
         if number >= self.classes:
             return None
         if self.true.ndim == 2:
@@ -158,7 +157,7 @@ class Answers:
         return metric(self.true == number, self.chosen == number, self._certainty(number))
 
     def _certainty(self, number: int) -> Array:
-        """How sure the model is of a class; comparable between examples, which a logit alone is not."""
+        """Return a class's probability or log-odds, which unlike a raw logit can be compared between examples."""
         if not self._logits:
             return self._scores[:, number]
         others = np.delete(self._scores, number, axis=1).astype(np.float64)
@@ -173,7 +172,7 @@ def _auc(true: Flags, _chosen: Flags, certainty: Array) -> float | None:
     if not pairs:
         return None
     _, place, counts = np.unique(certainty, return_inverse=True, return_counts=True)
-    ranks = (np.cumsum(counts) - (counts - 1) / 2)[place]  # equal ones share the mean of theirs
+    ranks = (np.cumsum(counts) - (counts - 1) / 2)[place]  # Ties get their mean rank.
     return float((ranks[true].sum() - of_class * (of_class + 1) / 2) / pairs)
 
 
@@ -190,5 +189,5 @@ def _f1(true: Flags, chosen: Flags, _certainty: Array) -> float | None:
 
 
 _Metric = Callable[[Flags, Flags, Array], float | None]
-_OF_CLASS: Mapping[str, _Metric] = {"auc": _auc, "f1": _f1, "precision": _precision, "recall": _recall}
-_PART = re.compile(rf"({'|'.join(_OF_CLASS)})\.([0-9]{{1,6}}|each)")
+_CLASS_METRICS: Mapping[str, _Metric] = {"auc": _auc, "f1": _f1, "precision": _precision, "recall": _recall}
+_PER_CLASS_NAME = re.compile(rf"({'|'.join(_CLASS_METRICS)})\.([0-9]{{1,6}}|each)")

@@ -8,7 +8,7 @@ from fabric_fl.learning.trainer import TrainingTask, TrainResult
 
 
 class NoData:
-    """Take part without data: validate, or compute along in a linked analysis without columns.
+    """A trainer without data, for an organisation that only validates, or has no columns in a linked analysis.
 
     Example:
         >>> from fabric_fl import Participant
@@ -29,7 +29,7 @@ class NoData:
         raise no_data_error(task, "FL-DATA-HOLDOUT")
 
     def close(self) -> None:
-        """Nothing was started."""
+        """Do nothing: this trainer holds no resources."""
 
 
 def no_data_error(task: TrainingTask, code: str = "FL-DATA-TYPE") -> DataError:

@@ -1,6 +1,6 @@
-"""A small network in plain numpy, for tasks that need no TensorFlow and for tests of everything around training.
+"""Trainer for a multilayer perceptron (MLP) in plain numpy, for tests and for tasks that need no TensorFlow.
 
-`fl_device.network` has its arithmetic, because devices train it too.
+The forward and backward passes are in `fl_device.network`, because devices use them too.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def describe_mlp(layers: Sequence[int], loss: str = "binary_crossentropy", seed:
 
 
 class NumpyTrainer(BaseTrainer):
-    """Train and evaluate such a network on one organisation's data.
+    """Train and evaluate a multilayer perceptron on one organisation's data.
 
     Args:
         data: What to train on: a pair (features `[n, inputs]`, labels `[n]`) of arrays, with weights of the examples as
@@ -84,7 +84,7 @@ class NumpyTrainer(BaseTrainer):
         require_number(len(self._data), task.max_examples)
         for examples in (self._data, self._holdout):
             if examples is not None:
-                _fit(task, model, examples)
+                _require_compatible(task, model, examples)
         require_weighted_classes(self._class_weight, task.loss, model.tensors.shapes[-1][0])
         require_sgd(task)
 
@@ -125,7 +125,7 @@ class NumpyTrainer(BaseTrainer):
         return weights
 
     def _with_noise(self, weights: Weights, task: TrainingTask) -> Weights:
-        """Return the weights after the task's epochs, from which nobody can tell whether a single example was there."""
+        """Return the weights after the task's epochs of DP-SGD."""
         assert task.privacy is not None
         noise = DPSGD.of(task.privacy)
 
@@ -177,7 +177,7 @@ class NumpyTrainer(BaseTrainer):
     def _fitting_holdout(self, task: TrainingTask, model: ModelBlob) -> Examples:
         self._read(task)
         holdout: Examples = self._held_out()
-        _fit(task, model, holdout)
+        _require_compatible(task, model, holdout)
         return holdout
 
     def close(self) -> None:
@@ -231,7 +231,7 @@ def widths_of(task: TrainingTask, model: ModelBlob) -> list[int]:
     """Return the widths of a task's layers, inputs first.
 
     Raises:
-        ModelError: It is not such a network, or the weights are another's.
+        ModelError: The model is not an MLP, or its weights do not match the architecture.
     """
     require_kind(task, KIND)
     widths = _widths(task.architecture, task.loss)
@@ -252,7 +252,7 @@ def require_sgd(task: TrainingTask) -> None:
         raise ModelError(message, code="FL-MODEL-OPTION")
 
 
-def _fit(task: TrainingTask, model: ModelBlob, examples: Examples) -> None:
+def _require_compatible(task: TrainingTask, model: ModelBlob, examples: Examples) -> None:
     widths = widths_of(task, model)
     examples.require_features((widths[0],))
     if task.loss == "mean_squared_error":
@@ -270,9 +270,10 @@ def clipped_gradients(
     noise: DPSGD,
     counts: npt.NDArray[Any] | None = None,
 ) -> Weights:
-    """Add up the gradients of single examples, each shortened to the noise's `clip` over all layers together.
+    """Return the sum of per-example gradients for DP-SGD, each clipped to the L2 norm `noise.clip` over all layers.
 
-    None of them is ever made: the square of its length is the sum over all layers of |slope|² · (|input|² + 1).
+    No per-example gradient is materialised: its squared norm is the sum over all layers of |slope|² · (|input|² + 1),
+    where `slope` is the gradient with respect to the layer's output.
     """
     outputs = network.forward(weights, x)
     slope = network.slope_of(outputs[-1], y, loss)
@@ -282,19 +283,19 @@ def clipped_gradients(
     squares = np.zeros(len(x))
     for before, slopes in layers:
         squares += (slopes * slopes).sum(axis=1) * ((before * before).sum(axis=1) + 1)
-    shares = noise.clip_factors(squares)[:, np.newaxis]
+    factors = noise.clip_factors(squares)[:, np.newaxis]
     gradients: Weights = []
     for before, slopes in layers:
-        shortened = np.where(shares > 0, slopes * shares, 0.0)  # also where a gradient is not a number
-        gradients += [np.where(shares > 0, before, 0.0).T @ shortened, shortened.sum(axis=0)]
+        clipped_slopes = np.where(factors > 0, slopes * factors, 0.0)  # also where a gradient is not a number
+        gradients += [np.where(factors > 0, before, 0.0).T @ clipped_slopes, clipped_slopes.sum(axis=0)]
     return gradients
 
 
 def _measure(weights: Weights, examples: Examples, loss: str, metrics: Sequence[str] = ()) -> dict[str, float]:
-    """Measure a network on examples, of which so few are looked at together that they fit into memory."""
+    """Return the loss and metrics of a network, evaluated in chunks that fit into memory."""
     classes = loss != "mean_squared_error"
-    called = "sparse_categorical_crossentropy_from_logits" if classes else loss
-    keeps = not {*metrics} <= {"loss", "accuracy"}  # what else there is needs the answers for all examples
+    metrics_loss = "sparse_categorical_crossentropy_from_logits" if classes else loss
+    needs_predictions = not {*metrics} <= {"loss", "accuracy"}
     outputs = len(weights[-1]) if not classes else 1
     total, right, answers, labels = 0.0, 0, list[Float64](), list[npt.NDArray[Any]]()
     with np.errstate(all="ignore"):
@@ -310,10 +311,10 @@ def _measure(weights: Weights, examples: Examples, loss: str, metrics: Sequence[
             else:
                 true = y.reshape(output.shape)
                 total += float(((output - true) ** 2).sum())
-            if keeps:
+            if needs_predictions:
                 answers.append(output)
                 labels.append(true)
         measured = {"accuracy": right / len(examples)} if classes else {}
-        if keeps:
-            measured = measure(called, np.concatenate(answers), np.concatenate(labels), metrics)
+        if needs_predictions:
+            measured = measure(metrics_loss, np.concatenate(answers), np.concatenate(labels), metrics)
     return {"loss": total / (len(examples) * outputs), **measured}

@@ -1,4 +1,4 @@
-"""Layers that stay with each organisation, such as the head of a network or its normalisations.
+"""Personalisation layers (FedPer, FedBN): layers that stay with each organisation, such as a network's head.
 
 The committed model keeps their initial weights, and every update is zero there. So they decide nothing that others must
 recompute. Each organisation trains, measures and predicts with its own weights in their place.
@@ -48,7 +48,7 @@ def own_names(names: Iterable[str], patterns: Sequence[str]) -> list[str]:
 
 def with_own_layers(task: Task, model: ModelBlob, private: Path) -> ModelBlob:
     """Return a model with an organisation's newest own layers; the model itself if it has none in this task."""
-    return model if task.own is None else _replaced(model, task.own, _state(task, private).newest())
+    return model if task.own is None else _with_stored_layers(model, task.own, _state(task, private).newest())
 
 
 def tasks_with_own_layers(private: Path) -> list[str]:
@@ -59,17 +59,17 @@ def tasks_with_own_layers(private: Path) -> list[str]:
 def inherit_own_layers(task: Task, initial: ModelBlob, earlier: Task, number: int, private: Path) -> None:
     """Let a task begin with the own layers that belong to an earlier task's model, or else with its newest ones."""
     state = _state(earlier, private)
-    start = _replaced(initial, earlier.own or (), state.newest(before=number + 1) or state.newest())
+    start = _with_stored_layers(initial, earlier.own or (), state.newest(before=number + 1) or state.newest())
     own = own_names(initial.tensors.names, task.own or ())
     _state(task, private).save(0, Tensors.in_order((name, start.tensors[name]) for name in own))
 
 
 class OwnLayers:
-    """A trainer that keeps some layers in the private folder, and otherwise does what another trainer does.
+    """Wrap a trainer so that the personalisation layers stay in the private folder.
 
     Args:
-        trainer: The other trainer.
-        task: Its `own` has the patterns.
+        trainer: The wrapped trainer.
+        task: The task, whose `own` has the name patterns of the personalisation layers.
         private: The organisation's private folder.
     """
 
@@ -77,8 +77,8 @@ class OwnLayers:
         self._trainer, self._patterns, self._state = trainer, task.own or (), _state(task, private)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Train all layers, store the own ones, and return the update of the others."""
-        start = _replaced(model, self._patterns, self._state.newest(before=task.round))
+        """Train all layers, store the personalisation layers, and return the update with zeros in their place."""
+        start = _with_stored_layers(model, self._patterns, self._state.newest(before=task.round))
         result = train_and_validate(self._trainer, task, start, seed)
         own = own_names(model.tensors.names, self._patterns)
         last = ((name, np.subtract(start.tensors[name], result.delta[name])) for name in own)
@@ -92,7 +92,7 @@ class OwnLayers:
         return partial(self._on, method) if name in _MEASURING else method
 
     def _on(self, method: Callable[[TrainingTask, ModelBlob], Any], task: TrainingTask, model: ModelBlob) -> Any:
-        return method(task, _replaced(model, self._patterns, self._state.newest()))
+        return method(task, _with_stored_layers(model, self._patterns, self._state.newest()))
 
     def _shared(self, tensors: Tensors) -> Tensors:
         own = own_names(tensors.names, self._patterns)
@@ -103,7 +103,7 @@ def _state(task: Task, private: Path) -> LocalState:
     return LocalState(private / task.id / "own")
 
 
-def _replaced(model: ModelBlob, patterns: Sequence[str], stored: tuple[int, Tensors] | None) -> ModelBlob:
+def _with_stored_layers(model: ModelBlob, patterns: Sequence[str], stored: tuple[int, Tensors] | None) -> ModelBlob:
     if stored is None:
         return model
     own = dict(zip(own_names(model.tensors.names, patterns), stored[1].arrays(), strict=True))

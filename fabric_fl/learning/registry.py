@@ -1,4 +1,4 @@
-"""The table of model kinds, through which trainers, analyses and other packages plug into the core.
+"""Registry of model kinds, through which trainers, analyses and other packages plug into the core.
 
 A task names the kind of its model, and everything that depends on the kind asks here: reading a task file, joining,
 training, aggregating, predicting and exporting. An entry names its code as ``module:name``, which is imported when it
@@ -31,13 +31,13 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class Export:
-    """A form in which models are taken out.
+    """An export format for models.
 
     Attributes:
         write: Called as `write(place, task, number, model, state)`; returns the path of what it has written.
-        suffix: How the file's name ends; "" where a new folder is written.
-        state: Whether it needs the server step's state. Otherwise this is not fetched, and None.
-        code: Whether it imports what the task names, which its user has to allow.
+        suffix: File name extension; "" if a folder is written.
+        state: Whether `write` needs the server optimizer's state. Otherwise it is not fetched, and `write` gets None.
+        code: Whether `write` imports code that the task names, which the user has to allow.
     """
 
     write: str
@@ -48,37 +48,37 @@ class Export:
 
 @dataclass(frozen=True)
 class Kind:
-    """What is known of a kind of models.
+    """The registry entry of a kind of model. Code is named as ``module:name``, and "" means that there is none.
 
     Attributes:
-        trainers: Classes that train it, called as `trainer(data, holdout, reading=…)`. The first is taken whose library
-            is installed.
+        trainers: Trainer classes, called as `trainer(data, holdout, reading=…)`. The first whose library is installed
+            is used.
         own_code: Called as `own_code(task, site, data, holdout, options)` with the arguments of `train`; returns the
-            trainer that calls the organisation's own code. Nothing if the task describes the training.
+            trainer that calls the organisation's own code. Empty if the task describes the training.
         adapter: Called as `adapter(trainer, private)` with the organisation's trainer and its private folder; returns
-            what trains in its place. Nothing where that trainer does so itself.
-        describe: Called with a `ModelRequest`; returns the `ModelDescription`. Nothing where task files name files.
+            the trainer to use instead. Empty if the organisation's trainer is used directly.
+        describe: Called with a `ModelRequest`; returns the `ModelDescription`. Empty if task files name model files.
         architecture: Called as `architecture(text)` with the file that a task file names; returns the text for the
-            ledger, or refuses one that no trainer would build. Nothing where any text will do.
+            ledger, or rejects one that no trainer would build. Empty if any text is accepted.
         fields: The fields under `model` in a task file besides `kind`, each with a line of help.
-        task: Fields of a task that the kind fixes; people leave them out.
+        task: Fields of a task that the kind fixes, so that task files omit them.
         everybody: Whether all trainers take part in each round.
-        holds_out: Whether records are held out for scoring. Otherwise it learns from all.
-        metrics: Whether its trainers measure what `metrics.py` knows.
-        optimizers: Names of the optimizers that its trainers know. Nothing where people's own loops may know others.
-        losses: Names of the losses that they know, where task files name one. Nothing where any may do.
-        continues: Whether another task may go on from its newest model.
-        outputs: Called as `outputs(task, model, terms, table)`; returns what the model says of the table's records, an
-            array `[n]` by name. Nothing where it says nothing of single records.
-        needs: Called as `needs(task)`; returns the columns without which it says nothing of a record. Nothing where it
-            needs all that the schema does not flag.
-        reads: Called as `reads(task)`; returns the columns that it reads of a new record. Nothing where it reads all.
-        keras: Called as `keras(model_spec, model)`; returns a `tf.keras.Model` that says the same.
-        exports: Forms in which models are taken out, by name.
+        holds_out: Whether records are held out for scoring. Otherwise all records are used for training.
+        metrics: Whether its trainers compute the metrics of `metrics.py`.
+        optimizers: Names of the optimizers that its trainers support. Empty if custom loops may support others.
+        losses: Names of the losses that a task file may choose. Empty if any is accepted.
+        continues: Whether another task may continue from its newest model.
+        outputs: Called as `outputs(task, model, terms, table)`; returns the predictions for the table's records, as
+            arrays `[n]` by name. Empty if the model makes no predictions for single records.
+        needs: Called as `needs(task)`; returns the columns that a prediction requires. Empty if it requires all that
+            the schema does not flag.
+        reads: Called as `reads(task)`; returns the columns that it reads of a new record. Empty if it reads all.
+        keras: Called as `keras(model_spec, model)`; returns an equivalent `tf.keras.Model`.
+        exports: Export formats by name.
         results: Called as `results(task, model)`; returns the tables that `fabric-fl results` shows.
         module: Called as `module(task, model)` with the task's record; returns the model in its own library.
         arrays: Called as `arrays(task, model, x)`; returns the model's outputs for an array of features.
-        counts: How everybody's data is told before a task: 1 says 0 where an organisation has few, 2 counts in threes.
+        counts: Version of the initial counts: 1 reports small counts as 0, and 2 rounds randomly to multiples of three.
         role: Called as `role(job, masked_role)`; returns the `CustomRole` that acts in place of the trainer's role.
         pieces: Called as `pieces(task, round)`; returns further inputs for aggregation and replay: by organisation, the
             size of each secret share in its update.
@@ -128,7 +128,7 @@ class Kind:
 
     @property
     def answers(self) -> bool:
-        """Return whether it answers a question by a table. No loss says then how good it is, and nothing is guessed."""
+        """Whether the result is a table of statistics, with no held-out records to measure a loss on."""
         return bool(self.results) and not self.holds_out
 
     def fixed(self, trainers: int) -> dict[str, Any]:
@@ -142,12 +142,12 @@ SUMS: Mapping[str, Any] = {
     "max_examples": 1,
     "aggregation": {"rule": "none"},
 }
-"""What a task fixes whose rounds only add up: all updates weigh the same, and the next model is their mean."""
+"""Fixed fields of a task that only sums: all updates have equal weight, and the next model is their mean."""
 
 _HIDDEN = {"hidden": "the number of hidden units, or 0 for none; by default 16, and 0 with `privacy`"}
 _KERAS = Export("fabric_fl.learning.models.export:save_keras", ".keras")
 FILE_EXPORT = {"file": Export("fabric_fl.learning.models.model_file:save_model", ".flmodel")}
-"""For `SavedModel.load`, whatever says something of single records."""
+"""The export for `SavedModel.load`, offered by every kind that predicts for single records."""
 
 MASKED_SUMS: Mapping[str, Any] = {
     **SUMS,
@@ -155,7 +155,7 @@ MASKED_SUMS: Mapping[str, Any] = {
     "masking": {"groups": 1},
     "scoring": {"rule": "none"},
 }
-"""What a task fixes that adds up exact totals. It is always masked, because totals reveal more than weights do."""
+"""Fixed fields of a task that sums exact totals. It is always masked, because totals reveal more than weights do."""
 
 XGBOOST_EXPORT = {"xgboost": Export("fabric_fl.analyses.jobs.model_kind:save_xgboost", ".json")}
 
@@ -207,7 +207,7 @@ class _Kinds(MutableMapping[str, Kind]):
         return len(self._known)
 
 
-_OTHERS: Mapping[str, Kind] = {
+_BUILT_IN_KINDS: Mapping[str, Kind] = {
     "keras": Kind(
         trainers=("fabric_fl.learning.tff.trainer:TFFTrainer", "fabric_fl.learning.keras.trainer:KerasTrainer"),
         describe="fabric_fl.learning.models.defaults:describe_requested",
@@ -269,7 +269,7 @@ _OTHERS: Mapping[str, Kind] = {
         task={
             **SUMS,
             "rounds": 1,
-            "quantisation": {"f": 10, "bound": 1 << 30},  # so that an update can tell of 2^20 rows in one place
+            "quantisation": {"f": 10, "bound": 1 << 30},  # so that one element can hold a count of 2^20 rows
             "scoring": {"rule": "none"},
             "budget": 0,
         },
@@ -286,12 +286,12 @@ _OTHERS: Mapping[str, Kind] = {
         results="fabric_fl.tabular.benefit.task:worth_results",
     ),
 }
-"""Kinds that are no studies."""
+"""The built-in kinds that are not analyses."""
 
-KINDS: MutableMapping[str, Kind] = _Kinds(_OTHERS, STUDIES)
+KINDS: MutableMapping[str, Kind] = _Kinds(_BUILT_IN_KINDS, STUDIES)
 
 CROSSED: Mapping[str, Kind] = _Kinds({}, LINKED)
-"""What `linear` and `logistic` become where a task's columns are of different organisations."""
+"""The kinds that replace `linear` and `logistic` in a linked analysis (vertical federated learning)."""
 
 _MISSING = {
     "trainers": (
@@ -316,7 +316,7 @@ _OWN_CODE = (
 
 
 def kind_of(name: str) -> Kind:
-    """Return what is known of a kind: nothing of one that is not listed and that no installed package adds."""
+    """Return a kind's registry entry, or an empty `Kind` if neither the registry nor an installed package has it."""
     if name in KINDS:
         return KINDS[name]
     if name in CROSSED:
@@ -361,10 +361,10 @@ def imported(text: str) -> Any:
 
 
 def part_of(kind: str, part: str, architecture: str = "") -> Any:
-    """Import what the table names for a kind, such as its `outputs`.
+    """Import the code that an attribute of a kind names, such as its `outputs`.
 
     Args:
-        kind: Of a task's model.
+        kind: Name of the model's kind.
         part: An attribute of `Kind`.
         architecture: As the task's record has it: it names the package that adds a kind.
 
@@ -375,16 +375,16 @@ def part_of(kind: str, part: str, architecture: str = "") -> Any:
     if text := getattr(kind_of(kind), part):
         return imported(text)
     require_kind(kind, architecture)
-    raise _lacks(kind, part)
+    raise _missing_part_error(kind, part)
 
 
 def require_optimizer(kind: str, optimizer: str, *, noise: bool = False) -> None:
     """Refuse, before a task is created, an optimizer with which nobody could train this kind.
 
     Args:
-        kind: The model's.
-        optimizer: Its name in the task.
-        noise: Whether noise hides single records, which fewer optimizers know.
+        kind: Name of the model's kind.
+        optimizer: The task's name for the optimizer.
+        noise: Whether the task uses DP-SGD, which supports fewer optimizers.
 
     Raises:
         ModelError: Its message names those that there are (FL-MODEL-OPTION).
@@ -404,7 +404,7 @@ def require_loss(kind: str, loss: str) -> None:
 
 
 def _require_one_of(text: str, name: str, begins: str, everywhere: bool = False) -> None:
-    """Refuse what is not in a list of the table; say which other kinds have it, unless it is so everywhere."""
+    """Reject a name that is not in the list that `text` names. Unless `everywhere`, suggest kinds that support it."""
     known: tuple[str, ...] = imported(text) if text else (name,)
     if name in known:
         return
@@ -420,14 +420,14 @@ def _require_one_of(text: str, name: str, begins: str, everywhere: bool = False)
 
 
 def require_trainer(name: str) -> Kind:
-    """Return what is known of a kind that a command can train.
+    """Return the registry entry of a kind that has a built-in trainer.
 
     Raises:
         ModelError: No trainer is known (FL-MODEL-KIND).
     """
     known = kind_of(name)
     if not known.trainers:
-        raise _lacks(name, "trainers")
+        raise _missing_part_error(name, "trainers")
     return known
 
 
@@ -435,10 +435,10 @@ def make_trainer(kind: str, data: Any, holdout: Any = None, **options: Any) -> T
     """Make the trainer for a kind of models from an organisation's data.
 
     Args:
-        kind: The model's.
-        data: As the trainer takes it.
-        holdout: Likewise; left out where the kind learns from all records.
-        options: What else the trainer takes, such as `reading`.
+        kind: Name of the model's kind.
+        data: Training data, in a form that the trainer accepts.
+        holdout: Held-out data; ignored if the kind trains on all records.
+        options: Further keyword arguments of the trainer, such as `reading`.
 
     Raises:
         DataError: The data are not fit to train on.
@@ -459,7 +459,7 @@ def make_trainer(kind: str, data: Any, holdout: Any = None, **options: Any) -> T
 
 
 def trainer_in(kind: str, trainer: Trainer, private: Path) -> Trainer:
-    """Return what trains for an organisation in a task: its own trainer, or what the kind puts in its place."""
+    """Return the trainer to use in a task: the organisation's, wrapped in the kind's adapter if there is one."""
     adapter = kind_of(kind).adapter
     if not adapter:
         return trainer
@@ -474,16 +474,16 @@ def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
 
 
 def export_forms() -> dict[str, Export]:
-    """Return all forms in which some kind of models is taken out, by name."""
-    listed = [*(kind.exports for kind in _OTHERS.values()), XGBOOST_EXPORT]
+    """Return the export formats of all built-in kinds, by name."""
+    listed = [*(kind.exports for kind in _BUILT_IN_KINDS.values()), XGBOOST_EXPORT]
     return {name: form for exports in listed for name, form in exports.items()}  # without loading a study
 
 
 def export_of(kind: str, form: str) -> Export:
-    """Return how a kind of models is taken out in a form.
+    """Return a kind's export format with the name `form`.
 
     Raises:
-        ModelError: It is not (FL-MODEL-KIND).
+        ModelError: The kind has no such format (FL-MODEL-KIND).
     """
     exports = kind_of(kind).exports
     if form not in exports:
@@ -497,6 +497,6 @@ def export_of(kind: str, form: str) -> Export:
     return exports[form]
 
 
-def _lacks(kind: str, part: str) -> ModelError:
+def _missing_part_error(kind: str, part: str) -> ModelError:
     what, remedy = _OWN_CODE if part == "trainers" and kind_of(kind).own_code else _MISSING[part]
     return ModelError(f"the task's model is of the kind {kind!r}: {what}", code="FL-MODEL-KIND", remedy=remedy)

@@ -1,4 +1,4 @@
-"""Where training keeps files while it runs: patients and the plain update lie in them, for nobody else to read."""
+"""Private scratch folders for training, whose files contain patient records and the unmasked update."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ _LOCK = "lock"
 
 
 class TrainingFolder:
-    """A new folder that its owner alone may read.
+    """A new scratch folder that only its owner can read.
 
-    It is locked as long as this process lives, so that a later one can tell it from what a killed one has left.
+    It is locked while this process lives, so that a later process can distinguish it from a killed one's leftovers.
 
     Args:
-        beside: The folder in which it is made; None for the temporary directory.
+        beside: The parent folder; None for the temporary directory.
     """
 
     def __init__(self, beside: Path | None) -> None:
@@ -29,7 +29,7 @@ class TrainingFolder:
             self._lock: IO[str] | None = None
             return
         beside.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with _alone(beside):
+        with _parent_lock(beside):
             self.path = Path(tempfile.mkdtemp(dir=beside))
             self._lock = (self.path / _LOCK).open("w")
             with suppress(OSError):  # a file system without locks: then nobody takes the folder for a killed one's
@@ -46,7 +46,7 @@ def clear_left_behind(beside: Path) -> None:
     """Remove the training folders of processes that were killed."""
     if not beside.is_dir():
         return
-    with _alone(beside):
+    with _parent_lock(beside):
         for folder in [path for path in beside.iterdir() if path.is_dir()]:
             try:
                 with (folder / _LOCK).open("a") as file:
@@ -57,8 +57,8 @@ def clear_left_behind(beside: Path) -> None:
 
 
 @contextmanager
-def _alone(beside: Path) -> Iterator[None]:
-    """Keep other processes waiting: a folder is made before it is locked."""
+def _parent_lock(beside: Path) -> Iterator[None]:
+    """Lock the parent folder, because a new scratch folder exists briefly before its own lock is taken."""
     with (beside / _LOCK).open("a") as file:
         with suppress(OSError):
             lock(file, wait=True)

@@ -1,4 +1,4 @@
-"""Random numbers for an organisation's own code, whose generators are shared by all threads of a process."""
+"""Seed the global random generators of Python, numpy, PyTorch and TensorFlow for an organisation's own code."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Find what a task's description would lose: train with the user's own objects and with the rebuilt ones, and compare.
+"""Check that a task's description is complete: compare training steps of the user's objects and the rebuilt ones.
 
 No feature is named here. Whatever changes a training step shows as weights that differ. The steps are repeated with
 enlarged weights and gradients, at which limits and clipping act. What acts only later, such as a schedule, is not seen.
@@ -20,7 +20,7 @@ Step = Callable[[Sequence[Array]], Sequence[Array]]
 MODEL = "the model or its loss"
 OPTIMIZER = "the optimizer, or a limit on the weights,"
 
-_SHOWN = 4  # names of weights in a message
+_MAX_NAMES_SHOWN = 4  # names of weights in a message
 _ROUNDING = 4 * np.finfo(np.float32).eps
 
 
@@ -39,12 +39,12 @@ def require_same_steps(what: str, names: Sequence[str], start: Sequence[Array], 
     """
     expected = own(start)
     differing = _differing(names, start, expected, rebuilt(start))
-    # A model that draws from a random generator of its own differs even from itself, which shows no loss.
+    # A model with its own random generator differs even from itself, which does not show that anything was lost.
     if differing and not _differing(names, start, expected, own(start)):
-        more = f" and {len(differing) - _SHOWN} more" if len(differing) > _SHOWN else ""
+        more = f" and {len(differing) - _MAX_NAMES_SHOWN} more" if len(differing) > _MAX_NAMES_SHOWN else ""
         raise ModelError(
             f"{what} has something that this task would lose: a training step with your objects gives other weights "
-            f"than the task's in {', '.join(differing[:_SHOWN])}{more}",
+            f"than the task's in {', '.join(differing[:_MAX_NAMES_SHOWN])}{more}",
             code="FL-MODEL-OPTION",
             remedy="Remove what acts on these weights. To train only some weights, freeze the others in the model.",
         )

@@ -1,4 +1,4 @@
-"""The interface between the loop of a round and everything that trains.
+"""The `Trainer` protocol, with its inputs and results: the interface between a round and the training code.
 
 Names follow TensorFlow Federated: an update is initial minus final weights, its weight the number of examples.
 """
@@ -42,8 +42,8 @@ class TrainingTask:
         learning_rate: Decimal text, as on the ledger.
         max_examples: The most examples that an update may claim.
         metrics: What to measure besides loss and accuracy, by the names in `metrics.py`.
-        data: What the columns of a table mean, as `DataSpec` writes it.
-        privacy: Noise that hides single records; None for training without it.
+        data: The table's schema, as `DataSpec` writes it.
+        privacy: Settings of differential privacy (DP-SGD); None for training without noise.
         organisations: Number of trainers; None if it is not known.
         id: ID of the task; empty if the task is not on a ledger.
         settings: The optimizer's other settings that the task gives, such as `("momentum", "0.5")`.
@@ -102,7 +102,7 @@ class TrainingTask:
             learning_rate=task.training.learning_rate,
             epochs=task.training.epochs,
             batch_size=task.training.batch_size,
-            # in a masked task nobody's data are too many: whoever has more weighs max_examples
+            # A masked task accepts any number of examples, and caps the update's weight at max_examples.
             max_examples=task.max_examples if task.masking is None else MAX_INTEGER,
             metrics=(*(task.metrics or ()), *([] if task.stop is None else [task.stop.metric])),
             data=task.data,
@@ -189,7 +189,7 @@ class OptionalMethods(Protocol):
     Attributes:
         table: The organisation's own table, an `OwnTable`. Without it, there are no initial counts.
         adds_noise: Whether it does what `TrainingTask.privacy` asks for. Without it, it takes part in no such task.
-        corrects_drift: Whether it does what `TrainingTask.algorithm` asks for. Likewise.
+        corrects_drift: Whether it implements `TrainingTask.algorithm`. Without it, it takes part in no such task.
     """
 
     table: OwnTable | None
@@ -328,7 +328,7 @@ def make_update(
     bound: int,
     rule: Mapping[str, str | int] = MappingProxyType({"rule": "none"}),
 ) -> UpdateBlob:
-    """Quantise a result, keep it within the task's norm bound, and put the header on it that the ledger will name.
+    """Quantise a result, clip it to the task's norm bound if there is one, and add the update's header.
 
     Raises:
         NotFiniteError: It holds NaN or infinity.

@@ -1,6 +1,6 @@
-"""What a trainer's methods return, looked at right after the call: its author sees the error, and not the others.
+"""Validate what a trainer's methods return, right after the call, so that errors reach the trainer's author.
 
-What every released version could use is taken as it is.
+Results that every released version accepted are still accepted.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
 
 logger = logging.getLogger(__name__)
 
-_SHARES = ("accuracy", "auc", "f1", "precision", "recall")
+_PROPORTION_METRICS = ("accuracy", "auc", "f1", "precision", "recall")
 _ROUNDING = 1e-5
 _RESULT = "it must return TrainResult(initial minus final weights, number of examples)"
 _METRICS = "it must return numbers by name, such as {'loss': 0.31, 'accuracy': 0.9}"
@@ -37,7 +37,7 @@ def train_and_validate(trainer: Trainer, task: TrainingTask, model: ModelBlob, s
     method = _method(trainer, "train")
     result: Any = trainer.train(task, model, seed)
     if not hasattr(result, "delta") or not hasattr(result, "num_examples"):
-        raise TrainerError(f"{method} returned {_shown(result)}; {_RESULT}")
+        raise TrainerError(f"{method} returned {_short_repr(result)}; {_RESULT}")
     if not isinstance(result, TrainResult):
         result = TrainResult(result.delta, result.num_examples)
     count = require_count(result.num_examples, f"{method} returned a result with num_examples")
@@ -82,7 +82,7 @@ def require_count(count: Any, told: str) -> int:
     except (TypeError, ValueError, OverflowError):
         number = 0
     if number < 1 or isinstance(count, str):
-        raise TrainerError(f"{told} {_shown(count)}; expected the number of examples, 1 or more")
+        raise TrainerError(f"{told} {_short_repr(count)}; expected the number of examples, 1 or more")
     return number
 
 
@@ -107,10 +107,10 @@ def measured(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Metrics:
     method = _method(trainer, "evaluate")
     metrics: Any = trainer.evaluate(task, model)
     if not hasattr(metrics, "items"):
-        raise TrainerError(f"{method} returned {_shown(metrics)}; {_METRICS}")
+        raise TrainerError(f"{method} returned {_short_repr(metrics)}; {_METRICS}")
     for name, value in metrics.items():
         if not _is_number(value):
-            raise TrainerError(f"{method} returned {_shown(value)} for {name}; {_METRICS}")
+            raise TrainerError(f"{method} returned {_short_repr(value)} for {name}; {_METRICS}")
     if "crossentropy" in task.loss and float(metrics.get("loss", 0)) < -_ROUNDING:
         raise TrainerError(
             f"{method} returned the loss {float(metrics['loss']):.3g}, but a crossentropy cannot be below 0",
@@ -121,12 +121,12 @@ def measured(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Metrics:
 
 
 def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob, *, compares: bool) -> None:
-    """Look at what a trainer of somebody's own will say of models, before anybody waits for it.
+    """Try a custom trainer's `evaluate` before the first round, while no other organisation is waiting for it.
 
     Args:
-        trainer: The organisation's. Those of this package are known to do well, and may take long.
-        task: What it has to know of the task.
-        model: The task's newest.
+        trainer: The organisation's trainer. Built-in trainers are skipped, because they are tested and may be slow.
+        task: The task's training settings.
+        model: The task's newest model.
         compares: Whether the task needs the loss to compare models.
 
     Raises:
@@ -140,7 +140,7 @@ def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob
     try:
         metrics = measured(trainer, task, model)
     except LearningError as error:
-        if error.code == "FL-DATA-HOLDOUT":  # who has none measures nothing
+        if error.code == "FL-DATA-HOLDOUT":  # An organisation without a holdout reports no metrics.
             return
         raise
     except Exception as error:  # noqa: BLE001 - it may need what only training sets up
@@ -151,14 +151,14 @@ def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob
     elif "loss" not in metrics:
         logger.warning("%s returns no loss, so the quality of the models cannot be shown", method)
     for name, value in metrics.items():
-        if name.partition(".")[0] in _SHARES and not 0 <= value <= 1:
+        if name.partition(".")[0] in _PROPORTION_METRICS and not 0 <= value <= 1:
             logger.warning(
                 "%s returns %s %g, which others read as a share: return it between 0 and 1", method, name, value
             )
 
 
 def slope(trainer: Trainer, gradient: Any, weights: Tensors) -> Tensors:
-    """Return what `holdout_gradient` has returned, as tensors.
+    """Validate the result of `holdout_gradient`, and return it as tensors.
 
     Raises:
         TrainerError: These are not numbers for each weight.
@@ -172,7 +172,7 @@ def slope(trainer: Trainer, gradient: Any, weights: Tensors) -> Tensors:
 
 
 def held_out(trainer: Trainer, answers: Any) -> tuple[Array, Array]:
-    """Return what `holdout_answers` has returned, as two arrays.
+    """Validate the result of `holdout_answers`, and return predictions and labels as arrays.
 
     Raises:
         TrainerError: These are not answers and labels of as many examples.
@@ -180,11 +180,11 @@ def held_out(trainer: Trainer, answers: Any) -> tuple[Array, Array]:
     told = f"{_method(trainer, 'holdout_answers')} returned"
     wanted = "it must return the model's prediction for each held-out example, and the labels"
     if not isinstance(answers, tuple | list) or len(answers) != 2:
-        raise TrainerError(f"{told} {_shown(answers)}; {wanted}")
-    said, labels = map(np.asarray, answers)
-    if not said.ndim or not labels.ndim or len(said) != len(labels):
-        raise TrainerError(f"{told} arrays of the shapes {said.shape} and {labels.shape}; {wanted}")
-    return said, labels
+        raise TrainerError(f"{told} {_short_repr(answers)}; {wanted}")
+    predictions, labels = map(np.asarray, answers)
+    if not predictions.ndim or not labels.ndim or len(predictions) != len(labels):
+        raise TrainerError(f"{told} arrays of the shapes {predictions.shape} and {labels.shape}; {wanted}")
+    return predictions, labels
 
 
 def _method(trainer: Trainer, name: str) -> str:
@@ -201,7 +201,7 @@ def _is_number(value: Any) -> bool:
     return not isinstance(value, str)
 
 
-def _shown(value: Any) -> str:
+def _short_repr(value: Any) -> str:
     """Return a short value as it is, and the type of any other."""
     text = repr(value)
     return text if len(text) <= 30 and "\n" not in text else f"a {type(value).__name__}"

@@ -1,4 +1,4 @@
-"""The end of every rejection of a model, a loss or an optimizer: train it with your own code."""
+"""Add a hint about own training code to every error that rejects a model, a loss or an optimizer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Arrays of numbers from what people hold their examples in: arrays, lists, and the tables of pandas or polars."""
+"""Convert arrays, lists and DataFrames of pandas or polars to numeric numpy arrays."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from fabric_fl.learning.errors import DataError
 
 Array = npt.NDArray[Any]
 
-_SHOWN = 5  # names of columns in a message
+_MAX_COLUMNS_SHOWN = 5  # names of columns in a message
 
 
 def array_of(values: Any, what: str) -> Array:
@@ -22,28 +22,28 @@ def array_of(values: Any, what: str) -> Array:
 
     Args:
         values: An array, or what numpy makes one of; or a DataFrame, whose columns may be of different types.
-        what: What these are, for messages.
+        what: Name of the values in error messages, such as "features".
 
     Raises:
         DataError: A column holds something that is not a number, or NaN or infinity. It names the columns.
     """
     if _is_frame(values):
-        return _together({str(name): np.asarray(column) for name, column in _columns(values)}, len(values), what)
+        return _stack_columns({str(name): np.asarray(column) for name, column in _columns(values)}, len(values), what)
     array = np.asarray(values)
     if array.dtype != object:
         return array
     if array.ndim == 2:  # as `DataFrame.values` gives it where columns are of different types
-        return _together({str(number): column for number, column in enumerate(array.T)}, len(array), what)
+        return _stack_columns({str(number): column for number, column in enumerate(array.T)}, len(array), what)
     flat = _numbers(array.reshape(-1))
     return array if flat is None else flat.reshape(array.shape)
 
 
-def _together(columns: Mapping[str, Array], length: int, what: str) -> Array:
+def _stack_columns(columns: Mapping[str, Array], length: int, what: str) -> Array:
     converted = {name: _numbers(column) for name, column in columns.items()}
-    _refuse(what, "no numbers", [name for name, column in converted.items() if column is None], "FL-DATA-TYPE")
+    _reject_columns(what, "no numbers", [name for name, column in converted.items() if column is None], "FL-DATA-TYPE")
     numbers = {name: column for name, column in converted.items() if column is not None}
     unfit = [name for name, column in numbers.items() if column.dtype.kind == "f" and not np.isfinite(column).all()]
-    _refuse(what, "missing values or infinity", unfit, "FL-DATA-NOT-FINITE")
+    _reject_columns(what, "missing values or infinity", unfit, "FL-DATA-NOT-FINITE")
     return np.column_stack(list(numbers.values())) if numbers else np.zeros((length, 0))
 
 
@@ -73,8 +73,10 @@ def _numbers(values: Array) -> Array | None:
     return column if column.dtype.kind in "fiub" else column.astype(np.float64)  # of whole numbers beyond 64 bits
 
 
-def _refuse(what: str, why: str, columns: list[str], code: str) -> None:
+def _reject_columns(what: str, why: str, columns: list[str], code: str) -> None:
     if columns:
-        more = f" and {len(columns) - _SHOWN} more" if len(columns) > _SHOWN else ""
+        more = f" and {len(columns) - _MAX_COLUMNS_SHOWN} more" if len(columns) > _MAX_COLUMNS_SHOWN else ""
         noun = "column" if len(columns) == 1 else "columns"
-        raise DataError(f"there are {why} in the {noun} {', '.join(columns[:_SHOWN])}{more} of the {what}", code=code)
+        raise DataError(
+            f"there are {why} in the {noun} {', '.join(columns[:_MAX_COLUMNS_SHOWN])}{more} of the {what}", code=code
+        )

@@ -18,7 +18,7 @@ from fl_device.network import batches_of
 
 
 class Read(NamedTuple):
-    """Some batches in memory: their examples one after another, and the places of each batch's among these."""
+    """Several batches in memory: their concatenated examples, and each batch's indices into them."""
 
     x: Array
     y: Array
@@ -47,7 +47,7 @@ class Examples:
                 continue
             if values.ndim == 0 or values.dtype.kind not in "fiub":
                 raise DataError(f"the {name} are {values.dtype} values, not an array of numbers", code="FL-DATA-TYPE")
-            if values.dtype.kind == "f" and (bad := sum(map(_not_finite, parts_of(values)))):
+            if values.dtype.kind == "f" and (bad := sum(map(_count_non_finite_rows, parts_of(values)))):
                 raise DataError(f"the {name} of {bad} examples hold NaN or infinity", code="FL-DATA-NOT-FINITE")
         if len(self.x) != len(self.y):
             message = f"there are {len(self.x)} examples with features and {len(self.y)} with labels"
@@ -65,9 +65,9 @@ class Examples:
 
     @classmethod
     def of(cls, data: Any) -> Examples:
-        """Take a pair of arrays, or of what numbers can be read from; a third one are weights.
+        """Return examples from `(features, labels)` or `(features, labels, weights)`.
 
-        What has a shape and a dtype and gives rows by their numbers, such as a data set of HDF5, stays where it is.
+        Arrays that are read on demand, such as HDF5 data sets, are not loaded into memory.
 
         Raises:
             DataError: It is not such a pair, or not finite, or empty.
@@ -84,7 +84,10 @@ class Examples:
             )
         try:
             return cls(
-                *(_taken(part, what) for part, what in zip(data, ("features", "labels", "weights"), strict=False))
+                *(
+                    _array_or_rows(part, what)
+                    for part, what in zip(data, ("features", "labels", "weights"), strict=False)
+                )
             )
         except ValueError as error:  # rows of different lengths
             raise DataError(f"the data are not arrays of numbers: {error}", code="FL-DATA-TYPE") from error
@@ -117,7 +120,7 @@ class Examples:
         """
         given = self.x.shape[1:]
         if len(given) != len(shape) or any(want not in (None, have) for want, have in zip(shape, given, strict=True)):
-            message = f"each example has features of the shape {list(given)}, the model takes {_shown(shape)}"
+            message = f"each example has features of the shape {list(given)}, the model takes {_format_shape(shape)}"
             raise DataError(message, code="FL-DATA-SHAPE")
 
     def require_classes(self, classes: int) -> None:
@@ -156,17 +159,17 @@ class Examples:
         return Examples(self.x[places], self.y[places], None if self.weights is None else self.weights[places])
 
     def only(self, chosen: npt.NDArray[np.bool_]) -> Examples:
-        """Return some examples, which stay where they are."""
+        """Return the examples that a boolean mask selects, without loading lazy arrays."""
         places = np.flatnonzero(chosen)
         x, y = (part.take(places) if isinstance(part, Rows) else part[places] for part in (self.x, self.y))
         return Examples(x, y, None if self.weights is None else self.weights[places])
 
     def split(self, share: Share) -> tuple[Examples | None, Examples | None]:
         """Return the examples to train on and, without weights, those that are held out; None for an empty side."""
-        kept = share.chosen(self.parts())
-        if not kept.any():
+        is_held_out = share.chosen(self.parts())
+        if not is_held_out.any():
             return self, None
-        return None if kept.all() else self.only(~kept), replace(self, weights=None).only(kept)
+        return None if is_held_out.all() else self.only(~is_held_out), replace(self, weights=None).only(is_held_out)
 
     def parts(self) -> Iterator[tuple[Array, Array]]:
         """Yield features and labels of all examples in their order, some at a time."""
@@ -185,16 +188,15 @@ class Examples:
         )
 
 
-def _taken(values: Any, what: str) -> Any:
-    """Return an array of numbers, or rows that stay where they are if there is more than one number in each."""
+def _array_or_rows(values: Any, what: str) -> Any:
+    """Return a numeric array, or `Rows` for a lazy array with more than one number per row."""
     if not is_lazy_array(values):
         return array_of(values, what)
     rows = Rows(values)
     return rows if np.prod(rows.shape[1:], dtype=np.int64) > 1 else np.asarray(rows)
 
 
-def _not_finite(part: Array) -> int:
-    """Return in how many rows there is NaN or infinity."""
+def _count_non_finite_rows(part: Array) -> int:
     finite = np.isfinite(part)
     return 0 if finite.all() else int(np.count_nonzero(~finite.reshape(len(part), -1).all(axis=1)))
 
@@ -255,5 +257,5 @@ def require_number(count: int, max_examples: int) -> None:
         raise DataError(message, code="FL-DATA-TOO-MANY")
 
 
-def _shown(shape: tuple[int | None, ...]) -> str:
+def _format_shape(shape: tuple[int | None, ...]) -> str:
     return "[" + ", ".join("any" if length is None else str(length) for length in shape) + "]"

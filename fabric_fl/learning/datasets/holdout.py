@@ -1,4 +1,4 @@
-"""The share of an organisation's examples that is held out: scored on, and never trained on."""
+"""Split off a fraction of an organisation's examples as held-out data, by a hash of each example."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ _EARLIER_WORK = (".holdouts", "*/horizon.json", "*/masking.json", "*/*/update.js
 
 
 class HoldoutMemory:
-    """What an organisation must remember of equal records, so that those which were held out stay held out.
+    """Persistent record of which duplicate records were held out, so that they stay held out.
 
     Args:
-        private: Its private folder.
+        private: The organisation's private folder.
     """
 
     def __init__(self, private: Path) -> None:
@@ -87,13 +87,13 @@ class HoldoutMemory:
 
 @dataclass
 class Share:
-    """A share such as 0.2.
+    """The fraction of examples to hold out, such as 0.2.
 
     A hash of each example decides its side. So equal examples are on one side, and an example stays on its side when
     others are added or the order changes. Only if few examples differ are equal ones divided, as `by_hashes` explains.
 
     Attributes:
-        memory: That of the organisation. Without it, equal examples always stay together.
+        memory: The organisation's record of held-out duplicates. Without it, equal examples always stay together.
         has_repetitions: Whether it has met equal examples, for which `memory` matters.
 
     Raises:
@@ -118,9 +118,9 @@ class Share:
         for x, y in parts:
             for row, label in zip(x, y, strict=True):
                 hashed = hashlib.sha256(row.tobytes())
-                features.append(_number(hashed.digest()))
+                features.append(_first_64_bits(hashed.digest()))
                 hashed.update(label.tobytes())
-                whole.append(_number(hashed.digest()))
+                whole.append(_first_64_bits(hashed.digest()))
         return self.by_hashes(np.array(whole, np.uint64), np.array(features, np.uint64))
 
     def by_hashes(self, whole: Hashes, features: Hashes) -> npt.NDArray[np.bool_]:
@@ -157,10 +157,10 @@ def hashes_of(parts: Iterable[tuple[Array, Array]]) -> Iterator[int]:
     """Yield 64 bits of a hash of each example's features and labels."""
     for x, y in parts:
         for features, label in zip(x, y, strict=True):
-            yield _number(hashlib.sha256(features.tobytes() + label.tobytes()).digest())
+            yield _first_64_bits(hashlib.sha256(features.tobytes() + label.tobytes()).digest())
 
 
-def _number(digest: bytes) -> int:
+def _first_64_bits(digest: bytes) -> int:
     return int.from_bytes(digest[:8], "big")
 
 
@@ -181,4 +181,4 @@ def _numbered(repetitions: Hashes) -> Iterator[int]:
     seen: Counter[int] = Counter()
     for hash_ in repetitions.tolist():
         seen[hash_] += 1
-        yield _number(hashlib.sha256(f"{hash_}/{seen[hash_]}".encode()).digest())
+        yield _first_64_bits(hashlib.sha256(f"{hash_}/{seen[hash_]}".encode()).digest())

@@ -1,4 +1,4 @@
-"""Arrays that are larger than the memory: whatever has a shape, a dtype and gives the rows that are asked for."""
+"""Read arrays that are larger than memory in chunks, such as HDF5 and Zarr data sets."""
 
 from __future__ import annotations
 
@@ -12,22 +12,21 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
 
 PART = 8192
-"""Examples that are looked at together."""
+"""Maximum number of examples in one chunk."""
 _PART_BYTES = 1 << 28  # fewer, where so many would take more than this as float64
 _READ_BYTES = 1 << 22
 
 
 class Rows:
-    """Rows of an array that lies elsewhere: in a file of numpy, HDF5 or Zarr.
+    """A lazy view of rows of an array in a numpy, HDF5 or Zarr file.
 
     Args:
-        source: It has `shape` and `dtype` as numpy's arrays do, and gives rows for a slice or an ascending array of
-            their numbers.
-        places: Which of its rows these are, ascending; all without it.
+        source: An object with `shape` and `dtype` that returns rows for a slice or an ascending array of indices.
+        places: Ascending indices of the rows in this view; None for all rows.
 
     Attributes:
-        shape: As numpy's arrays have it.
-        dtype: Likewise.
+        shape: Shape of the view.
+        dtype: The numpy type of its elements.
     """
 
     def __init__(self, source: Any, places: np.ndarray[Any, Any] | None = None) -> None:
@@ -47,12 +46,12 @@ class Rows:
         """Return these rows, in memory.
 
         Raises:
-            DataError: They cannot be read, or what they lie in has changed.
+            DataError: The rows cannot be read, or their file has changed.
         """
         try:
             if isinstance(chosen, slice) and self._places is None:
                 return np.asarray(self._source[chosen])
-            places = _numbers(chosen) if self._places is None else self._places[chosen]
+            places = _as_indices(chosen) if self._places is None else self._places[chosen]
             if places.ndim == 0:
                 return np.asarray(self._source[int(places) : int(places) + 1])[0]  # type: ignore[no-any-return]
             if not len(places):
@@ -70,17 +69,17 @@ class Rows:
         return rows if dtype is None else rows.astype(dtype)
 
     def take(self, places: np.ndarray[Any, Any]) -> Rows:
-        """Return these rows alone, which stay where they are."""
+        """Return a view of the rows with these indices, without reading them."""
         return Rows(self._source, places if self._places is None else self._places[places])
 
 
-def _numbers(chosen: Any) -> np.ndarray[Any, Any]:
+def _as_indices(chosen: Any) -> np.ndarray[Any, Any]:
     places = np.asarray(chosen)
     return np.flatnonzero(places) if places.dtype == np.bool_ else places
 
 
 def is_lazy_array(values: Any) -> bool:
-    """Return whether rows of it can be read one by one, and are not in memory already."""
+    """Return whether `values` is an array that is read on demand, such as an HDF5 or Zarr data set."""
     return (
         isinstance(getattr(values, "dtype", None), np.dtype)
         and isinstance(getattr(values, "shape", None), tuple)
@@ -94,18 +93,18 @@ def is_lazy_array(values: Any) -> bool:
 
 
 def part_size(values: Array | Rows, most: int = _PART_BYTES) -> int:
-    """Return how many rows are looked at together: the same number wherever they lie.
+    """Return the number of rows in a chunk, which is the same for arrays in memory and on disk.
 
     Args:
         values: The rows.
-        most: So many bytes they may take as float64.
+        most: Maximum size of a chunk in bytes, as float64.
     """
     row = 8 * int(np.prod(values.shape[1:], dtype=np.int64))
     return max(1, min(PART, most // max(1, row)))
 
 
 def read_size(values: Array | Rows) -> int:
-    """Return how many rows are read together for training, where nothing follows from the number."""
+    """Return how many rows to read at once for training. The number does not affect the result."""
     return part_size(values, _READ_BYTES)
 
 

@@ -1,4 +1,4 @@
-"""Packed folders of arrays as examples, which stay in their files."""
+"""Open a folder written by `fabric-fl data pack` as examples that are read on demand."""
 
 from __future__ import annotations
 

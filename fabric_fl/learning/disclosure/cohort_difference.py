@@ -1,4 +1,4 @@
-"""The patients in whom two analyses differ, and whom to exclude if these are too few."""
+"""Compare the cohorts of two analyses, and choose patients to exclude if the cohorts differ in too few."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ class Difference:
     """The patients in whom two analyses differ, judged by the columns that both have read.
 
     Attributes:
-        patients: For each record of the later analysis a number for its patient.
-        new: Its records of patients whom the earlier one did not have.
-        both: Its records of patients who have as many in the earlier one.
-        apart: How many patients are in only one analysis, or have more records there.
-        gone: How many patients the later analysis lacks.
-        changed: By column, records with another value.
-        names: Whether records say whose they are.
-        pairs: For each record of the later analysis, its place in the earlier one; -1 if it is not there.
+        patients: A patient identifier for each record of the later analysis.
+        new: Mask of the later analysis's records whose patient was not in the earlier one.
+        both: Mask of the later analysis's records whose patient has as many records in the earlier one.
+        apart: Number of patients who are in only one analysis, or have more records in one.
+        gone: Number of patients who are missing from the later analysis.
+        changed: For each column, a mask of the records whose value has changed.
+        names: Whether both analyses have patient numbers.
+        pairs: For each record of the later analysis, its index in the earlier one; -1 if it is not there.
     """
 
     patients: Hashes
@@ -45,7 +45,7 @@ class Difference:
         names = now.names and before.names
         if not names:
             now, before = (replace(read, people=np.zeros_like(read.people)) for read in (now, before))
-        pairs = _pairs(now, before, common)
+        pairs = _match_records(now, before, common)
         paired = pairs >= 0
         changed = {}
         for name in common:
@@ -54,7 +54,7 @@ class Difference:
         lost = np.ones(len(before), np.bool_)
         lost[pairs[paired]] = False
         here, there = now.patients, before.patients
-        if not names:  # who has gone and who is new may be one patient, of whom several values were corrected
+        if not names:  # A missing and a new record may be one patient, several of whose values were corrected.
             gone = int(np.count_nonzero(lost))
             apart = max(int(np.count_nonzero(~paired)), gone)
             return cls(here, ~paired, paired, apart, gone, changed, names, pairs)
@@ -74,10 +74,10 @@ class Difference:
         return any(0 < self.count(records) < least for records in self.changed.values() if records.any())
 
 
-def _pairs(now: RecordHashes, before: RecordHashes, common: Sequence[str]) -> npt.NDArray[np.int64]:
-    """Return for each record the place of the same one in an earlier analysis; -1 where there is none.
+def _match_records(now: RecordHashes, before: RecordHashes, common: Sequence[str]) -> npt.NDArray[np.int64]:
+    """Return the index of each record's match in an earlier analysis; -1 if there is none.
 
-    First come records that say the same, then those that differ in one column, then others of the same patient.
+    Identical records are matched first, then those that differ in one column, then others of the same patient.
     """
     pairs = np.full(len(now), -1, np.int64)
     left, right = np.arange(len(now)), np.arange(len(before))
@@ -103,7 +103,7 @@ def _pairs(now: RecordHashes, before: RecordHashes, common: Sequence[str]) -> np
 
 
 def lots(patients: Hashes, seed: int) -> Hashes:
-    """Return a number for each patient by which some are drawn. Only the organisation knows hashes and seed."""
+    """Return a pseudo-random sort key per patient (SplitMix64). Only the organisation knows hashes and seed."""
     mixed = patients ^ np.uint64(seed)
     for shift, factor in ((30, 0xBF58476D1CE4E5B9), (27, 0x94D049BB133111EB)):
         mixed = (mixed ^ (mixed >> np.uint64(shift))) * np.uint64(factor)
@@ -115,8 +115,8 @@ class Choice:
     """The records that an analysis may use.
 
     Attributes:
-        taken: Which records, `[n]`.
-        least: In how many patients two analyses differ, if they do.
+        taken: Mask of the records to use, `[n]`.
+        least: Minimum number of patients in which two different analyses must differ.
         waiting: How many new patients wait until there are enough.
         left_out: How many others are excluded.
         gone: How many patients an earlier analysis had and this one lacks, if that is the reason.
@@ -149,27 +149,27 @@ class Choice:
     @property
     def why(self) -> str:
         """Return why some patients are excluded, for the organisation's staff; "" if all are analysed."""
-        least, said = in_words(self.least), []
+        least, sentences = in_words(self.least), []
         if self.waiting:
             wait = "1 new patient waits" if self.waiting == 1 else f"{self.waiting} new patients wait"
-            said.append(f"{wait} until there are {least}, to protect them.")
+            sentences.append(f"{wait} until there are {least}, to protect them.")
         if self.left_out:
             why = []
             if self.gone:
-                who = f"{_many(self.gone, 'patient')} of {self.study}"
+                who = f"{_pluralise(self.gone, 'patient')} of {self.study}"
                 why.append(f"{who} {'is' if self.gone == 1 else 'are'} not in this analysis")
             if self.corrected:
-                values = _many(self.corrected, "value")
+                values = _pluralise(self.corrected, "value")
                 why.append(f"{values} {'was' if self.corrected == 1 else 'were'} corrected since {self.study}")
             others = f"{self.left_out} {'other is' if self.left_out == 1 else 'others are'} excluded"
-            said.append(
+            sentences.append(
                 f"{' and '.join(why) or f'A few patients of {self.study} have other records'}: {others}, so that both "
                 f"analyses differ in {least} patients."
             )
-        return " ".join(said)
+        return " ".join(sentences)
 
 
-def _many(number: int, what: str) -> str:
+def _pluralise(number: int, what: str) -> str:
     return f"{number:,} {what}{'' if number == 1 else 's'}"
 
 
@@ -177,10 +177,10 @@ def exclusion(apart: Difference, task: str, least: int, draws: Hashes) -> Choice
     """Return whom to exclude because an analysis differs from an earlier one in too few patients.
 
     Args:
-        apart: Their difference.
-        task: The earlier one's ID.
-        least: In how many patients they have to differ.
-        draws: The records' `lots`.
+        apart: The difference between the two analyses.
+        task: Task ID of the earlier analysis.
+        least: Minimum number of patients in which they must differ.
+        draws: The records' random sort keys, from `lots`.
     """
     new = apart.count(apart.new)
     if new and new == apart.apart and not apart.gone:

@@ -1,4 +1,4 @@
-"""Whether a table holds the people of an earlier analysis. The organisation decides this locally, from hashes."""
+"""Decide locally, from keyed hashes, whether a table holds the same people as an earlier analysis."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ import numpy.typing as npt
 
 from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes
 
-_DISTINGUISHED = 0.3  # Columns can tell if this share of the records has values that no other record has.
-_FOUND = 0.5  # They are the same people if this share of those records is in the earlier table.
-_IGNORED = 2  # An export may write some columns differently, or time may have gone on in them.
+_MIN_UNIQUE_FRACTION = 0.3  # Columns identify people if this fraction of the records has unique values.
+_MIN_MATCH_FRACTION = 0.5  # They are the same people if this share of those records is in the earlier table.
+_MAX_IGNORED_COLUMNS = 2  # An export may write some columns differently, or time may have gone on in them.
 _COLUMNS, _SAMPLE = 10, 1000  # So many columns and records are looked up, so that large tables stay quick.
 
 
@@ -45,7 +45,7 @@ def by_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -> Ver
     """Compare patient numbers: they match if half of the smaller table's are in the other one."""
     if now is None or before is None:
         return Verdict.UNKNOWN
-    if np.isin(now.hashes, before.hashes).sum() >= _FOUND * min(len(now.hashes), len(before.hashes)):
+    if np.isin(now.hashes, before.hashes).sum() >= _MIN_MATCH_FRACTION * min(len(now.hashes), len(before.hashes)):
         return Verdict.SAME_NUMBERS
     return Verdict.OTHERS if now.kind == before.kind else Verdict.UNKNOWN  # One patient has many case numbers.
 
@@ -65,26 +65,26 @@ def by_columns(now: RecordHashes, before: RecordHashes) -> Verdict:
     for ignored, own, earlier in _records(now, before, shared):
         looked_up = own[sample]
         distinguished = looked_up[_occurrences(looked_up, own) == 1]
-        if len(distinguished) < _DISTINGUISHED * len(sample):
-            if not ignored:  # Fewer columns cannot tell either.
+        if len(distinguished) < _MIN_UNIQUE_FRACTION * len(sample):
+            if not ignored:  # Fewer columns cannot identify people either.
                 return Verdict.UNKNOWN
             verdict = Verdict.UNKNOWN if ignored == 1 else verdict
-        elif (share := np.mean(_occurrences(distinguished, earlier) > 0)) >= _FOUND:
+        elif (share := np.mean(_occurrences(distinguished, earlier) > 0)) >= _MIN_MATCH_FRACTION:
             chance = _chance_of_a_match(earlier)
-            if share >= chance + _FOUND * (1 - chance):
+            if share >= chance + _MIN_MATCH_FRACTION * (1 - chance):
                 return Verdict.SAME
             verdict = Verdict.UNKNOWN
     return verdict
 
 
 def _chance_of_a_match(hashes: Hashes) -> float:
-    """Return how likely a stranger has the values of one of these records: as likely as they have each other's."""
+    """Estimate the probability that a stranger matches one of these records, from how often they match each other."""
     return float(np.mean(_occurrences(hashes[:: 1 + len(hashes) // _SAMPLE], hashes) > 1))
 
 
 def _records(now: RecordHashes, before: RecordHashes, shared: list[str]) -> Iterator[tuple[int, Hashes, Hashes]]:
     """Yield how many columns are ignored, and a hash of each record of both tables without them."""
-    for ignored in range(min(_IGNORED + 1, len(shared))):
+    for ignored in range(min(_MAX_IGNORED_COLUMNS + 1, len(shared))):
         for names in combinations(shared, len(shared) - ignored):
             yield ignored, now.together(names) - now.people, before.together(names) - before.people
 

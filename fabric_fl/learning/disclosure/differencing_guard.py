@@ -1,4 +1,4 @@
-"""Two analyses of the same population differ in at least ten of an organisation's patients, or in none.
+"""Prevent differencing attacks: two analyses of a population differ in at least ten local patients, or in none.
 
 Otherwise, subtracting their totals would reveal the few patients in whom they differ. The rule holds for who is
 analysed, and for each column that both have read. Masked training counts as an analysis.
@@ -26,12 +26,12 @@ from fabric_fl.learning.disclosure.populations import Patients
 from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes
 from fabric_fl.learning.errors import DataError
 
-_TURNS = 50
+_MAX_EXCLUSION_STEPS = 50
 """How often further patients are excluded before the organisation cannot join with this table."""
 
 
 class DifferencingGuard(Notes):
-    """An organisation's earlier analyses, and what they leave for the next one."""
+    """Compare a new analysis with the organisation's earlier ones, and choose the records that it may use."""
 
     _patients = Patients()
 
@@ -46,15 +46,15 @@ class DifferencingGuard(Notes):
 
         Args:
             study: A text that identifies the analysis.
-            read: What it would read of all records.
-            least: The `least` of its schema.
+            read: Hashes of all records, in the columns that the analysis reads.
+            least: The minimum count (`least`) of its schema.
 
         Raises:
             DataError: The organisation cannot take part with this table (FL-DATA-EARLIER).
         """
         choice = Choice(np.ones(len(read), np.bool_))
         draws = lots(read.patients, self.keyed.of("draw", study))
-        for _ in range(_TURNS):
+        for _ in range(_MAX_EXCLUSION_STEPS):
             step = self._step(study, read.take(choice.taken), least, draws[choice.taken])
             if step is None:
                 if np.count_nonzero(choice.taken) < min(least, len(read)):
@@ -94,8 +94,8 @@ class DifferencingGuard(Notes):
         Args:
             study: As for `choose`.
             task: The task's ID.
-            read: What it reads of the chosen records.
-            least: The `least` of its schema.
+            read: Hashes of the chosen records.
+            least: The minimum count (`least`) of its schema.
             table: A copy to keep, with which the analysis continues if the organisation's table changes.
             compare: False if the records were chosen within the same `locked`, or their totals were sent already.
             flow: The organisation's exact numbers, which have to stay the same in all rounds.
@@ -119,8 +119,8 @@ class DifferencingGuard(Notes):
 
         Args:
             study: As for `choose`.
-            read: What the analysis reads of the chosen records.
-            least: The `least` of its schema.
+            read: Hashes of the chosen records.
+            least: The minimum count (`least`) of its schema.
             tables: By task, the number with which this organisation has joined it; 1 for others.
         """
         patients, lowest = self._patients, 1
@@ -140,7 +140,7 @@ class DifferencingGuard(Notes):
                     return number
             elif patients.are_strangers(read, earlier):
                 continue
-            elif apart.apart < least:  # The columns cannot tell who is new, but it may be the same table.
+            elif apart.apart < least:  # The columns do not show who is new, but it may be the same table.
                 return number
             elif apart.count(apart.new) < least:
                 continue

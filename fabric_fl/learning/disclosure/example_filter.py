@@ -1,7 +1,7 @@
-"""Whose examples train in a masked task: it and each earlier study differ in at least ten of them, or in none.
+"""Choose a masked task's training examples so that they differ from each earlier task's in at least ten, or in none.
 
-Who knows the sums of two masked tasks subtracts them, and reads what the examples give in which they differ. So masked
-training asks `earlier`, as studies do.
+Subtracting the sums of two masked tasks reveals the contribution of the examples in which they differ. So masked
+training (secure aggregation) uses the `DifferencingGuard`, as analyses do.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ class Held(Protocol):
 
 
 class Selection:
-    """An organisation's part in a masked task.
+    """Choose and record the examples with which an organisation trains in a masked task.
 
     Args:
-        task: The task.
-        trainer: Whose examples are chosen; one that cannot leave out any trains on all.
+        task: The task's training settings.
+        trainer: The organisation's trainer. One without the method `select` trains on all examples.
         private: The organisation's private folder.
     """
 
@@ -55,7 +55,7 @@ class Selection:
         self._read: RecordHashes | None = None
 
     def choose(self) -> bool:
-        """Choose who takes part; return whether anybody is left out.
+        """Choose the training examples; return whether any is excluded.
 
         Raises:
             DataError: The organisation cannot take part with these examples (FL-DATA-EARLIER).

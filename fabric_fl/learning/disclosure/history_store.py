@@ -1,4 +1,4 @@
-"""What an organisation keeps of its earlier analyses: one file for each in the private folder, and copies of tables."""
+"""Store an organisation's earlier analyses in its private folder: a file of hashes for each, and copies of tables."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from hlf.osutil.atomic_write import PRIVATE, write_whole
 from hlf.osutil.portability import lock
 
 _ABOUT, _HASHES, _PEOPLE, _NUMBERS, _COPY = "about", "hashes", "people", "numbers", ".table"
-_REMEMBERED = 1 << 26  # bytes of a file that is not read again
+_MAX_CACHED_FILE_BYTES = 1 << 26
 
 
 @dataclass(frozen=True)
@@ -36,8 +36,8 @@ class Earlier:
 
     Attributes:
         task: Its task's ID.
-        least: The `least` of its schema.
-        read: What it has read of the organisation's records.
+        least: The minimum count (`least`) of its schema.
+        read: Hashes of the records that it has read.
         population: The population in its plan, if it names one.
         numbers: The patient numbers of its table, if that has any and the plan names a population.
         flow: How many of the table's people it has excluded, and why, if it counts that.
@@ -52,7 +52,7 @@ class Earlier:
 
 
 class Notes:
-    """The files. In all methods, `study` is a text that identifies one analysis.
+    """The store of earlier analyses. In all methods, `study` is a text that identifies one analysis.
 
     Args:
         private: The organisation's private folder.
@@ -65,7 +65,7 @@ class Notes:
 
     @cached_property
     def keyed(self) -> Keyed:
-        """Return what hashes the organisation's records."""
+        """The keyed hash function for the organisation's records."""
         return Keyed(self.private)
 
     @contextmanager
@@ -84,7 +84,7 @@ class Notes:
 
     def others(self, study: str = "") -> Iterator[Earlier]:
         """Yield all analyses but this one, the newest first."""
-        return (self._load(file) for file in self._files() if not file.stem.endswith(_name(study)))
+        return (self._load(file) for file in self._files() if not file.stem.endswith(_study_digest(study)))
 
     def flow_of(self, task: str) -> OwnFlow | None:
         """Return the organisation's exact numbers in the analysis with this task ID; None if there are none."""
@@ -94,7 +94,7 @@ class Notes:
         """Record an analysis, with a copy of its table if one is given."""
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         number = 1 + max((int(file.stem.partition("-")[0]) for file in self._files()), default=0)
-        file = self._folder / f"{number:08}-{_name(study)}.npz"
+        file = self._folder / f"{number:08}-{_study_digest(study)}.npz"
         if table is not None:
             _save_table(file.with_suffix(_COPY), table)
         _save_earlier(file, earlier)
@@ -102,7 +102,7 @@ class Notes:
     def copy(self, study: str | None = None) -> Table | None:
         """Return the table that is kept of an analysis, or the newest one; None if none is kept."""
         files = self._files() if study is None else filter(None, [self._file(study)])
-        return next((_table(copy) for file in files if (copy := file.with_suffix(_COPY)).exists()), None)
+        return next((_load_table(copy) for file in files if (copy := file.with_suffix(_COPY)).exists()), None)
 
     def forget_copies(self, is_running: Callable[[str], bool]) -> None:
         """Delete the tables of analyses that have ended, except the newest one.
@@ -150,12 +150,14 @@ class Notes:
             for file, earlier in notes.items():
                 numbers, records = earlier.numbers, earlier.read.people == own
                 if records.any() and (copy := file.with_suffix(_COPY)).exists():
-                    table = _table(copy)
+                    table = _load_table(copy)
                     assert table.groups is not None
                     _save_table(copy, table.take(table.groups != patient))
                 if records.any() or (numbers is not None and own in numbers.hashes):
                     numbers = numbers and replace(numbers, hashes=numbers.hashes[numbers.hashes != own])
-                    _save_earlier(file, replace(earlier, read=_without(earlier.read, records), numbers=numbers))
+                    _save_earlier(
+                        file, replace(earlier, read=_with_records_randomised(earlier.read, records), numbers=numbers)
+                    )
                     self._known.pop(file, None)
         return tasks
 
@@ -170,7 +172,7 @@ class Notes:
         if file in self._known:
             return self._known[file]
         earlier = _load(file)
-        if file.stat().st_size < _REMEMBERED:
+        if file.stat().st_size < _MAX_CACHED_FILE_BYTES:
             self._known[file] = earlier
         return earlier
 
@@ -179,24 +181,24 @@ class Notes:
         return sorted(self._folder.glob("*.npz"), reverse=True)
 
     def _file(self, study: str) -> Path | None:
-        return next((file for file in self._files() if file.stem.endswith(_name(study))), None)
+        return next((file for file in self._files() if file.stem.endswith(_study_digest(study))), None)
 
 
-def _name(study: str) -> str:
+def _study_digest(study: str) -> str:
     return hashlib.sha256(study.encode()).hexdigest()[:32]
 
 
-def _by_place(columns: Mapping[str, Array]) -> dict[str, Array]:
-    """Return columns by their place, because names of files have no slashes."""
+def _by_index(columns: Mapping[str, Array]) -> dict[str, Array]:
+    """Return columns keyed by their index, because a column's name may not be a valid file name in the archive."""
     return {str(place): values for place, values in enumerate(columns.values())}
 
 
 def _arrays(table: Table) -> dict[str, Array]:
     groups = {} if table.groups is None else {_PEOPLE: table.groups}
-    return {"rows": table.rows, **groups, **_by_place(table.values)}
+    return {"rows": table.rows, **groups, **_by_index(table.values)}
 
 
-def _without(read: RecordHashes, forgotten: Mask) -> RecordHashes:
+def _with_records_randomised(read: RecordHashes, forgotten: Mask) -> RecordHashes:
     """Return what was read, with random numbers in the place of one patient's records."""
 
     def drawn() -> np.uint64:
@@ -225,7 +227,7 @@ def _save_table(file: Path, table: Table) -> None:
     _save(file, {"terms": DataSpec(table.schema).to_text(), "columns": list(table.values)}, _arrays(table))
 
 
-def _table(file: Path) -> Table:
+def _load_table(file: Path) -> Table:
     about, arrays = _read(file)
     schema = DataSpec.from_text(about["terms"]).schema
     values = {name: arrays[str(place)] for place, name in enumerate(about["columns"])}

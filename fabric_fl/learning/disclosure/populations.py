@@ -1,8 +1,8 @@
-"""Which earlier analyses are about the same patients, and the questions that people answer about that.
+"""Decide which earlier analyses concern the same patients, and ask the data manager if the data do not show it.
 
-The analyst names a question's population. A creator could avoid the rule of `earlier` by inventing one, so each
-organisation checks whether its table holds patients of another population. If it does, or if the columns cannot tell,
-the data manager is asked. "Yes" and "I do not know" both mean that the analyses are compared.
+The analyst names a question's population. A creator could evade the `DifferencingGuard` by inventing one, so each
+organisation checks whether its table holds patients of another population. If it does, or if the columns are
+inconclusive, the data manager is asked. "Yes" and "I do not know" both mean that the analyses are compared.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ NEW = "other patients"
 """The analyst's answer "No, these are other patients". All other answers are IDs of populations."""
 
 _NO = "no"
-_RUNNING = "That means nothing if each table has its own numbering, such as 1, 2, 3."
+_NUMBERING_CAVEAT = "That means nothing if each table has its own numbering, such as 1, 2, 3."
 _CHOICES = {"yes": "yes, all or some of them", _NO: "no, these are other patients", "unknown": "I do not know"}
 
 Answers = Mapping[str, Mapping[str, Any]]
@@ -77,7 +77,7 @@ class Patients:
     @classmethod
     def as_answered(cls, population: Population | None, private: Path, outcome: str = "") -> Self:
         """Return the patients of a task with the answers that were given earlier, without looking at a table."""
-        answers = {} if population is None else _stored(private).get(population.id, {})
+        answers = {} if population is None else _stored_answers(private).get(population.id, {})
         return cls(population, heading(outcome), answers=answers)
 
     @property
@@ -98,7 +98,7 @@ class Patients:
         """Keep the answers, so that each pair of populations is asked about once."""
         if self.population is None:
             return
-        stored, own = _stored(private), self.population.id
+        stored, own = _stored_answers(private), self.population.id
         changed = {other: given for other, given in self.answers.items() if stored.get(own, {}).get(other) != given}
         for other, given in changed.items():
             stored.setdefault(own, {})[other] = stored.setdefault(other, {})[own] = given
@@ -157,12 +157,12 @@ def patients_of(terms: DataSpec, table: OwnTable, notes: Notes) -> Patients:
     patients = Patients.as_answered(terms.population, notes.private, terms.schema.target)
     if terms.population is None:
         return patients
-    patients = replace(patients, numbers=_numbers(table, terms.schema, notes))
+    patients = replace(patients, numbers=_patient_numbers(table, terms.schema, notes))
     others = _by_population(notes.others())
     others = {other: analyses for other, analyses in others.items() if other.id != terms.population.id}
     if not others:
         return patients
-    read, answers, questions = _read(table, terms.schema, notes), dict(patients.answers), []
+    read, answers, questions = _hash_all_records(table, terms.schema, notes), dict(patients.answers), []
     given = {} if table.reading is None else table.reading.answers
     for other, analyses in others.items():
         key, known = f"{SAME_PATIENTS}:{other.id}", answers.get(other.id)
@@ -177,7 +177,7 @@ def patients_of(terms: DataSpec, table: OwnTable, notes: Notes) -> Patients:
             text = f"{evidence} Are they among these?"
             if Verdict.SAME not in verdicts:
                 evidence = f"This table shares patient numbers with an earlier question about “{other.name}”."
-                text = f"{evidence} {_RUNNING} Are patients of that question among these?"
+                text = f"{evidence} {_NUMBERING_CAVEAT} Are patients of that question among these?"
             questions.append(Question(text, key, _CHOICES))
         elif Verdict.UNKNOWN in verdicts and known is None:
             questions.append(Question(f"Are patients of “{other.name}” among these?", key, _CHOICES))
@@ -218,7 +218,7 @@ def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Popu
     named = [(each, earlier) for earlier in notes.others() for each in known if _is_about(earlier, each)]
     if not named:
         return Proposal(question)
-    patients, read = Patients(numbers=_numbers(table, schema, notes)), _read(table, schema, notes)
+    patients, read = Patients(numbers=_patient_numbers(table, schema, notes)), _hash_all_records(table, schema, notes)
     similar = Proposal(question)
     for population, earlier in named:
         verdict, which = patients.verdict(read, earlier), f"your table for “{population.name}”"
@@ -228,7 +228,7 @@ def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Popu
         if verdict == Verdict.UNKNOWN and has_columns and similar.population is None:
             similar = Proposal(question, population, f"Probably yes: this table has the columns of {which}.")
         elif verdict == Verdict.SAME_NUMBERS and not similar.reason:
-            similar = Proposal(question, None, f"This table shares patient numbers with {which}. {_RUNNING}")
+            similar = Proposal(question, None, f"This table shares patient numbers with {which}. {_NUMBERING_CAVEAT}")
     return similar
 
 
@@ -246,13 +246,13 @@ def _by_population(analyses: Iterable[Earlier]) -> dict[Population, list[Earlier
     return grouped
 
 
-def _read(table: OwnTable, schema: Schema, notes: Notes) -> RecordHashes:
+def _hash_all_records(table: OwnTable, schema: Schema, notes: Notes) -> RecordHashes:
     """Return all records with all columns of the schema, also those that the analysis will not use."""
     records, _ = table.records(schema, held_out=False)
     return RecordHashes.of_table(notes.keyed, records, [column.name for column in schema.columns])
 
 
-def _numbers(table: OwnTable, schema: Schema, notes: Notes) -> PatientNumbers | None:
+def _patient_numbers(table: OwnTable, schema: Schema, notes: Notes) -> PatientNumbers | None:
     try:
         numbers = table.patient_numbers(schema)
     except TableError as error:
@@ -268,7 +268,7 @@ def _file(private: Path) -> Path:
     return private / "studies" / "populations.json"
 
 
-def _stored(private: Path) -> dict[str, dict[str, Mapping[str, Any]]]:
+def _stored_answers(private: Path) -> dict[str, dict[str, Mapping[str, Any]]]:
     """Return all answers, by the IDs of both populations. If the file is lost, the questions are asked again."""
     try:
         return dict(json.loads(_file(private).read_text(encoding="utf-8")))

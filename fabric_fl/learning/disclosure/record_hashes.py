@@ -28,7 +28,7 @@ _RECORD = "record"
 
 
 class Keyed:
-    """Hash what people's records say, with a key that never leaves the private folder.
+    """HMAC-SHA256 of record values, with a key that never leaves the private folder.
 
     Args:
         private: The organisation's private folder.
@@ -39,14 +39,14 @@ class Keyed:
 
     def of(self, *words: str | bytes) -> int:
         """Return 64 bits, the same for the same words."""
-        said = b"\n".join(word if isinstance(word, bytes) else word.encode() for word in words)
-        return int.from_bytes(hmac.digest(self._key, said, "sha256")[:8], "little")
+        message = b"\n".join(word if isinstance(word, bytes) else word.encode() for word in words)
+        return int.from_bytes(hmac.digest(self._key, message, "sha256")[:8], "little")
 
     def column(self, column: Column, table: Table) -> Hashes:
         """Return a hash of each record's value in a column; equal values have the same in every analysis."""
         values = table.values[column.name]
         kinds, _, _, places = distinct(values)
-        words = (_word(column, value) if value != missing_in(values) else "" for value in kinds.tolist())
+        words = (_canonical_value(column, value) if value != missing_in(values) else "" for value in kinds.tolist())
         name = heading(column.name)
         return np.array([self.of(name, column.kind, word) for word in words], np.uint64)[places]
 
@@ -58,8 +58,8 @@ class Keyed:
         return np.array(hashes, np.uint64)[places]
 
 
-def _word(column: Column, value: int) -> str:
-    """Return what a value means in whatever schema: 62 and 62.0 are the same."""
+def _canonical_value(column: Column, value: int) -> str:
+    """Return a text for a value that does not depend on the schema: 62 and 62.0 give the same."""
     if isinstance(column, Number):
         return str(Decimal(value).scaleb(-column.decimals).normalize())
     if isinstance(column, Category):
@@ -73,8 +73,8 @@ class RecordHashes:
     """What an analysis reads of an organisation's records, as keyed hashes.
 
     Attributes:
-        columns: By name, one hash a record.
-        people: Each record's patient number, `[n]`; 0 if it has none. Such a record is identified by its values.
+        columns: For each column name, one hash per record.
+        people: Hash of each record's patient number, `[n]`; 0 if it has none. Its values then identify the record.
     """
 
     columns: Mapping[str, Hashes]
@@ -100,11 +100,11 @@ class RecordHashes:
         return len(self.people)
 
     def take(self, chosen: Mask) -> RecordHashes:
-        """Return what it reads of these records."""
+        """Return the hashes of the chosen records."""
         return RecordHashes({name: hashes[chosen] for name, hashes in self.columns.items()}, self.people[chosen])
 
     def together(self, columns: Sequence[str]) -> Hashes:
-        """Return one hash a record of what it says in these columns, and of whom."""
+        """Return one hash per record, which combines its patient number and its values in these columns."""
         total = self.people.copy()
         for name in columns:
             total += self.columns[name]
@@ -120,17 +120,17 @@ class RecordHashes:
 
     @cached_property
     def names(self) -> bool:
-        """Return whether any record says whose it is."""
+        """Whether any record has a patient number."""
         return bool(self.people.any())
 
     @cached_property
     def patients(self) -> Hashes:
-        """Return for each record a number for its patient: a record that names nobody is a patient of its own."""
+        """A patient identifier for each record. A record without a patient number counts as a separate patient."""
         return np.where(self.people != 0, self.people, numbered(self.together(sorted(self.columns))))
 
 
 def numbered(hashes: Hashes) -> Hashes:
-    """Return hashes of which equal ones are numbered, so that all differ."""
+    """Make hashes unique by mixing a running number into duplicates."""
     order = np.argsort(hashes, kind="stable")
     ordered = hashes[order]
     starts = np.flatnonzero(np.append(True, ordered[1:] != ordered[:-1])[: len(hashes)])

@@ -10,12 +10,12 @@ from fabric_fl.learning.errors import DataError
 
 @dataclass(frozen=True)
 class OwnRules:
-    """What an organisation asks of studies before it takes part, as its participant.json says it.
+    """An organisation's conditions for taking part in analyses, from its participant.json.
 
     Attributes:
-        least: It joins no study whose schema has a smaller `least`; None where that is only told.
-        alone: So many of its patients may be unique in their combination of properties; None for any number.
-        copies: Whether the private folder keeps the table of the last study, and of those that run.
+        least: Smallest minimum count (`least`) that it accepts in a schema; None to warn of a small one instead.
+        alone: Maximum number of its patients with a unique combination of values; None for no limit.
+        copies: Whether the private folder keeps the tables of the last analysis and of running ones.
     """
 
     least: int | None = None
@@ -23,10 +23,10 @@ class OwnRules:
     copies: bool = True
 
     def require_least(self, schema: Schema, task: str) -> str:
-        """Return what to know of a study that tells of fewer people than usual; "" where it does not.
+        """Check a schema's minimum count. Return a warning if it is below the default and no rule is set, else "".
 
         Raises:
-            DataError: It tells of fewer than the organisation allows (FL-DATA-LEAST).
+            DataError: The minimum count is lower than the organisation allows (FL-DATA-LEAST).
         """
         if schema.least >= (self.least or LEAST):
             return ""
@@ -39,7 +39,7 @@ class OwnRules:
         )
 
     def require_alone(self, alone: int, task: str) -> None:
-        """Refuse a study in which more patients are alone in their combination than the organisation allows.
+        """Reject an analysis in which more patients have a unique combination of values than the rules allow.
 
         Raises:
             DataError: FL-DATA-ALONE.

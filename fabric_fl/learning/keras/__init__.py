@@ -1,1 +1,1 @@
-"""Training with Keras 3, on whichever library it runs on."""
+"""Training with Keras 3, on any of its backends."""

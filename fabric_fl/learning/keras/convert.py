@@ -1,7 +1,7 @@
-"""Architectures of Keras 3 as Keras 2.14 writes them, and back: everybody reads the same text, with either library.
+"""Convert architectures between the JSON formats of Keras 3 and Keras 2.14, so that both can train in one task.
 
-A task keeps the text of Keras 2.14. What a layer of the one has and the other lacks is left out where it has its usual
-value, and otherwise refused.
+A task stores the format of Keras 2.14. A layer setting that only one version has is dropped if it has its default
+value, and rejected otherwise.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ _RENAMED = {"InputLayer": ("batch_input_shape", "batch_shape"), "LeakyReLU": ("a
 _GROUPED = {"Conv1D", "Conv2D", "Conv3D", "GroupNormalization"}
 _SHAPES = ("query_shape", "key_shape", "value_shape")
 _OWN_WORDS = {"InputLayer", "MultiHeadAttention", "Sequential"}
-"""What Keras 2.14 saves in words that it needs itself."""
+"""Layers whose saved configuration only Keras 2.14 can read."""
 _ATTENDED = ("value", "key")
 """What the second and third input of MultiHeadAttention are called."""
 _ACTIVATIONS = ("activation", "recurrent_activation")
@@ -62,7 +62,7 @@ HANDS_MASKS_ON = frozenset(
         "TimeDistributed", "UnitNormalization",
     }
 )  # fmt: skip
-"""Layers behind which a mask goes on in Keras 2.14. Embedding makes one, and behind all others it ends."""
+"""Layers that propagate a mask in Keras 2.14. Embedding creates a mask, and all other layers drop it."""
 HARD_SIGMOID = {
     "module": "builtins",
     "class_name": "function",
@@ -79,7 +79,7 @@ def is_of_keras_3(architecture: Any) -> bool:
 
 
 def as_keras_2(text: str) -> str:
-    """Return an architecture as Keras 2.14 writes it; any other text than that of Keras 3 as it is.
+    """Convert an architecture from Keras 3 to Keras 2.14; return any other text unchanged.
 
     Raises:
         ModelError: It has something that Keras 2.14 lacks (FL-MODEL-OPTION).
@@ -91,7 +91,7 @@ def as_keras_2(text: str) -> str:
     if not is_of_keras_3(architecture):
         return text
     try:
-        model = _older(architecture)
+        model = _to_keras_2(architecture)
     except (KeyError, TypeError, IndexError, AttributeError, RecursionError) as error:
         raise ModelError(f"the architecture is not one of Keras 3: {error!r}", code="FL-MODEL-SHAPE") from error
     about = {"class_name": model["class_name"], "config": model["config"]}
@@ -99,7 +99,7 @@ def as_keras_2(text: str) -> str:
 
 
 def for_a_task(text: str) -> str:
-    """Return the architecture that a sponsor's file has, as everybody's trainer builds it.
+    """Convert the architecture in a creator's file to the task's format, and check it against the allowlist.
 
     Raises:
         ModelError: It has something that a task's model may not have.
@@ -116,22 +116,22 @@ def as_keras_3(text: str) -> str:
         ModelError: It has something that Keras 3 lacks.
     """
     try:
-        return json.dumps(_newer(json.loads(text)))
+        return json.dumps(_to_keras_3(json.loads(text)))
     except (KeyError, TypeError, IndexError, AttributeError, RecursionError) as error:
         raise ModelError(f"the architecture is not one of Keras 2.14: {error!r}", code="FL-MODEL-SHAPE") from error
 
 
 def opened_by_both(saved: Any) -> Any:
-    """Return the configuration of a model that Keras 2.14 has saved, in words that Keras 3 knows as well.
+    """Rewrite the configuration of a model saved by Keras 2.14 so that Keras 3 can load it too.
 
-    Attention and models inside a functional one have no such words: Keras 2.14 alone opens them.
+    Models with attention, or with nested models inside a functional one, still load only in Keras 2.14.
     """
     if isinstance(saved, list):
         return [opened_by_both(item) for item in saved]
     if not isinstance(saved, dict):
         return saved
     changed = {key: opened_by_both(item) for key, item in saved.items()}
-    name, config = _named(changed)
+    name, config = _class_and_config(changed)
     if name == "Functional":
         return changed | {"module": "keras", "class_name": "Model", "registered_name": None}
     if (
@@ -142,22 +142,22 @@ def opened_by_both(saved: Any) -> Any:
         return changed
     unknown = _unknown_to_keras_3(name)
     usual = {key for key, item in config.items() if key in unknown and unknown[key] in (_ANY, item)}
-    return _in_common_words(changed | {"config": {key: item for key, item in config.items() if key not in usual}})
+    return _in_common_format(changed | {"config": {key: item for key, item in config.items() if key not in usual}})
 
 
-def _older(value: Any) -> Any:
+def _to_keras_2(value: Any) -> Any:
     if isinstance(value, list):
-        return [_older(item) for item in value]
+        return [_to_keras_2(item) for item in value]
     if not isinstance(value, dict):
         return value
-    name, config = _named(value)
+    name, config = _class_and_config(value)
     if name == "DTypePolicy":
         return config["name"]
     if not isinstance(name, str) or not isinstance(config, dict):
-        return {key: _older(item) for key, item in value.items()}
+        return {key: _to_keras_2(item) for key, item in value.items()}
     if name in _MODELS:
-        return {**value, "module": _MODELS[name], "registered_name": name, "config": _older_model(name, config)}
-    config = _without(config, _ONLY_3, name, "Keras 2.14")
+        return {**value, "module": _MODELS[name], "registered_name": name, "config": _model_to_keras_2(name, config)}
+    config = _drop_unknown_settings(config, _ONLY_3, name, "Keras 2.14")
     if name in _SEEDED:
         config.pop("seed", None)
     if name == "ZeroPadding1D":
@@ -167,14 +167,14 @@ def _older(value: Any) -> Any:
         config |= {part: shapes.get(part, shapes.get("value_shape")) for part in _SHAPES}
     older, newer = _RENAMED.get(name, ("", ""))
     config = {older if key == newer else key: item for key, item in config.items()}
-    changed = {key: _older(item) for key, item in value.items() if key not in ("config", "inbound_nodes")}
+    changed = {key: _to_keras_2(item) for key, item in value.items() if key not in ("config", "inbound_nodes")}
     if "inbound_nodes" in value:
-        changed["inbound_nodes"] = [_older_node(name, node) for node in value["inbound_nodes"]]
-    return changed | {"config": {key: _older(item) for key, item in config.items()}}
+        changed["inbound_nodes"] = [_node_to_keras_2(name, node) for node in value["inbound_nodes"]]
+    return changed | {"config": {key: _to_keras_2(item) for key, item in config.items()}}
 
 
-def _older_model(name: str, config: dict[str, Any]) -> dict[str, Any]:
-    kept = {"name": config["name"], "layers": _older(config["layers"])}
+def _model_to_keras_2(name: str, config: dict[str, Any]) -> dict[str, Any]:
+    kept = {"name": config["name"], "layers": _to_keras_2(config["layers"])}
     if name == "Sequential":
         return kept
     ends = {end: config[end] for end in ("input_layers", "output_layers")}
@@ -186,33 +186,33 @@ def _older_model(name: str, config: dict[str, Any]) -> dict[str, Any]:
     return functional
 
 
-def _older_node(layer: str, node: dict[str, Any]) -> list[Any]:
+def _node_to_keras_2(layer: str, node: dict[str, Any]) -> list[Any]:
     """Return a layer's inputs, `[[name, node, tensor, options], …]`."""
     first, *further = node["args"]
-    options = {name: _place(item) for name, item in node["kwargs"].items() if item not in (None, False)}
+    options = {name: _tensor_origin(item) for name, item in node["kwargs"].items() if item not in (None, False)}
     if further and layer != "MultiHeadAttention":
-        raise _unknown(layer, "several arguments", "Keras 2.14")
-    options |= {name: _place(item) for name, item in zip(_ATTENDED, further, strict=False)}
-    return [[*_place(tensor), options] for tensor in (first if isinstance(first, list) else [first])]
+        raise _unsupported_error(layer, "several arguments", "Keras 2.14")
+    options |= {name: _tensor_origin(item) for name, item in zip(_ATTENDED, further, strict=False)}
+    return [[*_tensor_origin(tensor), options] for tensor in (first if isinstance(first, list) else [first])]
 
 
-def _place(tensor: Any) -> Any:
+def _tensor_origin(tensor: Any) -> Any:
     """Return where a tensor comes from, `[layer, node, tensor]`; other values as they are."""
     return tensor["config"]["keras_history"] if isinstance(tensor, dict) else tensor
 
 
-def _newer(value: Any) -> Any:
+def _to_keras_3(value: Any) -> Any:
     if isinstance(value, list):
-        return [_newer(item) for item in value]
+        return [_to_keras_3(item) for item in value]
     if not isinstance(value, dict):
         return value
-    name, config = _named(value)
+    name, config = _class_and_config(value)
     if isinstance(name, str) and isinstance(config, dict) and name not in _MODELS:
         older, newer = _RENAMED.get(name, ("", ""))
-        config = _without(config, _unknown_to_keras_3(name), name, "Keras 3")
+        config = _drop_unknown_settings(config, _unknown_to_keras_3(name), name, "Keras 3")
         config = {newer if key == older else key: item for key, item in config.items()}
         config |= {key: HARD_SIGMOID for key in _ACTIVATIONS if config.get(key) == "hard_sigmoid"}
-        value = _in_common_words({**value, "config": config})
+        value = _in_common_format({**value, "config": config})
         if name == "MultiHeadAttention":
             value.pop("build_config", None)  # with one shape, and it has three; it is built when it is called
     elif name in _MODELS:
@@ -226,13 +226,13 @@ def _newer(value: Any) -> Any:
         shape = config["layers"][0]["config"].get("batch_input_shape")
         if name == "Sequential" and shape is not None:
             value["build_config"] = {"input_shape": shape}
-    changed = {key: _newer(item) for key, item in value.items() if key != "inbound_nodes"}
+    changed = {key: _to_keras_3(item) for key, item in value.items() if key != "inbound_nodes"}
     if "inbound_nodes" in value:
-        changed["inbound_nodes"] = [_newer_node(node) for node in value["inbound_nodes"]]
+        changed["inbound_nodes"] = [_node_to_keras_3(node) for node in value["inbound_nodes"]]
     return changed
 
 
-def _newer_node(node: list[Any]) -> dict[str, Any]:
+def _node_to_keras_3(node: list[Any]) -> dict[str, Any]:
     """Return a layer's inputs as Keras 3 has them. Keras 3 does not need their shapes."""
 
     def tensor(place: Any) -> Any:
@@ -255,8 +255,8 @@ def _unknown_to_keras_3(layer: str) -> dict[str, Any]:
     return unknown
 
 
-def _in_common_words(layer: dict[str, Any]) -> dict[str, Any]:
-    """Return a layer of Keras 2.14 as Keras 3 can read it too, where both have words for the same."""
+def _in_common_format(layer: dict[str, Any]) -> dict[str, Any]:
+    """Rewrite a layer of Keras 2.14 in a form that both versions read."""
     name, config = layer["class_name"], dict(layer["config"])
     if name == "BatchNormalization" and isinstance(config.get("axis"), list) and len(config["axis"]) == 1:
         (config["axis"],) = config["axis"]
@@ -269,7 +269,7 @@ def _in_common_words(layer: dict[str, Any]) -> dict[str, Any]:
 
 
 def _calls_of_models(config: Mapping[str, Any]) -> list[list[Any]]:
-    """Return the places `[model, call, …]` where a functional model takes what a model inside it says.
+    """Return the references `[model, call, …]` from a functional model to the outputs of nested models.
 
     Keras 2.14 counts these calls from 1, and Keras 3 from 0.
     """
@@ -287,20 +287,22 @@ def _calls_of_models(config: Mapping[str, Any]) -> list[list[Any]]:
     return list(places.values())
 
 
-def _named(value: dict[str, Any]) -> tuple[Any, Any]:
+def _class_and_config(value: dict[str, Any]) -> tuple[Any, Any]:
     """Return an object's class and its settings; None where the value describes no object."""
     return value.get("class_name"), value.get("config")
 
 
-def _without(config: Mapping[str, Any], unknown: Mapping[str, Any], layer: str, library: str) -> dict[str, Any]:
+def _drop_unknown_settings(
+    config: Mapping[str, Any], unknown: Mapping[str, Any], layer: str, library: str
+) -> dict[str, Any]:
     """Return a layer's settings without those that a library does not know."""
     for name, usual in unknown.items():
         if name in config and usual is not _ANY and config[name] != usual:
-            raise _unknown(layer, f"{name}={str(config[name])[:40]}", library)
+            raise _unsupported_error(layer, f"{name}={str(config[name])[:40]}", library)
     return {name: value for name, value in config.items() if name not in unknown}
 
 
-def _unknown(layer: str, what: str, library: str) -> ModelError:
+def _unsupported_error(layer: str, what: str, library: str) -> ModelError:
     return ModelError(
         f"the model's layer {layer} has {what}, which {library} does not know",
         code="FL-MODEL-OPTION",

@@ -1,4 +1,4 @@
-"""Training models of Keras 3 with noise, as `noise.py` has it: the gradient of each example is shortened by itself."""
+"""DP-SGD for Keras 3 on JAX and PyTorch, with per-example gradients by `vmap`. See `privacy/dp_sgd.py`."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ _BACKENDS = ("jax", "torch")
 
 
 def require_noise(task: TrainingTask, backend: str) -> None:
-    """Refuse what noise is not added with.
+    """Reject an optimizer or backend for which DP-SGD is not implemented.
 
     Raises:
-        ModelError: It is another optimizer than sgd, whose momentum belongs to the server step; or another backend than
-            JAX and PyTorch, which follow a loss for single examples.
+        ModelError: The optimizer is not sgd (momentum belongs to the server step), or the backend is neither JAX nor
+            PyTorch, which compute per-example gradients.
     """
     require_sgd(task.optimizer)
     if backend not in _BACKENDS:
@@ -34,13 +34,13 @@ def require_noise(task: TrainingTask, backend: str) -> None:
 
 
 class PrivateSteps:
-    """Train a model so that nobody can tell from it whether a single example was there.
+    """Train a Keras 3 model with DP-SGD.
 
     Args:
-        network: The model; what is trained stays in it.
-        loss: Called with labels and answers; returns their mean loss.
-        task: It has `privacy`.
-        backend: On which Keras runs.
+        network: The model, which is trained in place.
+        loss: Called with labels and predictions; returns the mean loss.
+        task: The task's training settings, with `privacy`.
+        backend: Name of the Keras backend.
     """
 
     def __init__(self, network: Any, loss: Any, task: TrainingTask, backend: str) -> None:
@@ -57,12 +57,12 @@ class PrivateSteps:
         examples = (arrays[0], arrays[1], weights.astype(np.float32))
 
         def clipped(current: Weights, parts: list[npt.NDArray[np.int64]]) -> Weights:
-            _put(variables, current)
+            _assign(variables, current)
             total = [np.zeros_like(array) for array in current]
             for part in parts:
                 padded = np.resize(part, task.batch_size)  # so that JAX compiles one shape
                 rows = self._gradients(*(array[padded] for array in examples))
-                of_part = _shortened([row[: len(part)] for row in rows], self._noise)
+                of_part = _clipped_sum([row[: len(part)] for row in rows], self._noise)
                 total = [before + added.reshape(before.shape) for before, added in zip(total, of_part, strict=True)]
             return total
 
@@ -75,7 +75,7 @@ class PrivateSteps:
             at_once=task.batch_size,
             clipped=clipped,
         )
-        _put(variables, trained)
+        _assign(variables, trained)
 
     def _of_one(self, trained: Any, others: Any, x: Any, y: Any, weight: Any) -> Any:
         answers, _ = self._network.stateless_call(trained, others, x[None], training=False)
@@ -105,20 +105,20 @@ class PrivateSteps:
         ]
 
 
-def _shortened(rows: list[Array], noise: DPSGD) -> Weights:
-    """Add up gradients `[n, …]`, each shortened to the noise's `clip` over all tensors together; return them flat."""
+def _clipped_sum(rows: list[Array], noise: DPSGD) -> Weights:
+    """Sum per-example gradients `[n, …]`, each clipped to the L2 norm `clip` over all tensors; return flat sums."""
     flat = [row.reshape(len(row), -1).astype(np.float64) for row in rows]
     with np.errstate(all="ignore"):
         squares = np.sum([(row * row).sum(axis=1) for row in flat], axis=0)
-    shares = noise.clip_factors(squares)
-    usable = shares[:, np.newaxis] > 0  # also where a gradient is not a number
-    return [shares @ np.where(usable, row, 0.0) for row in flat]
+    factors = noise.clip_factors(squares)
+    usable = factors[:, np.newaxis] > 0  # also where a gradient is not a number
+    return [factors @ np.where(usable, row, 0.0) for row in flat]
 
 
 def _values(variables: Sequence[Any]) -> list[Array]:
     return [variable.numpy() for variable in variables]
 
 
-def _put(variables: Sequence[Any], weights: Weights) -> None:
+def _assign(variables: Sequence[Any], weights: Weights) -> None:
     for variable, array in zip(variables, weights, strict=True):
         variable.assign(array.astype(np.float32))

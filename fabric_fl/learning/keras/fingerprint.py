@@ -1,7 +1,7 @@
-"""What a Keras model says of fixed inputs, with fixed weights: it stands beside the architecture in a task.
+"""Fingerprint of a Keras model: its outputs for fixed inputs and weights, stored with the architecture in a task.
 
-Keras 2.14 and Keras 3 compute some layers differently, without a word. Whoever has a library that says something else
-than the creator's is told before the first round. Keras passes over the field, and so do trainers that do not know it.
+Keras 2.14 and Keras 3 silently compute some layers differently. An organisation whose outputs differ from the creator's
+gets an error before the first round. Keras ignores the extra field, and so do trainers that do not know it.
 """
 
 from __future__ import annotations
@@ -24,19 +24,19 @@ from fabric_fl.learning.models.layer_allowlist import LIMIT
 logger = logging.getLogger(__name__)
 
 _FIELD = "probe"
-_OPEN = 32
+_VARIABLE_AXIS_LENGTH = 32
 """How long an input is along an axis that the model leaves open."""
 
 
 def with_answers(architecture: str, model: Any) -> str:
-    """Return an architecture with what its model says; as it is, where that is nothing to compare, such as infinity.
+    """Return the architecture with the model's fingerprint added; unchanged if there is none, or no room for it.
 
     Args:
-        architecture: The task's.
-        model: Built from it.
+        architecture: The task's architecture as JSON.
+        model: The model built from it.
     """
     described = json.loads(architecture)
-    answers = _answers(described, model)
+    answers = _probe_outputs(described, model)
     if answers is None or not np.isfinite(answers).all():
         return architecture
     said = {"answers": Probe(()).kept(answers), "library": _library(model)}
@@ -45,26 +45,26 @@ def with_answers(architecture: str, model: Any) -> str:
 
 
 def answers_in(architecture: str) -> Array:
-    """Return the answers that `with_answers` has written; none if it wrote none."""
+    """Return the reference outputs that `with_answers` stored; an empty array if there are none."""
     return np.array(json.loads(architecture).get(_FIELD, {}).get("answers", ()))
 
 
 def require_same_answers(architecture: str, model: Any) -> None:
-    """Refuse a library that computes a task's model differently than the creator's; a task without answers passes.
+    """Reject a Keras version whose outputs differ from the creator's. A task without a fingerprint passes.
 
     Args:
-        architecture: The task's.
-        model: Built from it.
+        architecture: The task's architecture as JSON.
+        model: The model built from it.
 
     Raises:
-        ModelError: The answers differ (FL-MODEL-SHAPE).
+        ModelError: The outputs differ (FL-MODEL-SHAPE).
     """
     described = json.loads(architecture)
     said = described.get(_FIELD)
     if said is None:
         return
-    library, expected = _read(said)
-    answers = _answers(described, model)
+    library, expected = _parse_fingerprint(said)
+    answers = _probe_outputs(described, model)
     distance = 0.0 if answers is None else expected.distance(answers)
     if distance > APART:
         trainer = "TFFTrainer" if library.startswith("Keras 2") else "KerasTrainer"
@@ -78,16 +78,16 @@ def require_same_answers(architecture: str, model: Any) -> None:
 
 
 def distance_between(architecture: str, first: Any, second: Any) -> float:
-    """Return how far apart the answers of two models with the same weights are, both made for an architecture."""
+    """Return the relative distance between the outputs of two models with the same architecture and weights."""
     inputs = made_up_inputs(json.loads(architecture), second)
-    expected, answers = _said(first, inputs), _said(second, inputs)
+    expected, answers = _outputs_or_none(first, inputs), _outputs_or_none(second, inputs)
     if expected is None or answers is None:
         return 0.0
     return Probe((), answers=Probe(()).kept(expected)).distance(answers)
 
 
-def _read(said: Any) -> tuple[str, Probe]:
-    """Return what stands in somebody else's task: a library, and the answers with it."""
+def _parse_fingerprint(said: Any) -> tuple[str, Probe]:
+    """Validate the fingerprint in another member's task; return its Keras version and reference outputs."""
     try:
         library, answers = str(said["library"]), tuple(map(float, said["answers"]))
     except (TypeError, KeyError, ValueError) as error:
@@ -99,17 +99,17 @@ def _read(said: Any) -> tuple[str, Probe]:
     return library, Probe((), answers=answers)
 
 
-def _answers(described: Mapping[str, Any], model: Any) -> Array | None:
-    """Return what a model says of fixed inputs with fixed weights; None where it does not take such inputs."""
+def _probe_outputs(described: Mapping[str, Any], model: Any) -> Array | None:
+    """Return a model's outputs for fixed inputs and weights; None if it does not accept these inputs."""
     own = model.get_weights()
-    model.set_weights([_fixed(variable, place) for place, variable in enumerate(model.weights, 1)])
+    model.set_weights([_fixed_weight(variable, place) for place, variable in enumerate(model.weights, 1)])
     try:
-        return _said(model, made_up_inputs(described, model))
+        return _outputs_or_none(model, made_up_inputs(described, model))
     finally:
         model.set_weights(own)
 
 
-def _said(model: Any, inputs: Array) -> Array | None:
+def _outputs_or_none(model: Any, inputs: Array) -> Array | None:
     try:
         outputs = model(inputs, training=False)
     except Exception as error:  # noqa: BLE001  # whatever a layer raises, for instance of an image that is too small
@@ -120,13 +120,13 @@ def _said(model: Any, inputs: Array) -> Array | None:
 
 
 def made_up_inputs(described: Mapping[str, Any], model: Any) -> Array:
-    """Return two examples: numbers from -1 to 1, or whole ones where they are looked up. The second one is padded."""
+    """Return two synthetic inputs: floats from -1 to 1, or indices for an embedding. With masking, one is padded."""
     layers = list(_layers(described))
     known = [config["input_dim"] for kind, config in layers if kind == "Embedding"]
     ends = [config["mask_value"] for kind, config in layers if kind == "Masking"]
     ends += [0 for kind, config in layers if kind == "Embedding" and config.get("mask_zero")]
     first = model.inputs[0]
-    shape = tuple(_OPEN if size is None else int(size) for size in first.shape[1:])
+    shape = tuple(_VARIABLE_AXIS_LENGTH if size is None else int(size) for size in first.shape[1:])
     inputs = Probe(shape, min(known, default=None)).inputs()
     if ends and shape:
         inputs[1, shape[0] - shape[0] // 3 :] = ends[0]
@@ -141,8 +141,8 @@ def _layers(value: Any) -> Iterator[tuple[str, Mapping[str, Any]]]:
         yield from _layers(item)
 
 
-def _fixed(variable: Any, place: int) -> Array:
-    """Return the numbers that stand in for a weight: as large as in a model that has learnt something."""
+def _fixed_weight(variable: Any, place: int) -> Array:
+    """Return fixed values for a weight, of about the size that a trained model has."""
     shape = tuple(variable.shape)
     numbers = fixed_numbers(shape, place)
     if len(shape) < 2:
@@ -157,5 +157,5 @@ def _library(model: Any) -> str:
 
 
 def package_of(model: Any) -> Any:
-    """Return the Keras to which a model belongs."""
+    """Return the Keras package that defines a model's class."""
     return sys.modules[type(model).__module__.partition(".")[0]]

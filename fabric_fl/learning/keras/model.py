@@ -65,11 +65,11 @@ def keras_3() -> Any:
 
 
 def build_keras_3_model(architecture: str, weights: ModelBlob | None = None) -> Any:
-    """Build a model of Keras 3 from a task's data; nothing that the data says is imported or run.
+    """Build a Keras 3 model from a task's architecture, without importing or running anything that it names.
 
     Args:
-        architecture: The task's.
-        weights: What the model starts with; by its own initialisers where they are not given.
+        architecture: The task's architecture as JSON.
+        weights: Initial weights; None to use the layers' initialisers.
 
     Raises:
         ModelError: The architecture is refused, or the weights do not belong to it.
@@ -77,7 +77,7 @@ def build_keras_3_model(architecture: str, weights: ModelBlob | None = None) -> 
     check_architecture(architecture)
     text, expected = as_keras_3(architecture), None if weights is None else list(weights.tensors.shapes)
     try:
-        with _building, nullcontext() if expected is None else _only(expected):
+        with _building, nullcontext() if expected is None else _only_weight_shapes(expected):
             own = {HARD_SIGMOID["config"]: hard_sigmoid_2}
             model = keras_3().models.model_from_json(text, custom_objects=own)
     except ModelError:
@@ -109,8 +109,8 @@ def _layers(model: Any) -> Iterator[Any]:
 
 
 @contextmanager
-def _only(shapes: Iterable[tuple[int, ...]]) -> Iterator[None]:
-    """Let this thread make weights of these shapes alone, so that it takes no more memory than a few times theirs.
+def _only_weight_shapes(shapes: Iterable[tuple[int, ...]]) -> Iterator[None]:
+    """Let this thread create only weights of these shapes, which bounds the memory to a few times their size.
 
     Keras 3 makes some weights of wrapped layers again.
     """

@@ -38,7 +38,7 @@ _MODEL_STEPS = ((1, 1), (8, 1), (8, 0))
 def require_same_training(
     model: Any, loss: Any, optimizer: Any, described: ModelDescription, fields: Mapping[str, Any], *, limits: bool
 ) -> None:
-    """Reject a description that trains differently than the user's Keras objects, which stay as they are.
+    """Reject a description that trains differently from the user's Keras objects. These are not changed.
 
     Args:
         model: The user's model.
@@ -69,20 +69,22 @@ def require_same_training(
         start = [np.array(variable.numpy()) for variable in own]
 
         def compare(what: str, factor: float, mine: Callable[[], object], other: Callable[[], object]) -> None:
-            steps = partial(_after, own, mine), partial(_after, theirs, other)
+            steps = partial(_weights_after, own, mine), partial(_weights_after, theirs, other)
             step_check.require_same_steps(what, list(pairs), step_check.enlarged(start, factor), *steps)
 
         if not is_from(optimizer, *_KERAS):
             optimizer, fields = keras.optimizers.SGD(1.0), _PLAIN
         for factor in (1, 10_000):
             mine = partial(_descend, model, own, partial(_unused_copy, optimizer), factor)
-            other = partial(_descend, rebuilt, theirs, lambda _variables: _of_task(type(optimizer), fields), factor)
+            other = partial(
+                _descend, rebuilt, theirs, lambda _variables: _task_optimizer(type(optimizer), fields), factor
+            )
             compare(step_check.OPTIMIZER, factor, mine, other)
         # A step would change the state of a stateful layer. Of outputs that differ, the creator has been warned.
         if without_state(described.architecture) is not None:
             return
         rebuilt.set_weights(described.initial.tensors.arrays())
-        _after(own, lambda: None, start)
+        _weights_after(own, lambda: None, start)
         if distance_between(described.architecture, model, rebuilt) > APART:
             return
         x = made_up_inputs(json.loads(described.architecture), rebuilt)
@@ -101,7 +103,7 @@ def require_same_training(
 
 @contextmanager
 def _restored(model: Any) -> Iterator[None]:
-    """Lend the model itself: a copy is made from its configuration, and would lose what the task loses."""
+    """Restore the model's weights afterwards. A copy would be built from the configuration, and lose the same."""
     weights = model.get_weights()
     try:
         yield
@@ -109,7 +111,7 @@ def _restored(model: Any) -> Iterator[None]:
         model.set_weights(weights)
 
 
-def _after(variables: Sequence[Any], train: Callable[[], object], start: Sequence[Array]) -> list[Array]:
+def _weights_after(variables: Sequence[Any], train: Callable[[], object], start: Sequence[Array]) -> list[Array]:
     for variable, array in zip(variables, start, strict=True):
         variable.assign(array)
     train()
@@ -143,13 +145,13 @@ def _uncompiled(optimizer: Any) -> Any:
     return optimizer
 
 
-def _of_task(kind: type, fields: Mapping[str, Any]) -> Any:
+def _task_optimizer(kind: type, fields: Mapping[str, Any]) -> Any:
     """Return an optimizer of a class that has only the settings of a task."""
     given = [(name, repr(value)) for name, value in fields.items() if name not in _PLAIN]
     return _uncompiled(kind(fields["learning_rate"], **settings_of(fields["optimizer"], given)))
 
 
-def _without_chance(model: Any) -> Any:
+def _deterministic(model: Any) -> Any:
     """Return a model that calls this one with its random layers turned off."""
 
     class Steady(package_of(model).Model):  # type: ignore[misc]
@@ -165,7 +167,7 @@ def _without_chance(model: Any) -> Any:
 
 def _own_step(model: Any, loss: Any, name: str) -> Callable[[Sequence[Array]], object]:
     """Return a step of plain gradient descent, as Keras's `fit` takes it."""
-    keras, steady = package_of(model), _without_chance(model)
+    keras, steady = package_of(model), _deterministic(model)
     compiled = vars(model).get("_compile_loss") or vars(model).get("compiled_loss")  # Keras 3, Keras 2
     factors = getattr(compiled, "_user_loss_weights", None) if loss is getattr(model, "loss", None) else None
     if not is_from(loss, *_KERAS):
@@ -173,7 +175,7 @@ def _own_step(model: Any, loss: Any, name: str) -> Callable[[Sequence[Array]], o
         loss = getattr(keras.losses, kind)(**options)
     if isinstance(factors, Mapping):  # by the name of the only output
         factors = list(factors.values())
-    optimizer = _of_task(keras.optimizers.SGD, _PLAIN)
+    optimizer = _task_optimizer(keras.optimizers.SGD, _PLAIN)
     steady.compile(optimizer, loss, loss_weights=factors, run_eagerly=True)
     if hasattr(keras, "ops"):
         return lambda batch: steady.train_on_batch(*batch)
@@ -186,6 +188,6 @@ def _task_step(rebuilt: Any, described: ModelDescription) -> Callable[[Sequence[
         return _own_step(rebuilt, described.loss, described.loss)
     tf = tensorflow()
     task = TrainingTask(described.kind, described.architecture, described.loss, "sgd", "1", 1, 2, 2)
-    update = ClientUpdate(_without_chance(rebuilt), task)
+    update = ClientUpdate(_deterministic(rebuilt), task)
     batches, options = Batches(*map(tf.constant, Batches.of([np.arange(2)]))), {"learning_rate": tf.constant(1.0)}
     return lambda batch: update([variable.numpy() for variable in update.variables], batch, batches, None, options)

@@ -40,7 +40,7 @@ OPTIMIZERS: Mapping[str, tuple[str, Mapping[str, float]]] = {
     "adagrad": ("Adagrad", {"initial_accumulator_value": 0.1}),
     "rmsprop": ("RMSprop", {"rho": 0.9}),
 }
-_EVALUATED = 1024
+_EVALUATION_BATCH_SIZE = 1024
 
 
 class KerasTrainer(BaseTrainer):
@@ -130,7 +130,7 @@ class KerasTrainer(BaseTrainer):
         return {"loss": loss, **measure(task.loss, answers, labels, task.metrics)}
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
-        """Return what a model says of each held-out example, or of each step that it does not mask, and the labels.
+        """Return the prediction and label of each held-out example, or of each unmasked step of a sequence.
 
         Raises:
             DataError: There is no holdout (FL-DATA-HOLDOUT), or it does not fit the model.
@@ -138,11 +138,14 @@ class KerasTrainer(BaseTrainer):
         with self._lock:
             network = self._prepare(task, model)
             x, y = self._fitting_holdout()
-            said = [network(x[start : start + _EVALUATED], training=False) for start in range(0, len(x), _EVALUATED)]
+            outputs = [
+                network(x[start : start + _EVALUATION_BATCH_SIZE], training=False)
+                for start in range(0, len(x), _EVALUATION_BATCH_SIZE)
+            ]
             as_array = keras_3().ops.convert_to_numpy
-            masks = [as_array(mask) for mask in map(mask_of, said) if mask is not None]
+            masks = [as_array(mask) for mask in map(mask_of, outputs) if mask is not None]
             counted = np.concatenate(masks) if masks else ...
-            return np.concatenate([as_array(part) for part in said])[counted], y[counted]
+            return np.concatenate([as_array(part) for part in outputs])[counted], y[counted]
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
         """Count the examples that `evaluate` measures on."""
@@ -186,7 +189,7 @@ class KerasTrainer(BaseTrainer):
         drawing = [variable for variable in network.variables if "seed_generator" in variable.path]
         for index, variable in enumerate(drawing):  # dropout and noise
             variable.assign(np.array([seed % (1 << 32), index], np.uint32))
-        with nullcontext() if task.algorithm is None else _against_drift(network, task, model):
+        with nullcontext() if task.algorithm is None else _drift_correction(network, task, model):
             for batch in batches_of(len(arrays[0]), task.batch_size, seed, task.epochs):
                 network.train_on_batch(*(part[batch] for part in arrays))
 
@@ -207,7 +210,7 @@ class KerasTrainer(BaseTrainer):
 
 
 @contextmanager
-def _against_drift(network: Any, task: TrainingTask, model: ModelBlob) -> Iterator[None]:
+def _drift_correction(network: Any, task: TrainingTask, model: ModelBlob) -> Iterator[None]:
     """Add FedProx's or SCAFFOLD's term to each weight's regularizer until the block ends, which all backends honour."""
     ops = keras_3().ops
 

@@ -1,4 +1,4 @@
-"""Small models to begin with, as data. Those of Keras are made without TensorFlow and trained with it.
+"""Small default models for tables and images. Keras models are described here without importing TensorFlow.
 
 Their architecture is the text that Keras writes for the same layers; the weights are drawn as Keras draws them.
 """
@@ -24,10 +24,10 @@ ANSWERS = {
     "class": ("softmax", "sparse_categorical_crossentropy"),
     "number": ("linear", "mean_squared_error"),
 }
-"""What a model is to say, with its last layer's activation and its loss."""
+"""For each type of target, the last layer's activation and the loss."""
 MOST_UNITS = 1 << 20
+"""Maximum number of inputs, of units in a layer, and of pixels along a side."""
 _CHOOSE = "Choose one of these."
-"""As many inputs, units of a layer or pixels a side at most."""
 
 
 def describe_table_model(
@@ -36,16 +36,16 @@ def describe_table_model(
     """Describe a network for tables: one hidden layer, or none where `hidden` is 0.
 
     Args:
-        inputs: Columns that it reads.
-        answer: One of `ANSWERS`.
-        classes: Among how many it chooses, where the answer is a class.
+        inputs: Number of input features.
+        answer: Type of the target, a key of `ANSWERS`.
+        classes: Number of classes, if the target is a class.
         hidden: Units of the hidden layer.
-        seed: Of the first weights.
+        seed: Seed of the initial weights.
 
     Raises:
         ModelError: A number is too small or too large, or there is no such answer.
     """
-    _require(inputs=(inputs, 1), hidden=(hidden, 0))
+    _require_in_range(inputs=(inputs, 1), hidden=(hidden, 0))
     network = _Network((inputs,), seed)
     if hidden:
         network.dense(hidden, "relu")
@@ -53,7 +53,7 @@ def describe_table_model(
 
 
 def describe_model_of(schema: Schema, kind: str, hidden: int = 16, seed: int = 0) -> ModelDescription:
-    """Describe a network of `kind`, keras or numpy-mlp, that reads the schema's columns and tells its target.
+    """Describe a network of `kind`, keras or numpy-mlp, that predicts the schema's target from its columns.
 
     Raises:
         ModelError: `hidden` is too small or too large, or there is no such kind.
@@ -67,7 +67,7 @@ def describe_model_of(schema: Schema, kind: str, hidden: int = 16, seed: int = 0
         raise ModelError(
             f"a model's kind must be {KERAS} or {NUMPY}, not {kind!r}", code="FL-MODEL-OPTION", remedy=_CHOOSE
         )
-    _require(hidden=(hidden, 0))
+    _require_in_range(hidden=(hidden, 0))
     return describe_mlp([schema.width, *([hidden] if hidden else []), classes], ANSWERS[answer][1], seed)
 
 
@@ -89,7 +89,7 @@ def describe_requested(request: ModelRequest) -> ModelDescription:
 
 
 def describe_rule(policy: Policy, kind: str = NUMPY, hidden: int = 16) -> ModelDescription:
-    """Describe a network that says what each action is worth in a state.
+    """Describe a Q-network, which estimates the value of each action in a state.
 
     Raises:
         ModelError: Another kind is asked for, or the policy does not say what a state is.
@@ -113,7 +113,7 @@ def describe_image_model(
     height: int, width: int, *, channels: int = 1, answer: str = "class", classes: int = 10, seed: int = 0
 ) -> ModelDescription:
     """Describe a small convolutional network for images; args and errors are those of `describe_table_model`."""
-    _require(height=(height, 10), width=(width, 10), channels=(channels, 1))
+    _require_in_range(height=(height, 10), width=(width, 10), channels=(channels, 1))
     network = _Network((height, width, channels), seed)
     network.convolution(16)
     network.halved()
@@ -161,7 +161,7 @@ class _Network:
             raise ModelError(message, code="FL-MODEL-OPTION", remedy=_CHOOSE)
         activation, loss = ANSWERS[answer]
         if answer == "class":
-            _require(classes=(classes, 2))
+            _require_in_range(classes=(classes, 2))
         self.dense(classes if answer == "class" else 1, activation)
         config = {"name": "sequential", "layers": self._layers}
         written = {"class_name": "Sequential", "config": config, "keras_version": "2.14.0", "backend": "tensorflow"}
@@ -200,7 +200,7 @@ def _object(module: str, kind: str, config: dict[str, Any]) -> dict[str, Any]:
     return {"module": module, "class_name": kind, "config": config, "registered_name": None}
 
 
-def _require(**numbers: tuple[int, int]) -> None:
+def _require_in_range(**numbers: tuple[int, int]) -> None:
     for name, (number, least) in numbers.items():
         if not least <= number <= MOST_UNITS:
             message = f"{name} must be between {least} and {MOST_UNITS}, not {number}"

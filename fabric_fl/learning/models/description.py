@@ -29,8 +29,8 @@ class ModelDescription:
     """All that a task says about its model, with the initial weights.
 
     Attributes:
-        kind: Whose architecture it is.
-        architecture: That kind's own JSON text.
+        kind: The kind of model, such as `keras`.
+        architecture: The architecture, in that kind's JSON format.
         task: Fields of the task that follow from the model, such as how many rounds it takes.
     """
 
@@ -62,11 +62,11 @@ class ModelRequest:
     """A model that a task file asks for without naming its files.
 
     Attributes:
-        fields: What stands under `model` besides `kind`. Reading such a field tells file and line of a mistake.
-        terms: What the columns of everybody's tables mean, with the totals once these were counted; None where the file
+        fields: The fields under `model` besides `kind`. Reading one reports the file and line of a mistake.
+        terms: The schema of all organisations' tables, with the initial counts if there are any; None if the file
             names no schema.
-        trainers: How many organisations train.
-        private: Whether noise hides single records in training.
+        trainers: Number of organisations that train.
+        private: Whether the task trains with DP-SGD.
     """
 
     kind: str

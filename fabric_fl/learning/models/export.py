@@ -1,4 +1,4 @@
-"""A committed model, taken out: as a plain Keras model, and as the state that TFF's own programs go on from."""
+"""Export a committed model as a plain Keras model, or as the state of a TensorFlow Federated learning process."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from fl_chaincode.specification import ModelSpec
 
 # TFF's Adam and Yogi correct the bias of the first rounds; the steps that validators take, which are the paper's, do
 # not. By this step every correction has become a factor of one, so that TFF goes on as the validators do.
-_LATE = 1 << 24
+_STEP_WITHOUT_BIAS_CORRECTION = 1 << 24
 
 _KERAS_OPTIMIZERS = {"sgd": "SGD", "sgdm": "SGD", "adam": "Adam", "adamw": "AdamW", "yogi": "Adam"}
 _KERAS_OPTIMIZERS |= {"adagrad": "Adagrad", "rmsprop": "RMSprop"}
@@ -116,7 +116,7 @@ def network_of_keras(described: ModelSpec, model: ModelBlob) -> Any:
 
 
 def network_of_mlp(described: ModelSpec, model: ModelBlob) -> Any:
-    """Return Keras's layers that say what a network of NumpyTrainer says."""
+    """Return a Keras model that is equivalent to a network of `NumpyTrainer`."""
     layers = tensorflow().keras.layers
     weights = model.tensors.arrays()
     activations = {"binary_crossentropy": "sigmoid", "sparse_categorical_crossentropy": "softmax"}
@@ -150,24 +150,24 @@ def learning_process_state(task: Task, process: Any, model: ModelBlob, state: St
     TFF keeps less than the server step's state: `m` and `v` are rounded to its float32, and the float64 weights `w`
     have no counterpart beside the model's. It keeps one number more, the rounds taken, by which its Adam and Yogi
     correct the bias of the first rounds; it is set so high that they correct nothing, as the validators do not.
-    FedAdagrad's epsilon stands elsewhere in TFF (below the root) and becomes 0 there.
+    TFF puts FedAdagrad's epsilon under the square root, so it is set to 0.
 
     Args:
-        task: The model's.
-        process: As `learning_process` made it.
+        task: The task's record.
+        process: The result of `learning_process`.
         model: The weights.
         state: The server step's state; None before the first step.
     """
     learning = libraries().tff.learning
     initial = process.initialize()
-    flags = _trained(task)
+    flags = _trainable_flags(task)
     finalizer = dict(initial.finalizer)
-    slots = _start(task, model) if state is None else state.slots
+    slots = _initial_server_state(task, model) if state is None else state.slots
     for slot, name in (("m", "accumulator"), ("v", "preconditioner")):
         if slot in slots:
             finalizer[name] = _chosen(slots[slot], flags, trained=True)
     if "step" in finalizer:
-        finalizer["step"] = np.int32(_LATE)
+        finalizer["step"] = np.int32(_STEP_WITHOUT_BIAS_CORRECTION)
     weights = learning.models.ModelWeights(
         trainable=_chosen(model.tensors, flags, trained=True),
         non_trainable=_chosen(model.tensors, flags, trained=False),
@@ -189,14 +189,14 @@ def require_keras(task: Task) -> None:
         )
 
 
-def _start(task: Task, model: ModelBlob) -> dict[str, Tensors]:
+def _initial_server_state(task: Task, model: ModelBlob) -> dict[str, Tensors]:
     """Return the server step's state before its first step."""
     step = server_step(task.server.to_json())
     started = {name: step.init(array.astype(np.float64)) for name, array in model.tensors.items()}
     return {slot: Tensors({name: blocks[slot] for name, blocks in started.items()}) for slot in step.slots}
 
 
-def _trained(task: Task) -> list[bool]:
+def _trainable_flags(task: Task) -> list[bool]:
     keras_model = build_keras_model(task.model.architecture)
     trained = {id(variable) for variable in keras_model.trainable_weights}
     return [id(variable) in trained for variable in keras_model.weights]

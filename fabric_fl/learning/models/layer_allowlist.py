@@ -1,7 +1,7 @@
-"""Which architectures are safe to build: a closed list of Keras layers, as JSON, and nothing else.
+"""Allowlist of the Keras layers and settings that a task's architecture may contain.
 
-Keras imports whatever module an architecture names and runs the bytecode that a Lambda layer carries, so that of
-somebody else's task is read here first. What is not on the lists is refused, whether or not it would do harm.
+Keras imports any module that an architecture names, and runs the bytecode in a Lambda layer. So another member's
+architecture is checked here before it is built. Anything that is not listed is rejected, even if it is harmless.
 """
 
 from __future__ import annotations
@@ -80,11 +80,11 @@ DTYPES = frozenset({None, "float32", "int32", "int64"})
 
 
 def check_architecture(text: str, *, own: bool = False) -> dict[str, Any]:
-    """Read an architecture, refusing what is not made of known layers alone.
+    """Parse an architecture, and reject it unless all its parts are on the allowlist.
 
     Args:
         text: The architecture's JSON.
-        own: Whether the reader of an error has made the model and can change it; it is somebody else's task otherwise.
+        own: Whether the user made the model and can change it, which decides the remedy in an error.
 
     Raises:
         ModelError: FL-MODEL-UNSAFE, with the name of what was found.

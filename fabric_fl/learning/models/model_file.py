@@ -113,5 +113,5 @@ def _common(terms: DataSpec, column: Column) -> object:
     if isinstance(column, Number):
         mean = float(terms.scaling[column.name][0])
         return round(mean, column.decimals) if column.decimals else round(mean)
-    told = counts[-len(column.answers) :]
-    return column.answers[max(range(len(told)), key=told.__getitem__) if told else 0]
+    answer_counts = counts[-len(column.answers) :]
+    return column.answers[max(range(len(answer_counts)), key=answer_counts.__getitem__) if answer_counts else 0]

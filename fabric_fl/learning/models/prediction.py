@@ -1,4 +1,4 @@
-"""What a committed model says of new records."""
+"""Predict with a committed model, for single records, tables or arrays."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ logger = logging.getLogger(__name__)
 def predict(
     task: TrainingTask, model: ModelBlob, record: Mapping[str, object], reading: ReadingOptions | None = None
 ) -> dict[str, float]:
-    """Predict the target of one record, which is written as in anybody's file.
+    """Predict the target of one record, whose values are written as in a table.
 
     Args:
-        task: Which has the schema.
-        model: Of this task.
+        task: The task, with its schema.
+        model: A model of this task.
         record: Values by header.
-        reading: What the organisation's own headers stand for.
+        reading: The organisation's headers, units and words, if they differ from the schema's.
 
     Returns:
         Probabilities of `yes` and `no` or of the levels by name; a number, in the schema's unit, by the target's name.
@@ -64,15 +64,15 @@ def predict_table(
     `reading.absent`: a misspelt header never counts as missing values.
 
     Args:
-        task: Which has the schema.
-        model: Of this task.
+        task: The task, with its schema.
+        model: A model of this task.
         data: New records; whether their target is known does not matter.
-        reading: What the table leaves open.
+        reading: Options for reading this table.
         usual: How the organisation's other tables are read, as far as this one has the same headers.
 
     Returns:
-        The records, and what `predict` says of each; NaN where a record lacks a value that the model needs, or has one
-        that does not fit. The table's doubts name these values.
+        The records, and their predictions as in `predict`; NaN if a record lacks a value that the model needs, or has
+        an invalid one. The table's `doubts` name these values.
 
     Raises:
         DataError: The task has no schema, or the table does not fit it.
@@ -97,7 +97,7 @@ def predict_table(
 
 
 def takes_arrays(task: TrainingTask, records: Any) -> bool:
-    """Return whether `predict_arrays` answers for these records: the task has no schema, and they are numbers."""
+    """Return whether `predict_arrays` applies: the task has no schema, and the records are not a table."""
     is_table = isinstance(records, Mapping | str | os.PathLike) or hasattr(records, "fetchmany")
     return task.data is None and not is_table and bool(kind_of(task.kind).arrays)
 
@@ -153,7 +153,7 @@ def read_as(
 
 
 def like_input(data: Any, table: Table, predictions: Mapping[str, Array]) -> Any:
-    """Return predictions as people want them: beside the rows of a DataFrame, or as lists with the rows' numbers."""
+    """Return predictions as a DataFrame aligned with the input DataFrame, or else as lists with row numbers."""
     for doubt in table.doubts:
         logger.warning("%s", doubt)
     if not hasattr(data, "columns"):
@@ -166,16 +166,16 @@ def like_input(data: Any, table: Table, predictions: Mapping[str, Array]) -> Any
 
 
 def _needed(task: TrainingTask, terms: DataSpec) -> Collection[str]:
-    """Return the columns without whose values the model says nothing."""
+    """Return the columns that a prediction requires."""
     needs = kind_of(task.kind).needs
     return imported(needs)(task) if needs else terms.needed
 
 
 def terms_of_records(task: TrainingTask) -> DataSpec:
-    """Return what the columns of a record mean.
+    """Return the task's schema.
 
     Raises:
-        DataError: The task does not say it (FL-DATA-TYPE).
+        DataError: The task has none (FL-DATA-TYPE).
     """
     if task.data is None:
         raise DataError(
@@ -198,12 +198,12 @@ def _terms(task: TrainingTask) -> DataSpec:
 
 
 def mlp_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return what a network of NumpyTrainer says of a table's records, by name."""
+    """Return an MLP's predictions for a table's records, by name."""
     return _named(terms, probabilities(task, model, terms.inputs(table)))
 
 
 def keras_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return what a Keras model says of a table's records, by name."""
+    """Return a Keras model's predictions for a table's records, by name."""
     from fabric_fl.learning.tff.model import build_keras_model
 
     answers = np.asarray(build_keras_model(task.architecture, model)(terms.inputs(table)), np.float64)
@@ -211,14 +211,14 @@ def keras_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: 
 
 
 def torch_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return what a PyTorch module says of a table's records, by name."""
+    """Return a PyTorch module's predictions for a table's records, by name."""
     from fabric_fl.learning.torch.model import answers_of
 
     return _named(terms, to_probabilities(task.loss, answers_of(task, model, terms.inputs(table))))
 
 
 def _named(terms: DataSpec, answers: Array) -> dict[str, Array]:
-    """Return a network's answers `[n, …]` by name: probabilities of classes, or the target in the schema's unit."""
+    """Name a network's outputs `[n, …]`: probabilities of classes, or the target in the schema's unit."""
     target = terms.schema.column(terms.schema.target)
     if isinstance(target, Number):
         center, scale = map(float, terms.scaling[target.name])

@@ -23,9 +23,9 @@ def save_program_state(folder: Path, task: Task, number: int, model: ModelBlob, 
     Loading it needs only TFF, and a process over the same model with the same kind of server optimizer.
 
     Args:
-        folder: The manager's; made if it is not there, and empty if it is, so that the newest state in it is this one.
-        task: The model's.
-        number: Of the model in its task, 0 for the initial one.
+        folder: The state manager's folder. It must be new or empty, so that this state is the newest in it.
+        task: The task's record.
+        number: The model's number in its task, 0 for the initial one.
         model: The weights.
         state: The server step's state; None before the first step.
 

@@ -1,13 +1,12 @@
-"""Noise in training, so that nobody can tell from a model whether a single record was there.
+"""DP-SGD: record-level differential privacy by Poisson sampling, per-example gradient clipping and Gaussian noise.
 
-A step adds up the gradients of some records, each shortened to the same longest length, and noise that hides any one of
-them. What this tells of a record is counted in fl_chaincode/governance/privacy_accountant.py, and holds only if
-all of it is done so:
+A step sums the clipped gradients of a batch and adds noise. The privacy loss is computed in
+fl_chaincode/governance/privacy_accountant.py, and that bound holds only under all of these conditions:
 
-- Each record is in a step by a draw of its own. A step without any record is a step of noise alone.
-- A gradient is shortened as a whole, over all tensors together.
-- The sum is divided by how many records a step has on average, never by how many this one had.
-- All randomness comes from the operating system: everybody can compute what follows from a task's seed.
+- Each record is sampled independently. A step with an empty batch still adds noise.
+- A gradient is clipped by its L2 norm over all tensors together.
+- The sum is divided by the expected batch size, never by the actual one.
+- All randomness comes from the operating system, because every member knows the task's seed.
 
 References:
     Abadi et al. 2016, Deep Learning with Differential Privacy (arXiv 1607.00133).
@@ -33,18 +32,18 @@ Weights = list[Float64]
 Random = Callable[[int], bytes]
 
 OPTIMIZERS = ("sgd",)
-"""Momentum belongs to the server step."""
+"""The optimizers that DP-SGD supports. Momentum belongs to the server step."""
 _BITS = 53  # of a float64's precision
 
 
 @dataclass(frozen=True)
 class DPSGD:
-    """What a task asks of the steps of training.
+    """The parameters of DP-SGD, with its sampling, clipping and noise.
 
     Attributes:
-        deviation: Of the noise that is added to each element of the sum.
-        clip: The longest gradient of a record.
-        batches: A record is in a step with the probability 1/batches.
+        deviation: Standard deviation of the noise on each element of the sum: the noise multiplier times `clip`.
+        clip: Maximum L2 norm of one record's gradient.
+        batches: Steps per epoch. Each record is sampled with probability 1/batches.
     """
 
     deviation: float
@@ -57,20 +56,20 @@ class DPSGD:
         return cls(float(spec.noise) * clip, clip, spec.batches)
 
     def poisson_sample(self, records: int, random: Random = os.urandom) -> npt.NDArray[np.int64]:
-        """Return the places of the records that are in the next step."""
+        """Return the indices of a Poisson-sampled batch."""
         if self.batches == 1:
             return np.arange(records)
         numbers = np.frombuffer(random(8 * records), "<u8")
         return np.flatnonzero(numbers < np.uint64(2**64 // self.batches))
 
     def clip_factors(self, squares: Float64) -> Float64:
-        """Return the factors that shorten gradients with these squared lengths to the allowed length."""
-        lengths = np.sqrt(squares)
-        shares = np.divide(self.clip, lengths, out=np.ones(len(lengths)), where=lengths > self.clip)
-        return np.where(np.isfinite(lengths), shares, 0.0)
+        """Return `min(1, clip / norm)` for each squared gradient norm, or 0 if it is not finite."""
+        norms = np.sqrt(squares)
+        factors = np.divide(self.clip, norms, out=np.ones(len(norms)), where=norms > self.clip)
+        return np.where(np.isfinite(norms), factors, 0.0)
 
     def step(self, total: Sequence[Float64], records: int, random: Random = os.urandom) -> Weights:
-        """Return the direction of a step: the sum of shortened gradients with noise, by the records of a step."""
+        """Return the noisy gradient: the sum of clipped gradients plus noise, divided by the expected batch size."""
         return [
             (part + self.deviation * normal(part.size, random).reshape(part.shape)) * self.batches / records
             for part in total
@@ -100,16 +99,16 @@ def trained_with_noise(
     at_once: int,
     clipped: Callable[[Weights, list[npt.NDArray[np.int64]]], Weights],
 ) -> Weights:
-    """Return the weights after some epochs, from which nobody can tell whether a single record was there.
+    """Return the weights after some epochs of DP-SGD.
 
     Args:
-        weights: The initial ones.
-        records: How many there are.
-        noise: What the task asks for.
-        epochs: In each, a record is in one step on average.
-        rate: Of learning.
-        at_once: Gradients of so many records are made at once.
-        clipped: Called with weights and places of records, in parts; returns the sum of their shortened gradients.
+        weights: Initial weights.
+        records: Number of training records.
+        noise: The parameters of DP-SGD.
+        epochs: Number of epochs. In each, a record is sampled once on average.
+        rate: Learning rate.
+        at_once: Maximum number of records whose gradients are computed together.
+        clipped: Called with the weights and chunks of record indices; returns the sum of their clipped gradients.
     """
     for _ in range(epochs * noise.batches):
         drawn = noise.poisson_sample(records)
@@ -120,7 +119,7 @@ def trained_with_noise(
 
 
 def normal(count: int, random: Random = os.urandom) -> Float64:
-    """Return so many independent normal deviates, float64[count]."""
+    """Return `count` independent standard normal values (Box-Muller transform), float64[count]."""
     half = (count + 1) // 2
     numbers = np.frombuffer(random(16 * half), "<u8") >> np.uint64(64 - _BITS)
     first, second = (numbers.astype(np.float64) * 2.0**-_BITS).reshape(2, half)

@@ -1,4 +1,4 @@
-"""An organisation's keys: one for what it tells of its table, and one for the digests of what it declares."""
+"""An organisation's secret keys: one for statistics of its records, and one for the digests that it declares."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _BYTES = 32
 
 
 def own_key(private: Path) -> bytes:
-    """Return the key for secret digits, counts in threes and hashes of patients; the first call makes it."""
+    """Return the key for secret digits, random rounding and hashes of patients. The first call creates it."""
     return _key(private / "studies" / "key")
 
 
@@ -24,9 +24,9 @@ def secret_bytes(private: Path, seed: int, count: int) -> npt.NDArray[np.uint8]:
     """Return an organisation's secret bytes for a round, the same ones each time.
 
     Args:
-        private: Its private folder.
-        seed: That of a task and model number, which everybody knows.
-        count: How many.
+        private: The organisation's private folder.
+        seed: The public seed of a task and model number.
+        count: Number of bytes.
     """
     key = hmac.digest(own_key(private), str(seed).encode(), "sha256")
     stream = Cipher(algorithms.AES(key[:16]), modes.CTR(key[16:])).encryptor()

@@ -1,7 +1,7 @@
-"""Would a model with so much noise learn anything? An organisation tries it on its own records, which costs nothing.
+"""Trial run of DP-SGD on local data, to see whether a model can learn with a task's noise. Nothing is sent.
 
-It trains alone for all rounds. Each of n organisations adds noise of its own, and the mean of their updates has less of
-it by the square root of n: so much is added here. The model is judged on held-out records beside the simplest guess.
+The organisation trains locally for all rounds. The mean of n independently noised updates has less noise by a factor of
+√n, so the trial divides the noise by √n. The model is compared with a constant prediction on held-out records.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ from fabric_fl.learning.metrics import Answers
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
 from fabric_fl.learning.trainer_checks import held_out
 
-_TIMES = 3
-"""So often a rehearsal is in vain before people are told: chance may spoil one."""
+_MAX_TRIALS = 3
+"""Number of failed trials before the user is warned, because a single one may fail by chance."""
 
 
 @dataclass(frozen=True)
 class BaselineComparison:
-    """A model beside the simplest guess, which says the same of every record.
+    """A model's held-out loss beside that of a baseline, which predicts the same for every record.
 
     Attributes:
-        records: How many were held out.
-        loss: The model's.
-        guess: That of the guess: the share of each answer, or the average.
+        records: Number of held-out records.
+        loss: The model's loss.
+        guess: The loss of the baseline, which predicts the class frequencies or the mean.
     """
 
     records: int
@@ -40,7 +40,7 @@ class BaselineComparison:
 
     @property
     def is_better(self) -> bool:
-        """Return whether the model tells more than the guess. That it is right more often may be chance."""
+        """Whether the model has a lower loss than the baseline. A higher accuracy could be chance."""
         return self.loss < self.guess
 
     def __str__(self) -> str:
@@ -48,18 +48,18 @@ class BaselineComparison:
 
 
 def worth_of(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> BaselineComparison | None:
-    """Return what a model is worth on the trainer's held-out records; None where that cannot be told.
+    """Compare a model with the baseline on the trainer's held-out records; None if that is not possible.
 
     Args:
-        trainer: The organisation's.
-        task: What it has to know of the task.
+        trainer: The organisation's trainer.
+        task: The task's training settings.
         model: Any model of the task.
     """
     answers = abilities(trainer).holdout_answers
     if answers is None or (task.data is not None and DataSpec.from_text(task.data).policy is not None):
         return None
     try:
-        said, labels = held_out(trainer, answers(task, model))
+        predictions, labels = held_out(trainer, answers(task, model))
         loss = float(trainer.evaluate(task, model)["loss"])
     except DataError:  # there is no holdout
         return None
@@ -67,7 +67,7 @@ def worth_of(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Baseline
         return BaselineComparison(len(labels), loss, float(np.asarray(labels, np.float64).var(axis=0).mean()))
     if "crossentropy" not in task.loss:
         return None
-    judged = Answers(task.loss, said, labels)
+    judged = Answers(task.loss, predictions, labels)
     if judged.true.ndim > 1:  # several labels an example
         return None
     counts = np.unique(judged.true, return_counts=True)[1]
@@ -77,31 +77,31 @@ def worth_of(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Baseline
 def rehearse_noise(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, *, rounds: int, organisations: int
 ) -> BaselineComparison | None:
-    """Return what came of the last rehearsal, of a few if none was better than a guess; None where that cannot be told.
+    """Run trials until one beats the baseline, three at most; return the last comparison, or None if there is none.
 
     Args:
-        trainer: The organisation's.
-        task: What it has to know of the task, which asks for noise.
-        name: The task's id.
-        msp_id: The organisation.
+        trainer: The organisation's trainer.
+        task: The task's training settings, with `privacy`.
+        name: ID of the task.
+        msp_id: MSP ID of the organisation.
         initial: The task's initial model.
-        rounds: How many the task has.
-        organisations: How many train in each.
+        rounds: Number of rounds in the task.
+        organisations: Number of organisations that train in each round.
     """
     if worth_of(trainer, task, initial) is None:
         return None
     assert task.privacy is not None
-    less = (Decimal(task.privacy.noise) / Decimal(organisations).sqrt()).quantize(Decimal("0.001"))
-    alone = replace(task, privacy=replace(task.privacy, noise=f"{less:f}"))
-    worth = None
-    for _ in range(_TIMES):
+    reduced_noise = (Decimal(task.privacy.noise) / Decimal(organisations).sqrt()).quantize(Decimal("0.001"))
+    local_task = replace(task, privacy=replace(task.privacy, noise=f"{reduced_noise:f}"))
+    comparison = None
+    for _ in range(_MAX_TRIALS):
         try:
-            worth = worth_of(trainer, task, train_alone(trainer, alone, name, msp_id, initial, rounds))
+            comparison = worth_of(trainer, task, train_alone(trainer, local_task, name, msp_id, initial, rounds))
         except TrainingError:  # it diverged
             continue
-        if worth is not None and worth.is_better:
+        if comparison is not None and comparison.is_better:
             break
-    return worth
+    return comparison
 
 
 def _entropy(shares: Array) -> float:

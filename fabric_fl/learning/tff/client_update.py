@@ -1,4 +1,4 @@
-"""A client's update: TFF's local training loop, for whoever runs it to put into a graph of its own.
+"""The local training loop of TensorFlow Federated (TFF), which the caller traces into a TensorFlow graph.
 
 Model, optimizer and order of operations are those of `tff.learning.templates.build_model_delta_client_work`, so that
 the same TensorFlow gives the same bits. Unlike TFF, and like Keras, it applies the constraints of weights.
@@ -20,7 +20,7 @@ from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.specification import SCAFFOLD
 
 # Within a loop's body TensorFlow rewrites a division by a square root into a product with its reciprocal, which rounds
-# otherwise; within a data set's function, where TFF's loop stands, it does not. Adagrad alone divides like that.
+# differently. In a data set's function, where TFF's loop runs, it does not. Only Adagrad divides like that.
 _DIVIDE_BY_A_ROOT = frozenset({"adagrad"})
 
 
@@ -29,8 +29,8 @@ class Batches(NamedTuple):
 
     Attributes:
         order: Indices of examples, batch after batch `[m]`.
-        starts: Of each batch `[b]`.
-        ends: Of each batch, exclusive `[b]`.
+        starts: Start of each batch in `order`, `[b]`.
+        ends: Exclusive end of each batch in `order`, `[b]`.
     """
 
     order: Any
@@ -48,7 +48,7 @@ class Reader:
     """Give the training loop its batches where the examples are too many for the memory.
 
     Args:
-        spec: Of the data, as `Interface.spec` has it.
+        spec: Tensor specs of the data, from `Interface.spec`.
     """
 
     def __init__(self, spec: Sequence[Any]) -> None:
@@ -69,7 +69,7 @@ class Reader:
         try:
             return list(self.source.read(chosen))
         except Exception as error:
-            self.error = error  # TensorFlow tells another one
+            self.error = error  # TensorFlow replaces it with an OpError.
             raise
 
 
@@ -78,10 +78,10 @@ class ClientUpdate:
 
     Args:
         keras_model: The model, whose variables the loop changes.
-        task: Its loss and its optimizer.
-        like_tff: What TFF calls the model's input spec, for the same bits as its client work: its model then stands in
-            functions of their own, which TensorFlow computes otherwise than what it sees as a whole. None is faster,
-            and plain SGD changes the weights where they stand; see `descend`.
+        task: The task, with its loss and optimizer.
+        like_tff: The model's input spec, to get the same bits as TFF's client work. The model then runs in separate
+            functions, which TensorFlow optimises differently from a single graph. None is faster, and lets plain SGD
+            update the weights in place; see `descend`.
     """
 
     def __init__(self, keras_model: Any, task: TrainingTask, like_tff: Any = None) -> None:
@@ -122,8 +122,8 @@ class ClientUpdate:
 
         Args:
             initial: Weights, float32.
-            data: All examples, as `forward` takes them; or who reads them.
-            batches: As tensors.
+            data: All examples, as `forward` takes them, or a `Reader`.
+            batches: The batches' indices, as tensors.
             drawn: The state that each of the model's random generators starts from, int64 `[g, 3]`; not read if it has
                 none.
             options: The optimizer's hyper-parameters, as tensors: constants would be folded, which rounds otherwise.
@@ -179,7 +179,7 @@ class ClientUpdate:
         ]
 
     def _corrected(self, gradients: Sequence[Any], initial: Sequence[Any]) -> tuple[Any, ...]:
-        """Return the gradients with FedProx's pull towards the initial weights, or less SCAFFOLD's correction."""
+        """Return the gradients plus FedProx's proximal term, or minus SCAFFOLD's correction."""
         tf = tensorflow()
         dense = [
             tf.zeros_like(variable) if gradient is None else tf.convert_to_tensor(gradient)
@@ -197,9 +197,9 @@ class ClientUpdate:
 def descend(variables: Sequence[Any], gradients: Sequence[Any], learning_rate: Any) -> None:
     """Subtract `learning_rate * gradient` from each variable, as TFF's SGD does, in one pass over the memory.
 
-    The same bits as by two operations where TensorFlow's build has no fused multiply-add, as the one that is imported
-    here and unlike the one of TFF's executor. Nearly all of a large model's training is memory traffic: a variable that
-    somebody still holds as it was read would be copied before it is changed, so every gradient is waited for.
+    The result has the same bits as two separate operations if TensorFlow's build has no fused multiply-add. That holds
+    for the imported build, but not for TFF's executor. Training a large model is mostly memory traffic, and a variable
+    that is still being read would be copied before it is changed, so the update waits for all gradients.
     """
     tf = tensorflow()
     known = [None if gradient is None else tf.convert_to_tensor(gradient) for gradient in gradients]
@@ -217,7 +217,7 @@ def hyper_parameters(task: TrainingTask) -> dict[str, np.float32]:
 
 
 def drawn_states(seed: int, client: int, count: int) -> Array:
-    """Where each of `count` random generators (dropout, noise) starts, int64 `[count, 3]`."""
+    """Return the initial states of `count` random generators (dropout, noise), int64 `[count, 3]`."""
     states = np.zeros((count, 3), np.int64)
     for index in range(count):
         key = np.random.SeedSequence((seed, client, index)).generate_state(1, np.uint64)
@@ -226,7 +226,7 @@ def drawn_states(seed: int, client: int, count: int) -> Array:
 
 
 def make_repeatable(keras_model: Any) -> None:
-    """Have a new model draw its random numbers where `ClientUpdate` can set them back.
+    """Make a new model use stateful random generators, which `ClientUpdate` can reset.
 
     Keras has a switch for it, which would hold for every model that this process makes.
     """

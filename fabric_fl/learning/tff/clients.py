@@ -84,7 +84,7 @@ class Clients:
         """Return every client's examples, for a model that takes features of this shape.
 
         Args:
-            input_shape: The model's.
+            input_shape: Shape of one input of the model.
             max_examples: Most examples that the task allows; None for any number.
             private: Folder in which a dataset is written; None for the temporary directory.
 

@@ -1,9 +1,10 @@
-"""Training a Keras model with noise, in this process: see noise.py for what has to hold.
+"""DP-SGD for Keras 2 models, in this process. See `privacy/dp_sgd.py` for the conditions of the guarantee.
 
-Layers act as they do in predictions: one that averages over a batch would mix records, and one that counts what it sees
-would keep it without noise.
+Layers run in inference mode: one that averages over a batch would mix records, and one that keeps running statistics
+would store them without noise.
 
-Where only dense layers and convolutions learn, a batch is computed as a whole, which takes a fraction of the time.
+If only dense and convolutional layers are trained, per-example norms are computed in one pass over the batch, which is
+much faster.
 
 References:
     Goodfellow 2015, Efficient Per-Example Gradient Computations (arXiv 1510.01799).
@@ -36,16 +37,16 @@ APART = frozenset(
         "Rescaling", "Reshape", "ZeroPadding1D", "ZeroPadding2D",
     }
 )  # fmt: skip
-"""Layers that keep the records of a batch apart in predictions, whatever their settings."""
+"""Layers that never mix the records of a batch in inference mode, whatever their settings."""
 
 
 class PrivateWork:
-    """Train clients so that nobody can tell from their updates whether a single example was there.
+    """Train an organisation's local clients with DP-SGD.
 
     Args:
-        task: What to train for; it has `privacy`.
-        keras_model: Its variables hold whatever was trained last.
-        interface: What it takes and gives.
+        task: The task's training settings, with `privacy`.
+        keras_model: The model, whose variables are overwritten in training.
+        interface: The model's input and label shapes.
         weighted: Whether examples have weights.
 
     Raises:
@@ -77,7 +78,7 @@ class PrivateWork:
         return [self._trained(weights, client.data) for client in clients]
 
     def close(self) -> None:
-        """Nothing is held."""
+        """Do nothing: there are no resources to release."""
 
     def _trained(self, initial: Sequence[Array], data: Sequence[Any] | Streamed) -> list[Array]:
         for variable, array in zip(self._weights, initial, strict=True):
@@ -103,7 +104,7 @@ class PrivateWork:
     def clipped_gradients(
         self, data: Sequence[Any] | Streamed, weights: Weights, parts: Sequence[npt.NDArray[np.int64]]
     ) -> Weights:
-        """Add up the gradients of the records at these places, each shortened to the noise's `clip`."""
+        """Sum the gradients of the records with these indices, each clipped to the L2 norm `clip`."""
         for variable, array in zip(self._update.trained, weights, strict=True):
             variable.assign(array.astype(np.float32))
         tf = tensorflow()
@@ -123,9 +124,9 @@ class PrivateWork:
         return compiled(sums, tf.TensorSpec((None,), tf.int64), *self._spec)
 
     def _of_single_records(self, drawn: Any, *data: Any) -> list[Any]:
-        """Add up shortened gradients, float64, each of which is made by itself: the way for all models.
+        """Sum clipped gradients, float64, by computing each record's gradient separately. This works for all models.
 
-        The loop over batches is Python's: within one of its own, TensorFlow 2.14 writes past its memory where
+        The loop over batches is in Python: inside a graph loop, TensorFlow 2.14 writes out of bounds if
         LayerNormalization is mapped over records.
         """
         tf = tensorflow()
@@ -141,12 +142,12 @@ class PrivateWork:
             tf.reshape(tf.cast(gradient, tf.float64), (tf.shape(gradient)[0], -1))
             for gradient in tf.vectorized_map(of_one, tuple(tf.gather(part, drawn) for part in data))
         ]
-        shares, usable = self._shares(tf.add_n([tf.reduce_sum(row * row, axis=1) for row in rows]))
-        sums = [tf.reduce_sum(tf.where(usable, row, 0.0) * shares, axis=0) for row in rows]
+        factors, usable = self._shares(tf.add_n([tf.reduce_sum(row * row, axis=1) for row in rows]))
+        sums = [tf.reduce_sum(tf.where(usable, row, 0.0) * factors, axis=0) for row in rows]
         return [tf.reshape(gradient, variable.shape) for gradient, variable in zip(sums, variables, strict=True)]
 
     def _of_batches(self, drawn: Any, *data: Any) -> list[Any]:
-        """Add up the same, a batch at a time."""
+        """Sum clipped gradients, float64, with one forward and backward pass per batch."""
         tf = tensorflow()
         total = [tf.zeros(variable.shape, tf.float64) for variable in self._update.trained]
 
@@ -159,39 +160,39 @@ class PrivateWork:
         return batches
 
     def _of_batch(self, examples: Sequence[Any]) -> list[Any]:
-        """Add up a batch's, from what goes into each layer and each record's slopes by what comes out of it."""
+        """Sum one batch's clipped gradients, from each layer's inputs and the gradients of its outputs."""
         tf = tensorflow()
-        with tf.GradientTape(watch_accessed_variables=False) as tape, _followed(self._kernels, tape) as passed:
+        with tf.GradientTape(watch_accessed_variables=False) as tape, _recording_layers(self._kernels, tape) as passed:
             loss, _ = self._update.forward(examples, training=False)
-            loss *= tf.cast(tf.shape(examples[0])[0], loss.dtype)  # which is the mean's
+            loss *= tf.cast(tf.shape(examples[0])[0], loss.dtype)  # from the mean to the sum
         inputs, outputs = zip(*passed, strict=True)
         slopes = tape.gradient(loss, outputs, unconnected_gradients=tf.UnconnectedGradients.ZERO)
         parts = [
-            (layer, _rows(layer, before), _places(slope))
+            (layer, _kernel_inputs(layer, before), _by_position(slope))
             for layer, before, slope in zip(self._kernels, inputs, slopes, strict=True)
         ]
-        shares, usable = self._shares(tf.add_n([_squares(*part) for part in parts]))
-        shares, usable = shares[:, tf.newaxis], usable[:, tf.newaxis]
+        factors, usable = self._shares(tf.add_n([_squared_norms(*part) for part in parts]))
+        factors, usable = factors[:, tf.newaxis], usable[:, tf.newaxis]
         gradients: list[Any] = []
         for layer, rows, slope in parts:
-            shortened = tf.where(usable, slope, 0.0) * shares
-            kernel = tf.tensordot(tf.where(usable, rows, 0.0), shortened, [[0, 1], [0, 1]])
+            clipped = tf.where(usable, slope, 0.0) * factors
+            kernel = tf.tensordot(tf.where(usable, rows, 0.0), clipped, [[0, 1], [0, 1]])
             gradients.append(tf.reshape(kernel, layer.kernel.shape))
             if layer.use_bias:
-                gradients.append(tf.reduce_sum(shortened, axis=(0, 1)))
+                gradients.append(tf.reduce_sum(clipped, axis=(0, 1)))
         return gradients
 
     def _shares(self, squares: Any) -> tuple[Any, Any]:
-        """Return by how much gradients with these squared lengths are multiplied, and which are finite, `[n, 1]`."""
+        """Return the clipping factors for these squared norms, and which norms are finite, both `[n, 1]`."""
         tf = tensorflow()
-        lengths = tf.sqrt(squares)[:, tf.newaxis]
-        usable = tf.math.is_finite(lengths)
-        shares = tf.minimum(tf.constant(1.0, tf.float64), self._noise.clip / lengths)
-        return tf.where(usable, shares, 0.0), usable
+        norms = tf.sqrt(squares)[:, tf.newaxis]
+        usable = tf.math.is_finite(norms)
+        factors = tf.minimum(tf.constant(1.0, tf.float64), self._noise.clip / norms)
+        return tf.where(usable, factors, 0.0), usable
 
 
 def kernel_layers(keras_model: Any) -> list[Any]:
-    """Return the layers that learn, if a batch's gradients can be shortened without making each by itself; or none.
+    """Return the trainable layers if gradients can be clipped in one pass per batch; otherwise an empty list.
 
     They are dense layers and convolutions, each is called once, and nothing is added to the loss.
     """
@@ -209,8 +210,8 @@ def _has_kernel(layer: Any) -> bool:
 
 
 @contextmanager
-def _followed(layers: Sequence[Any], tape: Any) -> Iterator[list[tuple[Any, Any]]]:
-    """Have layers tell what goes in, and what comes out before the activation, while this lasts."""
+def _recording_layers(layers: Sequence[Any], tape: Any) -> Iterator[list[tuple[Any, Any]]]:
+    """Record each layer's inputs and pre-activation outputs until the block ends."""
     tf = tensorflow()
     passed: list[tuple[Any, Any]] = []
 
@@ -236,26 +237,26 @@ def _followed(layers: Sequence[Any], tape: Any) -> Iterator[list[tuple[Any, Any]
             del layer.call
 
 
-def _rows(layer: Any, inputs: Any) -> Any:
-    """Return what a layer multiplies by its kernel at each place of a record, float64 `[n, places, inputs]`."""
+def _kernel_inputs(layer: Any, inputs: Any) -> Any:
+    """Return what a layer multiplies by its kernel at each position, float64 `[n, positions, inputs]`."""
     if type(layer).__name__ == "Dense":
-        return _places(inputs)
+        return _by_position(inputs)
     size, strides, rates = layer.kernel_size, layer.strides, layer.dilation_rate
     if len(size) == 1:
         inputs, size, strides, rates = inputs[:, :, None], (*size, 1), (*strides, 1), (*rates, 1)
     around = ((1, *each, 1) for each in (size, strides, rates))
-    return _places(tensorflow().image.extract_patches(inputs, *around, layer.padding.upper()))
+    return _by_position(tensorflow().image.extract_patches(inputs, *around, layer.padding.upper()))
 
 
-def _places(values: Any) -> Any:
-    """Return each record's values as one row for each place, float64 `[n, places, width]`."""
+def _by_position(values: Any) -> Any:
+    """Reshape each record's values to one row per position, float64 `[n, positions, width]`."""
     tf = tensorflow()
     places = math.prod(values.shape[1:-1]) if None not in values.shape[1:-1] else -1
     return tf.cast(tf.reshape(values, (tf.shape(values)[0], places, values.shape[-1])), tf.float64)
 
 
-def _squares(layer: Any, rows: Any, slopes: Any) -> Any:
-    """Return the squared length of each record's gradient by a layer's weights, `[n]`."""
+def _squared_norms(layer: Any, rows: Any, slopes: Any) -> Any:
+    """Return the squared L2 norm of each record's gradient with respect to a layer's weights, `[n]`."""
     tf = tensorflow()
     bias = tf.reduce_sum(tf.reduce_sum(slopes, axis=1) ** 2, axis=1) if layer.use_bias else 0.0
     if rows.shape[1] == 1:  # then the gradient need not be made

@@ -28,20 +28,20 @@ from fabric_fl.learning.trainer import TrainingTask
 class Executor:
     """Train in TFF's executor.
 
-    Models without dropout or noise only: nobody can tell TFF's executor where their random numbers start. Its files
-    lie in a folder that this user alone may read; they go with `close`, or with this object.
+    Only for models without dropout or noise layers, because the executor's random generators cannot be seeded. Its
+    files are in a folder that only this user can read, and are removed by `close` or with this object.
 
     Args:
-        task: Its loss and its optimizer.
-        keras_model: The model, whose variables are left alone.
-        spec: Of the data, as `Interface.spec` has it.
-        private: Where its folder is made; None for the temporary directory.
+        task: The task, with its loss and optimizer.
+        keras_model: The model, whose variables are not changed.
+        spec: Tensor specs of the data, from `Interface.spec`.
+        private: Parent of the scratch folder; None for the temporary directory.
     """
 
     def __init__(self, task: TrainingTask, keras_model: Any, spec: Sequence[Any], private: Path | None = None) -> None:
         self._options = hyper_parameters(task)
         self._shapes = [tuple(variable.shape) for variable in keras_model.weights]
-        self._written: dict[int, Any] = {}  # each client's data, as they lie in its checkpoint
+        self._written: dict[int, Any] = {}  # The data that each client's checkpoint holds.
         self._write_in(TrainingFolder(private))
         self._update = ClientUpdate(keras_model, task, spec[:2])
         self._spec = spec
@@ -117,13 +117,13 @@ class Executor:
         )
         def train(base: Any, data: Any, target: Any, order: Any, starts: Any, ends: Any, options: Any) -> Any:
             numbers = [options[name] for name in sorted(options)]  # as TensorFlow flattens a mapping
-            return _again(traced, [base, data, target, order, starts, ends, *numbers])
+            return _import_traced(traced, [base, data, target, order, starts, ends, *numbers])
 
         return train
 
 
-def _again(traced: Any, arguments: Sequence[Any]) -> Any:
-    """Put a traced function's graph into the one that is being built, with variables of its own that begin with zeros.
+def _import_traced(traced: Any, arguments: Sequence[Any]) -> Any:
+    """Import a traced function's graph into the current graph, with new variables that start at zero.
 
     TFF builds its computations in graphs where Keras exchanges classes for the whole process, so a model is traced
     outside of them.

@@ -1,7 +1,7 @@
-"""TFF's executor, for whichever thread trains, in a process that ends with ours.
+"""Run TFF's executor in a child process that any thread can use, and that ends with this process.
 
-TFF starts that process itself, too. But then it outlives a program that is killed, is looked for at a company's proxy,
-and is known to one thread alone: that which imported TFF.
+TFF can start that process too. But then it outlives a killed program, is contacted through the HTTP proxy if one is
+set, and works only from the thread that imported TFF.
 """
 
 from __future__ import annotations

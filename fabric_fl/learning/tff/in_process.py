@@ -48,19 +48,19 @@ class ClientRunner(Protocol):
         """Return initial minus final weights of each client, in the model's order, float32."""
 
     def close(self) -> None:
-        """Give back what it holds."""
+        """Release the runner's resources."""
 
 
 class InProcess:
-    """Train and evaluate here.
+    """Train and evaluate a Keras model in this process.
 
     Attributes:
         draws: Whether a layer draws random numbers in training (dropout, noise).
 
     Args:
-        task: What to compile for.
-        keras_model: New; its variables hold whatever was trained or evaluated last.
-        interface: What it takes and gives.
+        task: The task's training settings.
+        keras_model: A newly built model, whose variables are overwritten in training and evaluation.
+        interface: The model's input and label shapes.
         weighted: Whether examples have weights.
         streamed: Whether batches are read when they are needed.
     """
@@ -80,7 +80,7 @@ class InProcess:
         self._weighted = weighted
         self._reader = Reader(interface.spec(weighted=weighted)) if streamed else None
 
-    # Each takes seconds to trace, and few processes need all three: who only evaluates never trains.
+    # Each of these takes seconds to trace, and few processes need all three, so they are traced on first use.
 
     @cached_property
     def _train(self) -> Any:
@@ -133,7 +133,7 @@ class InProcess:
                     tf.constant(drawn_states(seed, index, len(self._update.generators))),
                     self._options,
                 )
-            deltas.append([np.asarray(memoryview(array)) for array in delta])  # where they lie, which numpy() copies
+            deltas.append([np.asarray(memoryview(array)) for array in delta])  # Unlike numpy(), this does not copy.
         return deltas
 
     @contextmanager
@@ -179,7 +179,7 @@ class InProcess:
         self._assign(weights)
         totals: list[Array] = []
         for count, batch in _batches(x, y, batch_size):
-            # where they lie, as in training
+            # A memoryview avoids a copy.
             gradients: list[Array] = [np.asarray(memoryview(part)) for part in self._slope(*batch)]
             if count < len(x):
                 gradients = [np.float32(count / len(x)) * part for part in gradients]

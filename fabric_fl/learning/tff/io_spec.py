@@ -1,4 +1,4 @@
-"""What a model takes and gives, and an organisation's examples brought into that form."""
+"""Input and label shapes of a Keras model, and conversion of an organisation's examples to them."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ Shape = tuple[int | None, ...]
 
 @dataclass(frozen=True)
 class Interface:
-    """Shapes of one example, without the batch.
+    """Shapes and types of one example's features and labels, without the batch axis.
 
     Attributes:
-        classes: How many classes the labels tell apart; None where they are numbers.
+        classes: Number of classes; None for regression.
     """
 
     input_shape: Shape
@@ -63,7 +63,7 @@ class Interface:
         """Features and labels in the model's types and shapes; the weights behind them, if there are any.
 
         Raises:
-            DataError: They cannot be brought into it without changing what they say.
+            DataError: They cannot be converted without changing their values.
         """
         examples.require_features(self.input_shape)
         x = _cast(np.asarray(examples.x), self.input_dtype, "features")
@@ -93,8 +93,8 @@ class Streamed:
     """Examples of which a batch is brought into the model's form when it is needed.
 
     Args:
-        examples: They may be larger than the memory.
-        interface: What the model takes.
+        examples: The examples, which may be larger than memory.
+        interface: The model's input and label shapes.
 
     Raises:
         DataError: Some do not fit the model.
@@ -125,7 +125,7 @@ class Streamed:
 
 
 class StreamedFeatures:
-    """The features of examples that are too many for the memory, for whoever reads them a slice at a time."""
+    """A sliceable view of the features of streamed examples."""
 
     def __init__(self, streamed: Streamed) -> None:
         self._streamed = streamed

@@ -1,4 +1,4 @@
-"""What a contract's action means to people, and what does it: a command, and the buttons of a page."""
+"""Describe the contract's pending actions in words, each with the command and web buttons that perform it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from fabric_fl.ledger.status import Action
 from fabric_fl.tasks.taskgroup import BENEFIT, COUNTS, has_rounded_counts, question_name
 from fl_chaincode.records import ADMIT, CANCEL, ON_THE_CHANNEL, Declaration
 
-_PROCESS = {
+_AUTOMATIC_ACTIONS = {
     "tasks:Join": "join the task",
     "masks:Join": "join the task, with a key for the masks",
     "exchanges:Post": "continue computing with the others",
@@ -30,25 +30,25 @@ _PROCESS = {
     "rounds:Settle": "settle the round",
     "rounds:Vote": "vote to continue without waiting longer",
 }
-"""What the organisation's participant does by itself, as long as it runs."""
+"""Descriptions of the actions that a running participant performs automatically."""
 _JOINING = ("tasks:Join", "masks:Join")
 PROGRAM = "python PROGRAM.py"
-"""Takes part where no command can: the sponsor has chosen a kind of model that only people's own trainers know."""
+"""Shown in place of a command if the task's kind of model has no built-in trainer."""
 TABLE, ARRAYS, LOG, NOTHING = "table", "arrays", "log", "nothing"
-"""What else an organisation can bring to a task."""
+"""The other kinds of input that an organisation can provide for a task."""
 _VOTE = "Others have begun this vote. To agree:"
 _STARTS = "The task starts automatically when they have joined. To start it now, without them:"
 
 
 @dataclass(frozen=True)
 class Button:
-    """What does on a page what a command does.
+    """A button of the web interface that is equivalent to a command.
 
     Attributes:
-        text: What stands on it.
-        decision: The function of `fabric_fl.workspace.actions` that it calls, in which both meet.
-        given: What the function is given, as text; several organisations stand with spaces between them.
-        page: Where it is decided, if there is something to read before; "" where the button does it at once.
+        text: The button's label.
+        decision: Name of the function in `fabric_fl.workspace.actions` that both the button and the command call.
+        given: The function's arguments as text. Several organisations are separated by spaces.
+        page: Path of a page to read before deciding; "" if the button acts at once.
     """
 
     text: str
@@ -62,12 +62,12 @@ class Duty:
     """Something that an organisation is to do, or may decide.
 
     Attributes:
-        what: In words.
-        who: person: it is for somebody to decide; program: the organisation's participant does it by itself.
-        when: now, or patience: once it has waited long enough for the others, or choice.
-        command: What does it.
-        about: What somebody who decides should know; "" where there is nothing to decide.
-        buttons: What a person presses on a page, each for another answer; none where a program does it.
+        what: Description of the action.
+        who: `person` if it needs a decision; `program` if the organisation's participant performs it automatically.
+        when: `now`; `patience`, after waiting long enough for the others; or `choice`, if it is optional.
+        command: The command that performs it.
+        about: Background for the person who decides; "" if there is nothing to decide.
+        buttons: One button for each possible answer; none if the action is automatic.
     """
 
     what: str
@@ -84,13 +84,13 @@ def duty_of(action: Action, task: Mapping[str, Any] | None = None, me: str | Non
     """Return in words what an organisation is to do, or may decide, in a task whose record is given.
 
     Args:
-        action: What the ledger lists.
-        task: Its record; None where its data do not matter.
-        me: The organisation, for tasks in which not everybody has data.
+        action: A pending action from the ledger.
+        task: The task's record; None to omit data options from the command.
+        me: MSP ID of the organisation, for tasks in which only some organisations have data.
     """
-    if action.function in _PROCESS:
+    if action.function in _AUTOMATIC_ACTIONS:
         command = command_line("participant", "run", action.task or "") if task is None else run_command(task, me)
-        return Duty(_PROCESS[action.function], "program", action.when, command, action.task, action.round)
+        return Duty(_AUTOMATIC_ACTIONS[action.function], "program", action.when, command, action.task, action.round)
     what, command, buttons = _choice(action.function, action.task or "", {"kind": action.kind, **action.about})
     about = _STARTS if action.function == "tasks:Start" else _VOTE
     return Duty(what, "person", action.when, command, action.task, action.round, about, buttons)
@@ -99,13 +99,13 @@ def duty_of(action: Action, task: Mapping[str, Any] | None = None, me: str | Non
 def invited(
     actions: Iterable[Action], me: str, left: Container[str] = (), declined: Container[tuple[str, str]] = ()
 ) -> Iterator[Action]:
-    """Yield the actions to which people are invited: nobody votes on itself, or waits for who does not come.
+    """Yield the actions to offer a user, without votes on their own organisation and waits for those who are gone.
 
     Args:
-        actions: Of the organisation, as the ledger lists them.
-        me: The organisation.
-        left: Who has left for good.
-        declined: Tasks, each with who has said that it does not take part. It may still join.
+        actions: The organisation's pending actions from the ledger.
+        me: MSP ID of the organisation.
+        left: MSP IDs of the organisations that have left permanently.
+        declined: Pairs of a task and an organisation that has declined it. Such an organisation may still join.
     """
     for action in actions:
         task = action.task or ""
@@ -173,19 +173,19 @@ def revoke(declaration: Declaration) -> tuple[str, tuple[Button, ...]]:
 
 
 def start_button(task: str) -> Button:
-    """Return what starts a task without those who have not joined."""
+    """Return the button that starts a task without the trainers that have not joined."""
     return Button("Start without them", "start", {"task": task})
 
 
 def cancel_button(task: str, text: str = "End the task") -> Button:
-    """Return what asks for a task's end."""
+    """Return the button that asks to cancel a task."""
     return Button(text, "cancel", {"task": task})
 
 
 def run_command(task: Mapping[str, Any], me: str | None = None) -> str:
-    """Return the command by which an organisation takes part in a task, with what the task needs of it for data.
+    """Return the command with which an organisation takes part in a task, with the data options that it needs.
 
-    Who counts for a task takes part in the task itself: its participant counts first, then trains.
+    For the initial counts, this is the command of the main task: the participant counts first, then trains.
     """
     kind = task["model"]["kind"]
     name = question_name(task["id"], kind, task.get("data"))
@@ -202,7 +202,7 @@ def run_command(task: Mapping[str, Any], me: str | None = None) -> str:
 
 
 def brought(task: Mapping[str, Any], me: str | None = None) -> str:
-    """Return what an organisation brings to a task: a table, arrays, a log, nothing, or a program of its own."""
+    """Return the input that an organisation provides: `TABLE`, `ARRAYS`, `LOG`, `NOTHING` or `PROGRAM`."""
     if not kind_of(task["model"]["kind"]).trainers:
         return PROGRAM
     if task.get("crossing") and all(part["from"] != me for part in json.loads(task["data"])["parts"]):
@@ -213,18 +213,17 @@ def brought(task: Mapping[str, Any], me: str | None = None) -> str:
 
 
 def holds_out(task: Mapping[str, Any]) -> bool:
-    """Return whether records of a table are kept for scoring: a study learns from all, also where it is counted for."""
+    """Return whether a task needs held-out records. An analysis does not, and neither do its initial counts."""
     kind = task["model"]["kind"]
     return not has_rounded_counts(task["id"]) if kind == COUNTS else kind_of(kind).holds_out or kind == BENEFIT
 
 
 def learns_from_logs(task: Mapping[str, Any]) -> bool:
-    """Whether a task learns a rule from logs of what was done, and not from tables.
+    """Return whether a task learns a decision rule from logs (offline reinforcement learning).
 
-    `fabric_fl.data` knows more of a task's terms, but loads numpy, which would double the time of commands that ask the
-    ledger alone.
+    This avoids `fabric_fl.data`, which loads numpy and would double the time of commands that only read the ledger.
     """
     terms = None
-    with suppress(ValueError):  # a sponsor may have written something of its own there
+    with suppress(ValueError):  # The creator may have written any text there.
         terms = json.loads(task.get("data") or "null")
     return isinstance(terms, dict) and "policy" in terms

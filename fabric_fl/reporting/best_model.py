@@ -1,4 +1,4 @@
-"""Which of a task's models is the best one, and whether they get worse instead of better."""
+"""Find a task's best model by held-out loss, and detect divergence."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import in_words
 from fabric_fl.ledger.status import ScoreBoard
 
-_TIMES = 3
-"""How many times the best loss before it a loss may be."""
+_DIVERGENCE_FACTOR = 3
+"""A model has diverged if its loss is more than this many times the best earlier loss."""
 
 
 @dataclass(frozen=True)
@@ -19,7 +19,7 @@ class BestModel:
     """The model with the lowest loss that the validators measured.
 
     Attributes:
-        number: Which one.
+        number: The model's number in its task.
         loss: The median of what they measured, in millionths, and not capped.
         after: How many later models were measured; none of them is better.
         value: The same loss as an ordinary number.
@@ -31,10 +31,10 @@ class BestModel:
     value: float
 
     def __str__(self) -> str:
-        told = f"best: model {self.number} (loss {self.value:.4g})"
+        text = f"best: model {self.number} (loss {self.value:.4g})"
         if not self.after:
-            return told
-        return f"{told}; the {in_words(self.after)} after it {'was' if self.after == 1 else 'were'} worse"
+            return text
+        return f"{text}; the {in_words(self.after)} after it {'was' if self.after == 1 else 'were'} worse"
 
 
 def best_model(board: ScoreBoard) -> BestModel | None:
@@ -64,7 +64,7 @@ def diverges(board: ScoreBoard) -> bool:
     *before, newest = losses.values()
     if is_capped(newest):
         return newest > 0
-    return bool(before) and newest > _TIMES * (min(before) if min(before) > 0 else 1e-6)
+    return bool(before) and newest > _DIVERGENCE_FACTOR * (min(before) if min(before) > 0 else 1e-6)
 
 
 def _losses(board: ScoreBoard) -> dict[int, float]:

@@ -1,4 +1,4 @@
-"""What people are told of noise and of the privacy budgets that it takes from."""
+"""Describe a task's differential privacy, and how much of each privacy budget is spent."""
 
 from __future__ import annotations
 
@@ -17,13 +17,15 @@ def noise_told(ledger: FLLedger, task: Task) -> str:
         return ""
     budgets = [budget for trainer in task.trainers for budget in ledger.budgets(trainer)]
     running = _running(ledger, task)
-    told: dict[str, list[str]] = {}
+    by_balance: dict[str, list[str]] = {}
     for budget in budgets:
         if budget.purpose == task.purpose:
-            told.setdefault(_balance(task, budget, running), []).append(budget.participant)
-    if len(told) == 1:
-        return f"Noise hides single records. Each organisation has spent {next(iter(told))}"
-    listed = (f"{', '.join(who)} {'has' if len(who) == 1 else 'have'} spent {balance}" for balance, who in told.items())
+            by_balance.setdefault(_balance(task, budget, running), []).append(budget.participant)
+    if len(by_balance) == 1:
+        return f"Noise hides single records. Each organisation has spent {next(iter(by_balance))}"
+    listed = (
+        f"{', '.join(who)} {'has' if len(who) == 1 else 'have'} spent {balance}" for balance, who in by_balance.items()
+    )
     return " ".join(("Noise hides single records.", *listed))
 
 
@@ -46,7 +48,7 @@ def _balance(task: Task, budget: Budget, running: Sequence[tuple[Task, Mapping[s
 
 
 def _running(ledger: FLLedger, task: Task) -> list[tuple[Task, dict[str, int]]]:
-    """Return the tasks that take of the same budgets, each with up to which model its trainers have paid."""
+    """Return the running tasks that use the same privacy budgets, each with the last model charged per trainer."""
     running = {head.task for head in ledger.records(Head, {"status": RUNNING})}
     return [
         (other, {charge.participant: charge.j for charge in ledger.records(Charge, {"task": other.id})})
@@ -60,11 +62,11 @@ class Payment:
     """A line of a budget's statement.
 
     Attributes:
-        task: For which was paid; "" where the ledger does not say for which.
-        models: How many models of the task were paid for.
-        first: When its first one was, in ms since 1970; None where that is not known.
-        spent: What was spent of the budget then, as people read it.
-        left: What was left.
+        task: ID of the task that was charged; "" if the ledger does not record it.
+        models: Number of the task's models that were charged.
+        first: Time of the task's first charge, in ms since 1970; None if it is unknown.
+        spent: Total epsilon spent after this task, as text.
+        left: Remaining epsilon, as text.
     """
 
     task: str
@@ -75,12 +77,12 @@ class Payment:
 
 
 def statement(ledger: FLLedger, budget: Budget, first: Mapping[str, int]) -> tuple[Payment, ...]:
-    """Return for what a budget was spent, the first payment first.
+    """Return a statement of a privacy budget, with one line per task in chronological order.
 
     Args:
-        ledger: The contract; a copy will do.
-        budget: Whose statement it is.
-        first: When its owner first paid for a task, in ms since 1970.
+        ledger: The ledger, or a local copy of it.
+        budget: The privacy budget.
+        first: By task ID, the time of the owner's first charge, in ms since 1970.
     """
     charges = [
         (task, charge.j)
@@ -102,7 +104,7 @@ def _line(budget: Budget, task: str, models: int, first: int | None) -> Payment:
 
 
 def likelier(epsilon: str) -> str:
-    """Return how many times as likely a conclusion may become by a person's record, for a budget of this size."""
+    """Return exp(epsilon) as text: the factor by which one person's record can make any conclusion more likely."""
     times = Decimal(epsilon).exp()
     return f"{times:.1f}" if times < 100 else f"{times:.0f}"
 

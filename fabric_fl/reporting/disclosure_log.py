@@ -1,7 +1,7 @@
-"""All that ever left an organisation's house for the group, and who could read it.
+"""The disclosure log: everything that an organisation has sent to the consortium, and who could read it.
 
-Whatever an organisation sends is written on the ledger in its name, or is a blob whose digest is. So its own records
-tell all of it, and `TELLING` with `SILENT` name every kind of call by which they are written.
+Everything that an organisation sends is on the ledger in its name, directly or as the digest of a blob. So its ledger
+records are a complete source. `TELLING` and `SILENT` together list every kind of call that writes them.
 """
 
 from __future__ import annotations
@@ -29,31 +29,31 @@ CALLS: Mapping[type[Record], tuple[str, ...]] = {
     Participant: ("participants:Register", "participants:Update"),
     Budget: ("privacy:Declare",),
 }
-"""By which calls an organisation writes what tells something."""
+"""For each record type that discloses something, the contract calls that write it."""
 TELLING = (*chain.from_iterable(CALLS.values()), "attestations:Submit")
 """Calls that carry something about an organisation or its data; `departed` lists what they have written."""
 SILENT = (
     *("consortium", "tasks", "masks", "rounds", "validators", "tokens", "prices", "orders", "offers", "updates:Submit"),
     *("declarations:Revoke", "privacy:Recall", "privacy:PayAgain", "participants"),
 )
-"""Calls, or what they are about, that carry decisions, payments, keys and digests alone."""
+"""Calls, or groups of calls, that carry only decisions, payments, keys and digests."""
 
 
 Span = tuple[int, int]
 """When something was sent first and last, in ms since 1970."""
 Times = Callable[[Sequence[Record]], Span | None]
-"""Says when records of one kind, and of one task, were written; None where that is not known."""
+"""Returns when records of one type and task were written; None if that is unknown."""
 
 
 @dataclass(frozen=True)
 class Disclosure:
-    """What has left the house for one task, or for none.
+    """What an organisation has disclosed in one task, or outside any task.
 
     Attributes:
-        task: The task's id; "" for what the organisation has said of itself.
-        what: Each with its number.
-        readers: Who could read it, in clauses.
-        when: When each of `what` has left.
+        task: ID of the task; "" for the organisation's information about itself.
+        what: A description of each kind of item, with its number.
+        readers: Clauses that say who could read the items.
+        when: The time span in which each item of `what` was sent.
     """
 
     task: str
@@ -63,12 +63,12 @@ class Disclosure:
 
 
 def departed(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure, ...]:
-    """Return all that an organisation has sent to the group, by tasks; last what it has said of itself.
+    """Return an organisation's disclosures: one for each task, and last its information about itself.
 
     Args:
-        ledger: The contract; a copy will do.
-        msp_id: The organisation.
-        times: Says when: `by_history` where the ledger itself is asked.
+        ledger: The ledger, or a local copy of it.
+        msp_id: MSP ID of the organisation.
+        times: Looks up when records were written, such as the result of `by_history`.
     """
     updates = _by_task(ledger.records(Reveal, {"participant": msp_id}))
     messages = _by_task(ledger.records(Exchange, {"organisation": msp_id}))
@@ -86,7 +86,7 @@ def departed(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure, .
             (_computed(task, len(updates.get(task.id, ()))), updates.get(task.id, ())),
             _counted(messages.get(task.id, ()), "message", "with encrypted values, to compute with the others"),
         ]
-        told = [
+        evaluations = [
             _counted(
                 *(measured.get(task.id, ()), "measurement"),
                 "of a model on records that were held out, with their number",
@@ -94,26 +94,26 @@ def departed(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure, .
             _counted(checked.get(task.id, ()), "check", "of the model on your records, in rounded numbers"),
         ]
         readers = [*who_reads(task, msp_id, known)] if any(records for _, records in computed) else []
-        if any(records for _, records in told):
+        if any(records for _, records in evaluations):
             readers.append(f"{EVERYBODY} read the {'measurements' if task.id in measured else 'checks'}")
-        gone.append(_departed(task.id, (*computed, *told), readers, times))
-    return (*gone, _departed("", _said(ledger, msp_id), [f"{EVERYBODY} read it"], times))
+        gone.append(_disclosure(task.id, (*computed, *evaluations), readers, times))
+    return (*gone, _disclosure("", _self_disclosures(ledger, msp_id), [f"{EVERYBODY} read it"], times))
 
 
 def by_history(ledger: FLLedger) -> Times:
-    """Return what asks the ledger when records were written, by the clock of whoever sent them."""
+    """Return a function that reads from the ledger's history when records were written, by the sender's clock."""
 
     def times(records: Sequence[Record]) -> Span | None:
         # those of a task are in the order of its rounds
         ends = (records[0], records[-1]) if hasattr(records[0], "task") else records
-        sent = [moment for record in ends for moment in _told(ledger, record)]
+        sent = [moment for record in ends for moment in _write_times(ledger, record)]
         return (min(sent), max(sent)) if sent else None
 
     return times
 
 
 def on_days(span: Span | None) -> str:
-    """Return when something has left, as people read it: the minute, or the days of the first and the last time."""
+    """Format a time span: to the minute if it is within one day, otherwise as its first and last day."""
     if span is None:
         return ""
     first, last = (datetime.datetime.fromtimestamp(time / 1000, datetime.UTC) for time in span)
@@ -123,18 +123,18 @@ def on_days(span: Span | None) -> str:
     return f"{first:%Y-%m-%d %H:%M}{until} UTC"
 
 
-def _told(ledger: FLLedger, record: Record) -> Iterator[int]:
-    """Yield when an organisation wrote a record, and when it changed what it says of itself there."""
-    said: tuple[object, ...] | None = None
+def _write_times(ledger: FLLedger, record: Record) -> Iterator[int]:
+    """Yield when a record was first written, and when its name, description or contact changed."""
+    previous: tuple[object, ...] | None = None
     for version in reversed([*ledger.history(record.key)]):
         about = version.record or {}
-        says = tuple(about.get(field) for field in ("name", "description", "contact"))
-        if says != said:
+        current = tuple(about.get(field) for field in ("name", "description", "contact"))
+        if current != previous:
             yield version.timestamp_ms
-        said = says
+        previous = current
 
 
-def _departed(
+def _disclosure(
     task: str, sent: Iterable[tuple[str, Sequence[Record]]], readers: Sequence[str], times: Times
 ) -> Disclosure:
     gone = [(what, times(records)) for what, records in sent if records]
@@ -165,7 +165,7 @@ def _counted(records: Sequence[Record], one: str, what: str) -> tuple[str, Seque
     return _several(len(records), one, what), records
 
 
-def _said(ledger: FLLedger, msp_id: str) -> Iterator[tuple[str, Sequence[Record]]]:
+def _self_disclosures(ledger: FLLedger, msp_id: str) -> Iterator[tuple[str, Sequence[Record]]]:
     """Yield what an organisation has said of itself."""
     own = [participant for participant in ledger.participants() if participant.msp_id == msp_id]
     yield "your organisation's name and contact", own

@@ -1,4 +1,4 @@
-"""What people are told before they join a task over columns of different organisations."""
+"""Privacy notices for a linked analysis (vertical federated learning): who can read which columns."""
 
 from __future__ import annotations
 
@@ -12,36 +12,36 @@ ANY_TWO = "Any two of the other organisations together can read every record"
 
 
 def before_joining(task: Task) -> str:
-    """Return what joining means, without the last point."""
-    schema, crossing = _of(task)
+    """Return the notice that an organisation sees before it joins, without the final full stop."""
+    schema, crossing = _linked_schema(task)
     holders = listed([part.name or part.owner for part in crossing.parts])
     return (
         f"{holders} provide {len(schema.columns)} columns. All four will know the results, and how many people the "
-        f"tables have in common, but not who they are. {_together(schema, crossing)}. "
+        f"tables have in common, but not who they are. {_collusion_warning(schema, crossing)}. "
         "Trust each of them, or do not join"
     )
 
 
 def kept_apart(task: Task) -> str:
     """Return in a sentence who can see the columns of a task."""
-    schema, crossing = _of(task)
-    together = _together(schema, crossing).replace(". One who", "; one who")
+    schema, crossing = _linked_schema(task)
+    together = _collusion_warning(schema, crossing).replace(". One who", "; one who")
     return f"columns are encrypted: no single organisation can read another's. {together}"
 
 
-def _of(task: Task) -> tuple[Schema, Crossing]:
+def _linked_schema(task: Task) -> tuple[Schema, Crossing]:
     terms = DataSpec.from_text(task.data or "")
     assert terms.crossing is not None  # asked of tasks that have it
     return terms.schema, terms.crossing
 
 
-def _together(schema: Schema, crossing: Crossing) -> str:
-    """Return who can read what, where some act together or make their columns up."""
+def _collusion_warning(schema: Schema, crossing: Crossing) -> str:
+    """Return what organisations can read if they collude, or invent their columns."""
     numbers = [
         column.name for column in schema.columns if isinstance(column, Number) and column.name not in crossing.cuts
     ]
-    told = ANY_TWO
+    warning = ANY_TWO
     if not numbers:
-        return told
+        return warning
     which = f"its column {numbers[0]}" if len(numbers) == 1 else f"a column such as {numbers[0]}"
-    return f"{told}. An organisation that invents numbers for {which} can read single people's outcomes"
+    return f"{warning}. An organisation that invents numbers for {which} can read single people's outcomes"

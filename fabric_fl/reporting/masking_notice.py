@@ -1,4 +1,4 @@
-"""What people are told about a masked task: what is hidden from whom, and for whom it waits."""
+"""Notices about masking (secure aggregation): who can read which updates, and for whom a round waits."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ def privacy(task: Task) -> str:
         return kept_apart(task)
     if task.masking is None:
         return "updates are plain: " + organisations(task.validators) + " can read each of them, never the data"
-    pairs = "; in a group of three, any two together can read what the third one sends" if _of_three(task) else ""
+    pairs = (
+        "; in a group of three, any two together can read what the third one sends" if _has_group_of_three(task) else ""
+    )
     groups = joined(" and over ", map(organisations, task.groups))
     return (
         "updates are masked: members read only sums over "
@@ -29,17 +31,17 @@ def privacy(task: Task) -> str:
     )
 
 
-def _of_three(task: Task) -> bool:
+def _has_group_of_three(task: Task) -> bool:
     return any(len(group) == LEAST for group in task.groups)
 
 
 def readers(task: Task, member: str) -> str:
-    """Return in a sentence, for one who is about to train, who will read its updates."""
+    """Return a sentence for a trainer about who will read its updates."""
     return joined("; ", filter(None, readers_apart(task, member)))
 
 
 def readers_apart(task: Task, member: str) -> tuple[str, str]:
-    """Return, for one who is about to train, who will read its updates: anybody alone, and two together, or ""."""
+    """Return two clauses for a trainer: who can read its updates, and what two colluding members can, or ""."""
     if task.crossing is not None:
         from fabric_fl.reporting.linked_notice import before_joining
 
@@ -48,12 +50,12 @@ def readers_apart(task: Task, member: str) -> tuple[str, str]:
     if group is None:
         alone = "the validators " + organisations(task.validators) + " read each of your updates; your data stays here"
         return alone, ""
-    told = "your updates are masked: members read only the sum of those of " + organisations(group)
-    return told, "any two of these together can read what the third one sends" if len(group) == LEAST else ""
+    notice = "your updates are masked: members read only the sum of those of " + organisations(group)
+    return notice, "any two of these together can read what the third one sends" if len(group) == LEAST else ""
 
 
 def opened_exactly(task: Task) -> str:
-    """Return in a sentence what validators of a masked task open without rounding it; "" where that is nothing."""
+    """Return a warning if validators of a masked task publish a metric without rounding; otherwise ""."""
     if task.masking is None or task.stop is None or not kind_of(task.model.kind).holds_out:
         return ""
     name = task.stop.metric
@@ -61,15 +63,15 @@ def opened_exactly(task: Task) -> str:
 
 
 def graded_together(task: Task) -> tuple[tuple[str, ...], ...]:
-    """Return whose work is marked and graded as one: masked groups, where there are several to be compared."""
+    """Return the units that are scored: single trainers, or masked groups if there are several to compare."""
     if task.masking is None:
         return tuple((trainer,) for trainer in task.trainers)
     return task.groups if task.masking.groups > 1 else ()
 
 
 def warnings(groups: tuple[Mapping[str, int], ...]) -> Iterator[str]:
-    """Yield what should be known of the weights of a task's groups."""
-    yield from (told for told in map(outweighed, groups) if told is not None)
+    """Yield a warning for each masked group in which one member's weight dominates."""
+    yield from (notice for notice in map(outweighed, groups) if notice is not None)
 
 
 def awaited(round_: Round, submitted: tuple[str, ...]) -> str | None:
@@ -90,7 +92,7 @@ def awaited(round_: Round, submitted: tuple[str, ...]) -> str | None:
 
 
 def difference(before: Task, after: Task) -> str:
-    """Return what two tasks on the same data show together, or when a study begins that is repeated."""
+    """Return what two tasks on the same data reveal together, or when a repeated analysis begins."""
     if after.series is not None:
         return (
             f"{after.id} begins once three organisations that took part before have enough new patients; others may "

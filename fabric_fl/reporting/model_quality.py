@@ -1,7 +1,7 @@
-"""What a task's models are worth, as people are told it: one sentence, beside the simplest guess.
+"""Summarise the quality of a task's models in one sentence, beside a baseline that always predicts the same.
 
-The ledger has metrics of each settled round, in millionths: the median of what the validators measured on records that
-nobody trained on.
+The ledger has the metrics of each settled round in millionths: the median of what the validators measured on held-out
+records.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from fabric_fl.aggregation.millionths import examples_in, is_capped, metric_valu
 from fabric_fl.data import DataSpec, SchemaError
 from fabric_fl.data.schema import CELLS, Number
 
-_RISING = ("accuracy", "auc", "f1", "precision", "recall")
+_HIGHER_IS_BETTER = ("accuracy", "auc", "f1", "precision", "recall")
 """Metrics of which more is better; of a loss or an error, less is."""
-_TOLD = ("accuracy", "mae", "rmse", "auc", "f1", "recall", "precision", "loss")
+_METRIC_PREFERENCE = ("accuracy", "mae", "rmse", "auc", "f1", "recall", "precision", "loss")
 """Which of its metrics describes a task that has several: the first one in this order."""
 
-_WRONG = "The newest common model has diverged: its loss is infinite."
+_DIVERGED = "The newest common model has diverged: its loss is infinite."
 
 
 @dataclass(frozen=True)
@@ -28,14 +28,14 @@ class Outcome:
     """How good a task's models are.
 
     Attributes:
-        metric: By which it is told, such as accuracy.
-        curve: Whose curve tells most: in a masked task shares are rounded, and the loss is finer.
-        newest: The newest model's value of it.
-        guess: What the simplest guess would reach; None where nobody has counted.
+        metric: Name of the main metric, such as accuracy.
+        curve: Name of the metric to plot. A masked task rounds proportions, so its loss is more informative.
+        newest: The newest model's value of `metric`.
+        guess: The baseline's value of `metric`; None if it is unknown.
         best: The number of the round whose model was the best by its loss, or by `metric` where there is no loss.
         last: The number of the newest settled round.
-        examples: On how many records it was measured; None where the ledger does not say it.
-        sentence: What the best model is worth, in words.
+        examples: Number of held-out records; None if the ledger does not have it.
+        sentence: The best model's quality, in words.
         value: The best model's value of the metric.
     """
 
@@ -55,7 +55,7 @@ def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]
 
     Args:
         loss: The name of the model's loss.
-        data: What the task says of everybody's tables; None where it says nothing.
+        data: The task's schema as text; None if it has none.
         settled: Metrics in millionths, by round.
     """
     measured = {number: values for number, metrics in settled.items() if (values := metric_values(metrics))}
@@ -63,15 +63,15 @@ def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]
         return None
     last = max(measured)
     newest = measured[last]
-    told = main_metric(newest)
-    judge = "loss" if "loss" in newest else told
+    metric_name = main_metric(newest)
+    judge = "loss" if "loss" in newest else metric_name
     known = {number: metrics[judge] for number, metrics in measured.items() if judge in metrics}
     best = min(known, key=lambda number: (-known[number] if rises(judge) else known[number], number))
     terms, count = terms_of(data), examples_in(settled[last])
-    value, guess = measured[best].get(told, newest[told]), guesses(loss, terms).get(told)
-    sentence = _WRONG if is_capped(newest.get("loss", 0)) else _sentence(told, value, guess, terms, count)
+    value, guess = measured[best].get(metric_name, newest[metric_name]), guesses(loss, terms).get(metric_name)
+    sentence = _DIVERGED if is_capped(newest.get("loss", 0)) else _sentence(metric_name, value, guess, terms, count)
     curve = curve_metric(newest, is_counted=count is not None)
-    return Outcome(told, curve, newest[told], guess, best, last, count, sentence, value)
+    return Outcome(metric_name, curve, newest[metric_name], guess, best, last, count, sentence, value)
 
 
 def curve_metric(metrics: Collection[str], *, is_counted: bool) -> str:
@@ -81,21 +81,21 @@ def curve_metric(metrics: Collection[str], *, is_counted: bool) -> str:
 
 def main_metric(metrics: Collection[str]) -> str:
     """Return the metric that describes a task, of the one or more that it has."""
-    return next((name for name in _TOLD if name in metrics), min(metrics))
+    return next((name for name in _METRIC_PREFERENCE if name in metrics), min(metrics))
 
 
 def rises(metric: str) -> bool:
     """Return whether more of a metric is better."""
-    return metric.partition(".")[0] in _RISING
+    return metric.partition(".")[0] in _HIGHER_IS_BETTER
 
 
 def decimals(examples: int | None) -> int:
-    """Return how many decimals so many records carry: 0.86 of 38 patients, 0.863 of 10,000; 3 where nobody says it."""
+    """Return how many decimals a sample size justifies: 0.86 for 38 records, 0.863 for 10,000; 3 if it is unknown."""
     return 3 if examples is None else max(2, int(math.log10(max(1, examples)) / 2) + 1)
 
 
 def guesses(loss: str, terms: DataSpec | None) -> dict[str, float]:
-    """Return by metric how good it would be always to give the same answer, by everybody's counts."""
+    """Return the metrics of a baseline that always predicts the same, computed from the initial counts."""
     metrics = {"auc": 0.5} if "crossentropy" in loss else {}
     if terms is None or terms.counts is None or terms.policy is not None:
         return metrics
@@ -105,7 +105,11 @@ def guesses(loss: str, terms: DataSpec | None) -> dict[str, float]:
     if not total:
         return metrics
     if isinstance(target, Number):
-        return {"loss": 1.0, "rmse": 1.0, "mae": _apart(counts, terms)} if loss == "mean_squared_error" else {}
+        return (
+            {"loss": 1.0, "rmse": 1.0, "mae": _mean_absolute_deviation(counts, terms)}
+            if loss == "mean_squared_error"
+            else {}
+        )
     shares = [count / total for count in counts if count]
     return metrics | {"accuracy": max(shares), "loss": -sum(share * math.log(share) for share in shares)}
 
@@ -122,15 +126,15 @@ def usual_answer(terms: DataSpec) -> str | None:
 
 @lru_cache(maxsize=256)
 def terms_of(data: str | None) -> DataSpec | None:
-    """Return what a task says of everybody's tables; None where it says nothing that can be read."""
+    """Parse a task's schema; return None if it has none, or an invalid one."""
     try:
         return None if data is None else DataSpec.from_text(data)
     except SchemaError:
         return None
 
 
-def _apart(counts: tuple[int, ...], terms: DataSpec) -> float:
-    """Return how far the counted numbers are from their median on average, in deviations."""
+def _mean_absolute_deviation(counts: tuple[int, ...], terms: DataSpec) -> float:
+    """Return the target's mean absolute deviation from its median, in standard deviations, from its histogram."""
     target = terms.schema.column(terms.schema.target)
     assert isinstance(target, Number)
     total, seen, middle = sum(counts), 0, 0
@@ -145,7 +149,7 @@ def _apart(counts: tuple[int, ...], terms: DataSpec) -> float:
 
 def _sentence(metric: str, value: float, guess: float | None, terms: DataSpec | None, examples: int | None) -> str:
     if metric == "accuracy":
-        return _of_hundred(value, guess, terms, examples)
+        return _accuracy_sentence(value, guess, terms, examples)
     target = terms.schema.column(terms.schema.target) if terms else None
     if isinstance(target, Number) and terms is not None and metric in ("mae", "rmse", "loss"):
         scale = float(terms.scaling[target.name][1])
@@ -166,7 +170,7 @@ def _short(value: float) -> str:
     return f"{round(value, places):,.{max(0, places)}f}"
 
 
-def _of_hundred(value: float, guess: float | None, terms: DataSpec | None, examples: int | None) -> str:
+def _accuracy_sentence(value: float, guess: float | None, terms: DataSpec | None, examples: int | None) -> str:
     digits = 0 if examples is None else decimals(examples) - 2
     about = "about " if examples is None else ""  # a masked task opens rounded shares
     own = f"The common model is right for {about}{100 * value:.{digits}f} of 100 {'records' if terms else 'examples'}"

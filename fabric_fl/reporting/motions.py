@@ -1,11 +1,11 @@
-"""What a consortium votes on, as a question to each member, and what comes before some votes."""
+"""Texts for the consortium's motions: the question put to members, and the votes that are still needed."""
 
 from __future__ import annotations
 
 from fabric_fl.ledger.display_names import called
 from fl_chaincode.records import ADD, ADMIT, CANCEL, DISMISS, REINSTATE, REMOVE, SUSPEND
 
-_ASKED = {
+_QUESTIONS = {
     ADD: ("Shall ", " become a member, and vote with the others?"),
     REMOVE: ("Shall ", " no longer be a member, and have no vote?"),
     SUSPEND: ("Shall ", " be suspended, so that it cannot write to the ledger?"),
@@ -19,19 +19,19 @@ def question(kind: str, subject: str) -> str:
     """Return what a motion asks, as a sentence that names organisations.
 
     Args:
-        kind: Of the motion.
-        subject: An MSP id, or the id of a task that is to end.
+        kind: The kind of motion.
+        subject: An MSP ID, or the ID of a task to cancel.
     """
     if kind == CANCEL:
         return f"Shall the task {subject} end?"
-    if kind not in _ASKED:  # of a newer contract
+    if kind not in _QUESTIONS:  # of a newer contract
         return f"{kind} {subject}?"
-    begins, ends = _ASKED[kind]
+    begins, ends = _QUESTIONS[kind]
     return begins + called(subject) + ends
 
 
 def standing(votes: int, majority: int) -> str:
-    """Return how much a motion still needs."""
+    """Return a sentence with the number of votes that a motion still needs."""
     missing = majority - votes
     return "One more vote decides." if missing == 1 else f"{missing} more votes decide."
 

@@ -4,7 +4,7 @@ One function decides it for the command line and the pages. With a connection to
 
     steps = next_steps(session.ledger, session.msp_id)
 
-and on the coordinator's pages, from one moment of the copy::
+and in the web interface, from one snapshot of the local copy::
 
     steps = reports.steps(reading, caller)
 
@@ -58,7 +58,7 @@ _TASKS = 20
 """In how many running tasks to look for others that the task waits for."""
 
 _STALLED = 4
-"""When so many models are no better than as many before them, the task does not learn any more."""
+"""A task has stalled if its last this many models are no better than the same number before them."""
 
 Runs = Callable[[str], bool | None]
 Quiet = Callable[[str], float | None]
@@ -69,13 +69,13 @@ class Step:
     """Something that people are to do, or may decide.
 
     Attributes:
-        what: In words, as said to whoever does it: "start the participant for heart".
-        who: The MSP ids of the organisations whose people do it.
-        why: A sentence.
-        command: What does it, with capital letters where something is to be filled in; without `--profile`.
-        task: In which task; None where it is about none.
-        must: Whether something waits for it; otherwise it is a choice.
-        buttons: What does it on a page, each for another answer; none where more is to be said than yes or no.
+        what: The instruction, such as "start the participant for heart".
+        who: MSP IDs of the organisations that have to act.
+        why: The reason, as a sentence.
+        command: The command that does it, with placeholders in capitals and without `--profile`.
+        task: ID of the task that it concerns, or None.
+        must: Whether anything is blocked until it is done; otherwise it is optional.
+        buttons: One web button for each possible answer; none if the step needs more input than yes or no.
     """
 
     what: str
@@ -99,11 +99,11 @@ def next_steps(
     Its own come before those of others, and choices last.
 
     Args:
-        ledger: In the name of that organisation; a copy will do.
-        msp_id: The organisation.
-        runs: Tells whether its participant runs for a task; None where that cannot be seen from here.
-        quiet_s: Tells for how many seconds nothing has happened in a task; None where that is not known. A process that
-            is due has the task's patience before its people are asked to start it.
+        ledger: The ledger, connected as that organisation, or a local copy of it.
+        msp_id: MSP ID of the organisation.
+        runs: Returns whether its participant is running for a task; None if that is unknown here.
+        quiet_s: Returns the seconds since a task last advanced; None if that is unknown. Users are asked to start a
+            participant only after the task's `patience_s`.
     """
     participants = {participant.msp_id: participant for participant in ledger.participants()}
     left = who_left(ledger)
@@ -122,20 +122,22 @@ def next_steps(
             why = f"A newer version has created {task}, so this one cannot show its steps or take part."
             steps.append(Step("upgrade fabric-fl", (msp_id,), why, "", task, must=task in due))
             continue
-        steps += _refused(ledger, status)
-        gone = _gone(ledger, status)
+        steps += _rejected_update_steps(ledger, status)
+        gone = _missed_previous_round(ledger, status)
         started = Question(ledger, task).counts is not None
         refused = declined(ledger, status)
         declines |= {(task, who) for who in refused}
         away = left.union(refused)
         if left and (stop := stopped(ledger, status)) is not None:
-            steps.append(_go_on(ledger, status.task, stop.organisations, f"{name_of(status.task)} " + stop.told + "."))
+            steps.append(
+                _continue_without(ledger, status.task, stop.organisations, f"{name_of(status.task)} " + stop.told + ".")
+            )
             continue
-        steps += _processes(status, msp_id, runs, quiet_s, gone, away, started=started)
-        steps += _left(ledger, status, left, away)
+        steps += _start_participant_steps(status, msp_id, runs, quiet_s, gone, away, started=started)
+        steps += _absence_steps(ledger, status, left, away)
         if status.task.sponsor == msp_id and not status.finished and not status.cancel_wanted_by:
             steps += _stalled(ledger, status)
-    steps += _counted(ledger, heads)
+    steps += _uncreated_task_steps(ledger, heads)
     steps += _votes(ledger, actions, msp_id, left, declines)
     if not steps and not heads:
         command = command_line("task", "draft", "FILE.csv")
@@ -178,15 +180,15 @@ def _membership(ledger: FLLedger, me: str, participants: Mapping[str, Participan
             yield Step("vote to reinstate " + called(me), others, why, command)
 
 
-def _gone(ledger: FLLedger, status: TaskStatus) -> tuple[str, ...]:
-    """Return who was waited for in vain in the round before: its end begins the wait anew."""
+def _missed_previous_round(ledger: FLLedger, status: TaskStatus) -> tuple[str, ...]:
+    """Return the organisations that missed the previous round, if it was aborted. An abort restarts the timer."""
     if status.finished or status.round.number == 1:
         return ()
     before = ledger.round(status.task.id, status.round.number - 1)
     return before.missed if before.status == ABORTED else ()
 
 
-def _processes(
+def _start_participant_steps(
     status: TaskStatus,
     me: str,
     runs: Runs,
@@ -196,10 +198,10 @@ def _processes(
     *,
     started: bool,
 ) -> Iterator[Step]:
-    """Yield whose participant is to be started: whoever has not joined, or is due for longer than the patience.
+    """Yield a step for each participant to start: it has not joined, or is overdue by the task's `patience_s`.
 
-    Where everybody has counted, the participants are started already and join by themselves: they have patience, too.
-    Nobody starts that of who has left, or has said that it does not take part.
+    After the initial counts, participants are running and join automatically, so they get that time to join as well.
+    Organisations that have left or declined are skipped.
     """
     task = status.task
     name = name_of(task)
@@ -228,7 +230,7 @@ def _processes(
 
 
 def _by_command(task: Task, organisations: Iterable[str]) -> dict[str, tuple[str, ...]]:
-    """Return by the command that starts a participant whose it is: not everybody has data in every task."""
+    """Group organisations by the command that starts their participant, which depends on whether they have data."""
     record = task.to_json()
     commands: dict[str, tuple[str, ...]] = {}
     for organisation in organisations:
@@ -237,13 +239,13 @@ def _by_command(task: Task, organisations: Iterable[str]) -> dict[str, tuple[str
     return commands
 
 
-def _left(ledger: FLLedger, status: TaskStatus, gone: frozenset[str], away: frozenset[str]) -> Iterator[Step]:
-    """Yield, for the sponsor, how a task goes on that would wait for ever for who has left or does not take part."""
+def _absence_steps(ledger: FLLedger, status: TaskStatus, gone: frozenset[str], away: frozenset[str]) -> Iterator[Step]:
+    """Yield the creator's step for a task that would wait for ever for organisations that have left or declined."""
     task, name = status.task, name_of(status.task)
     left = tuple(who for wait in waits(status) for who in wait.organisations if who in away)
     joins = status.round.status == WAITING
     if not left or not (joins or away.intersection(ledger.awaited(task.id, status.round.number))):
-        return  # the round goes on without them by itself
+        return  # The round continues without them automatically.
     why = f"{name} waits for " + all_of(left)
     away_now = f", which {'does' if len(left) == 1 else 'do'} not take part."
     why += ", and an organisation that has left cannot return." if gone.issuperset(left) else away_now
@@ -255,10 +257,10 @@ def _left(ledger: FLLedger, status: TaskStatus, gone: frozenset[str], away: froz
                 f"start {name} without " + all_of(left), (task.sponsor,), why, _start(task.id), name, buttons=(button,)
             )
         return  # otherwise it is a choice, whether to wait for the others
-    yield _go_on(ledger, task, left, why)
+    yield _continue_without(ledger, task, left, why)
 
 
-def _go_on(ledger: FLLedger, task: Task, left: tuple[str, ...], why: str) -> Step:
+def _continue_without(ledger: FLLedger, task: Task, left: tuple[str, ...], why: str) -> Step:
     """Return the creator's step that continues a task without some organisations, or else cancels it."""
     name, following = name_of(task), next_name(ledger, task.id)
     disclosed = disclosure(ledger, task, following, left)
@@ -281,7 +283,7 @@ def _start(task: str) -> str:
     return command_line("task", "start", task)
 
 
-def _refused(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
+def _rejected_update_steps(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
     """Yield the organisations whose last update was refused: only they can send a better one."""
     if status.finished:
         return
@@ -292,7 +294,7 @@ def _refused(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
 
 
 def _stalled(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
-    """Yield, for the sponsor of a task that learns no more, what its remaining rounds cost."""
+    """Yield the creator's option to cancel a task whose loss no longer improves, with the cost of its last rounds."""
     task, head = status.task, status.head
     losses: list[float] = []
     for number in range(head.round, 0, -1):
@@ -311,8 +313,8 @@ def _stalled(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
     yield Step(f"end {task.id}", (task.sponsor,), why, command, task.id, must=False, buttons=(button,))
 
 
-def _counted(ledger: FLLedger, heads: Mapping[str, Head]) -> Iterator[Step]:
-    """Yield the tasks for which everybody's data was counted, and which nobody has created since."""
+def _uncreated_task_steps(ledger: FLLedger, heads: Mapping[str, Head]) -> Iterator[Step]:
+    """Yield a step for each task whose initial counts are complete, but which has not been created."""
     for counting, head in heads.items():
         name = counted_task(counting)
         if name == counting or name in heads or not head.j:

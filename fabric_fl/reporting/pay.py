@@ -1,4 +1,4 @@
-"""Why an organisation was paid what it was paid, calculated again from the openings on the ledger."""
+"""Recompute an organisation's payment in each round from the scores on the ledger, with all intermediate values."""
 
 from __future__ import annotations
 
@@ -37,18 +37,18 @@ class RoundPay:
     """One settled round, as it concerns one organisation. Scores and grades are in millionths, money in tokens.
 
     Attributes:
-        validators: How many share the money for checking.
-        checkers: Who had checked and scored when the model was committed.
+        validators: Number of validators that share the tokens for checking.
+        checkers: The validators that had checked and scored when the model was committed.
         marks: What each scorer gave the organisation's update; nobody marks itself. Empty if it is not in the model.
-        mark: The one that counted.
+        mark: The score that counted.
         average: Under `standing`, the round's gain for each update in the model.
         apart: Under `standing`, how far the middle marks differ; without a gain, plus the mark itself.
         before: Under `standing`, the organisation's standing when the round began; None if it was not scored.
-        standing: And after the round.
-        grades: Of everybody in the model; members of a masked group have that of the group. Under
+        standing: Under `standing`, the organisation's standing after the round.
+        grades: The grade of each organisation in the model; members of a masked group have that of the group. Under
             `leave-one-out`, their scores, but at least 0.
-        checking: What there was for checking; `checked` is the organisation's part.
-        training: What there was for training; `trained` is the organisation's part.
+        checking: The round's tokens for checking; `checked` is the organisation's part.
+        training: The round's tokens for training; `trained` is the organisation's part.
         merit: Under `merit`, the organisation's accounts; None if it was not scored.
     """
 
@@ -112,7 +112,7 @@ def _round(
         settlement=settlement,
         validators=len(round_.validators),
         checkers=checkers,
-        marks=_others(units, own, {scorer: opening.scores for scorer, opening in openings.items()}),
+        marks=_scores_from_others(units, own, {scorer: opening.scores for scorer, opening in openings.items()}),
         mark=0,
         average=0,
         apart=0,
@@ -131,7 +131,7 @@ def _round(
     return replace(pay, grades=grades, trained=trained)
 
 
-def _others(units: Units, own: str | None, given: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
+def _scores_from_others(units: Units, own: str | None, given: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
     """Return the scores that the others gave a unit, by scorer."""
     if own is None:
         return {}
@@ -146,7 +146,7 @@ def _by_merit(
     if own is None:
         return replace(pay, grades=assessed.grades)
     accounts = MeritRound(
-        new_marks=_others(units, own, {scorer: opening.new or {} for scorer, opening in openings.items()}),
+        new_marks=_scores_from_others(units, own, {scorer: opening.new or {} for scorer, opening in openings.items()}),
         helped=assessed.helped.get(own),
         new=assessed.new.get(own),
         accounts=assessed.merits[own],
@@ -175,6 +175,6 @@ def _by_medians(
     pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], _standings: Standings
 ) -> RoundPay:
     given = {scorer: opening.scores for scorer, opening in openings.items()}
-    scores = {unit: rewards.lower_median(list(_others(units, unit, given).values())) for unit in units}
+    scores = {unit: rewards.lower_median(list(_scores_from_others(units, unit, given).values())) for unit in units}
     positive = {unit: max(0, score) for unit, score in scores.items()}
     return replace(pay, mark=0 if own is None else scores[own], grades=positive)

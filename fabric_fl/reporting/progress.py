@@ -1,4 +1,4 @@
-"""A task's rounds as they go on, for people and for TFF's release managers, such as TensorBoard's."""
+"""Report the progress of a task's rounds, to users and to TFF's release managers, such as TensorBoard's."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ def _awaits(ledger: FLLedger, round_: Round, submitted: tuple[str, ...]) -> str:
 
 
 class ReleaseManager(Protocol):
-    """What `tff.program.ReleaseManager` is."""
+    """The interface of `tff.program.ReleaseManager`."""
 
     async def release(self, value: Any, key: Any) -> None:
         """Publish a value under a key."""

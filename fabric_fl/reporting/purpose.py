@@ -1,4 +1,4 @@
-"""Who learns what from training for one purpose, in all its tasks: for whoever is responsible for the data."""
+"""A report for data protection officers: what all tasks for one purpose have disclosed, and to whom."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from fl_chaincode.records import ACTIVE, Budget, Declaration, Head, Participant,
 
 @dataclass(frozen=True)
 class TaskView:
-    """What one task tells.
+    """What one task discloses.
 
     Attributes:
         state: running, finished or cancelled.
-        models: How many are committed.
-        trainers: Whose data it learns from.
-        readers: Who reads each single update, by MSP id; empty where nobody does.
-        sums: Of whose updates everybody sees the sum; empty where updates are plain.
-        noise: Whether single records are hidden by noise.
-        counts: Whether it only counted the data: totals of each column.
-        threes: Whether these are told in threes; otherwise they are exact.
-        reading: Who can read what, in clauses.
+        models: Number of committed models.
+        trainers: The organisations whose data it uses.
+        readers: MSP IDs of the validators that read each update; empty if updates are masked.
+        sums: The groups whose sum of updates all members see; empty if updates are not masked.
+        noise: Whether it trains with differential privacy.
+        counts: Whether it only computes the initial counts: totals of each column.
+        threes: Whether these are rounded to multiples of three; otherwise they are exact.
+        reading: Clauses that say who can read what.
     """
 
     id: str
@@ -46,7 +46,7 @@ class BudgetView:
     """An organisation's privacy budget for the purpose.
 
     Attributes:
-        records: How many it has declared for it; None where it has declared nothing that is valid.
+        records: Number of records that it has declared for the purpose; None if it has no valid declaration.
         spent: Such as ``1.00 of 3``; "" where it has no budget.
         meaning: What the budget promises to a person, in a sentence.
     """
@@ -91,7 +91,7 @@ def purpose_report(ledger: FLLedger, purpose: str) -> PurposeReport:
         raise LedgerRefused("FL-RECORD-UNKNOWN", f"nobody has declared data for {purpose}")
     masked = MaskedTasks(ledger)
     cases = [case for task in tasks if task in masked.tasks for case in (*masked.shown(task), *masked.nearly(task))]
-    shown = {(case.member, case.to, frozenset(case.tasks)): str(case) for case in cases}  # each task tells it again
+    shown = {(case.member, case.to, frozenset(case.tasks)): str(case) for case in cases}  # without duplicates
     people = [
         participant.msp_id
         for participant in ledger.records(Participant)

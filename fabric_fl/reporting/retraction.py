@@ -1,4 +1,4 @@
-"""Whether the result of a question still stands: its creator can withdraw it, or replace it by a correction."""
+"""Whether a question's result is still valid: its creator can withdraw it, or replace it by a correction."""
 
 from __future__ import annotations
 

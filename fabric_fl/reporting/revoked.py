@@ -1,4 +1,4 @@
-"""Which revoked data a model has learnt from: what people are told wherever they see or use it.
+"""Find the revoked data on which a model was trained, for the warning that its users see.
 
 The contract marks a model with the declarations of its own task that were revoked since. A task can begin with another
 task's model. Then what went into that one is in its own models, too.
@@ -19,9 +19,9 @@ class RevokedData:
     """A declaration that was revoked after models had learnt from its data.
 
     Attributes:
-        task: In which they did.
-        first: The first model that did.
-        last: The last one.
+        task: ID of the task that used the data.
+        first: Number of the first model that was trained on them.
+        last: Number of the last such model.
     """
 
     participant: str
@@ -39,13 +39,13 @@ class RevokedData:
 
     @property
     def told(self) -> str:
-        """Return the sentence behind the organisation's name."""
+        """The notice that follows the organisation's name."""
         data = f"declaration {self.number} for {self.purpose}, in {self.models}"
         return f" has revoked data from which this model has learnt ({data})."
 
     @property
     def sentence(self) -> Sentence:
-        """Return what people are told who see or use the model."""
+        """The warning for anyone who sees or uses the model."""
         return called(self.participant) + self.told
 
 
@@ -53,16 +53,16 @@ def revoked_data(ledger: FLLedger, task: str, j: int | None = None) -> tuple[Rev
     """Return the revoked data that went into a model, or into one that it was trained from.
 
     Args:
-        ledger: The contract; a copy will do.
+        ledger: The ledger, or a local copy of it.
         task: The model's task.
         j: The model's number; the newest one unless given.
     """
     if not any(declaration.revoked for declaration in ledger.records(Declaration)):
-        return ()  # nearly always, and then nobody looks for ancestors
-    return tuple(_found(ledger, task, j, set()))
+        return ()  # The usual case, which needs no search for earlier models.
+    return tuple(_revoked_in_lineage(ledger, task, j, set()))
 
 
-def _found(ledger: FLLedger, task: str, j: int | None, seen: set[str]) -> Iterator[RevokedData]:
+def _revoked_in_lineage(ledger: FLLedger, task: str, j: int | None, seen: set[str]) -> Iterator[RevokedData]:
     seen.add(task)
     model = ledger.latest_model(task) if j is None else ledger.model(task, j)
     reached: dict[tuple[str, str, int], list[int]] = {}
@@ -73,4 +73,4 @@ def _found(ledger: FLLedger, task: str, j: int | None, seen: set[str]) -> Iterat
     initial = ledger.task(task).model.initial
     for origin in ledger.records(Model, {"digest": initial}):
         if origin.j and origin.task not in seen:
-            yield from _found(ledger, origin.task, origin.j, seen)
+            yield from _revoked_in_lineage(ledger, origin.task, origin.j, seen)

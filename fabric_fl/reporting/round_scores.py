@@ -1,4 +1,4 @@
-"""What the others found each organisation's work in a settled round to be worth, as people are shown it."""
+"""Each organisation's score and grade in a settled round, for display."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class RoundScore:
 
 
 def worth(task: Task, settlement: Settlement) -> dict[str, RoundScore]:
-    """Return mark and grade of everybody whose work a round settled."""
+    """Return the score and grade of each organisation whose update was scored in a round, by MSP ID."""
     if settlement.grades is None:  # only rules whose scores add up have grades
         return {msp_id: RoundScore(score) for msp_id, score in settlement.scores.items()}
     worths: dict[str, RoundScore] = {}

@@ -1,4 +1,4 @@
-"""The tasks that follow one another: how they are called, and the command that makes the next one."""
+"""IDs of follow-up tasks, such as `cancer-2`, and the command that continues a task without some trainers."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def _number(task: str, name: str) -> int:
 
 def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str]) -> str:
     """Return which updates a continuation without these trainers would disclose, in sentences; "" if none."""
-    if task.masking is None or not _goes_on(task, absent) or _becomes_plain(task, absent):
+    if task.masking is None or not _can_continue(task, absent) or _becomes_plain(task, absent):
         return ""
     trainers = tuple(trainer for trainer in task.trainers if trainer not in absent)
     masking = replace(task.masking, groups=min(task.masking.groups, len(trainers) // LEAST), v=MASKING)
@@ -72,7 +72,7 @@ def without_command(task: Task, name: str, absent: Collection[str], *, accept: b
 
     Pass `accept` if there is a `disclosure`, and show that sentence with the command.
     """
-    if not _goes_on(task, absent):
+    if not _can_continue(task, absent):
         return None
     options = [word for trainer in absent for word in ("--without", trainer)]
     plain = ["--plain"] if _becomes_plain(task, absent) else []
@@ -83,14 +83,14 @@ def without_command(task: Task, name: str, absent: Collection[str], *, accept: b
 
 def without_button(task: Task, name: str, absent: Collection[str]) -> Button | None:
     """Return the button that does what `without_command` returns."""
-    if not _goes_on(task, absent):
+    if not _can_continue(task, absent):
         return None
     plain = {"plain": "yes"} if _becomes_plain(task, absent) else {}
     given = {"task": task.id, "name": name, "without": " ".join(absent), **plain}
     return Button("Continue without them", "go_on", given)
 
 
-def _goes_on(task: Task, absent: Collection[str]) -> bool:
+def _can_continue(task: Task, absent: Collection[str]) -> bool:
     return not set(task.trainers).issubset(absent) and kind_of(task.model.kind).continues
 
 

@@ -60,7 +60,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
     if task.get("crossing"):
         kind = task["model"]["kind"].partition("-")[2]
         work = [f"The four compute a {kind} regression together, over columns that different organisations hold."]
-    said = [
+    lines = [
         who,
         (
             f"The result is accepted when {task['q']} of {validators} organisations have each computed the same one"
@@ -72,27 +72,27 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         _end(task, answers),
     ]
     if task.get("series"):
-        said.append(f"It is {task['series']} again, with new patients.")
+        lines.append(f"It is {task['series']} again, with new patients.")
     if task.get("purpose"):
-        said.append(f"Only data declared for “{task['purpose']}” may be used.")
+        lines.append(f"Only data declared for “{task['purpose']}” may be used.")
     if readers and task.get("crossing"):
-        said.append(
+        lines.append(
             "No single organisation can read another's columns. Any two of the four together can read everything."
         )
     elif readers and task.get("masking"):
         groups = _count(task["masking"]["groups"], "group")
         if analysis:
-            said += ["Members read only the combined totals.", *(f"{capitalised(it)}." for it in analysis.reveals())]
+            lines += ["Members read only the combined totals.", *(f"{capitalised(it)}." for it in analysis.reveals())]
         else:
-            said.append(f"Updates are masked in {groups}: no single organisation can read another's update.")
+            lines.append(f"Updates are masked in {groups}: no single organisation can read another's update.")
         if trainers // task["masking"]["groups"] == LEAST:
-            said.append("In a group of three, any two together can read what the third one sends.")
+            lines.append("In a group of three, any two together can read what the third one sends.")
     elif readers:
-        said.append("Validators can read each update, but not the records.")
+        lines.append("Validators can read each update, but not the records.")
     if task.get("privacy"):
-        said.append("Noise in training hides single records; privacy budgets pay for it.")
+        lines.append("Noise in training hides single records; privacy budgets pay for it.")
     if task.get("data"):
-        said.append(
+        lines.append(
             "Each organisation trains on a log of its decisions."
             if learns_from_logs(task)
             else "Each organisation provides the agreed columns, or none."
@@ -100,14 +100,14 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
             else "All tables have the agreed columns."
         )
     if task.get("worth"):
-        said.append("The benefit for all organisations together is not computed.")
+        lines.append("The benefit for all organisations together is not computed.")
     if task["budget"]:
-        said.append(f"It pays {thousands(task['budget'])} tokens in all.")
-    return said
+        lines.append(f"It pays {thousands(task['budget'])} tokens in all.")
+    return lines
 
 
 def _end(task: dict[str, Any], answers: bool) -> str:
-    """Return when a task ends; a study that goes on until its numbers stand still says so without its measure."""
+    """Return a sentence on when a task ends. For an analysis that runs to convergence, omit the stop metric."""
     stop, most = task.get("stop"), _count(task["rounds"], "round" if answers else "model")
     if answers and stop and stop["metric"] == "step":
         return f"It ends when the numbers no longer change, after {most} at most."

@@ -1,4 +1,4 @@
-"""What people are told about who checks the rounds of a task."""
+"""Notices about a task's validators: how many could commit a wrong model, and the traffic that they cause."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who can read what of everybody's data in a task: the same sentences wherever people decide about it."""
+"""Sentences on who can read what in a task, shared by every place where users decide about their data."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ from fl_chaincode.records import Task
 from fl_chaincode.training.mask_groups import LEAST
 
 ALONE, TWO, SEVERAL = "alone", "two", "several"
-"""Who learns what a clause says: anybody alone, two who act together, whoever compares several tasks."""
+"""Who can learn what a clause describes: a single member, two colluding members, or one that compares tasks."""
 
 
 def who_reads(task: Task, member: str | None = None, known: MaskedTasks | None = None) -> tuple[str, ...]:
-    """Return who can read what, in clauses: of one who is about to train, or of the task ("its updates are …").
+    """Return clauses on who can read what, addressed to one trainer or about the task in general.
 
     Args:
-        task: Whose updates, sums or counts they are.
-        member: Who reads this, if it trains.
-        known: The masked tasks on the ledger; without them nothing is said of several tasks together.
+        task: The task.
+        member: MSP ID of the reader, if it is a trainer.
+        known: The masked tasks on the ledger. Without them, combinations of tasks are not described.
     """
     return tuple(clause for _, clause in who_learns(task, member, known))
 

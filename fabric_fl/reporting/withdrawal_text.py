@@ -1,4 +1,4 @@
-"""What becomes of what an organisation has given, once it leaves a question or the group, or revokes data."""
+"""Explain what happens to an organisation's data when it declines, withdraws, leaves or revokes a declaration."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ REFUSED = (
     "The other organisations see that yours has declined, and need not wait for it. Your data are not used. You can "
     "still join later."
 )
-"""What comes of refusing a question before one has taken part."""
+"""Shown when an organisation declines a question before it has taken part."""
 TAKEN_BACK = "Nothing more is sent for this question. Totals that include your data do not change."
-"""What comes of taking that back afterwards."""
+"""Shown when an organisation withdraws after it has taken part."""
 
 
 def after_withdrawal(ledger: FLLedger, msp_id: str, store: str) -> Iterator[tuple[str, str]]:
     """Yield what was deleted, what stays where, and how models are marked, each with its command or "".
 
     Args:
-        ledger: The contract.
-        msp_id: Who has withdrawn.
-        store: Where its blobs are.
+        ledger: The ledger.
+        msp_id: MSP ID of the organisation that has withdrawn.
+        store: Location of its blob store.
     """
     yield "The keys of its masks and its copies of tables are deleted.", ""
     running = {head.task for head in ledger.records(Head) if head.status == RUNNING}

@@ -1,4 +1,4 @@
-"""A task from the arguments of a Python call. They become the fields of a task file, and take the same checks."""
+"""Build a task draft from the arguments of `create_task`, with the same checks as for a task file."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ from hlf.osutil.strictyaml import loads_json
 
 _CALL = "create_task"
 _REMEDY = "Correct that argument. `fabric-fl task fields` describes every field."
-_OF_TORCH = ("input", "trained", "lora", "classes")
-_INSIDE = dict.fromkeys(TrainingSpec.__annotations__, "training")
-_ELSEWHERE = {"lr": "learning_rate", "local_epochs": "epochs", "num_rounds": "rounds"}
+_TORCH_ARGUMENTS = ("input", "trained", "lora", "classes")
+_PARENT_FIELD = dict.fromkeys(TrainingSpec.__annotations__, "training")
+_NAMES_IN_OTHER_LIBRARIES = {"lr": "learning_rate", "local_epochs": "epochs", "num_rounds": "rounds"}
 """What other libraries call a field."""
 
 
@@ -69,7 +69,7 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     else:
         brought = _with_compiled(unwrapped(model))
         loss = fields.get("loss", brought.loss)
-        described = _described(brought, fields)
+        described = _describe_model(brought, fields)
         notes = _take_metrics(brought, described, fields)
         if getattr(brought.model, "optimizer", None) is not None and "client_optimizer" not in fields:
             training = fields.get("training", {})
@@ -82,9 +82,9 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     if "masking" not in fields and (not continues or "masking" in turned_off):
         fields.setdefault("sending", "sealed")
     fields |= turned_off
-    if unused := [name for name in _OF_TORCH if name in fields]:
+    if unused := [name for name in _TORCH_ARGUMENTS if name in fields]:
         raise _error(f"{unused[0]} is for a model that is a torch.nn.Module")
-    written = json.dumps({name: _plain(name, value) for name, value in fields.items() if value is not None})
+    written = json.dumps({name: _to_json_value(name, value) for name, value in fields.items() if value is not None})
     try:
         draft = read_task(loads_json(written, _CALL, TaskFileError), Path(_CALL), described, RECOMMENDED_SCORING, fetch)
     except TaskFileError as error:
@@ -98,10 +98,14 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
 
 def _require_known(name: str) -> None:
     known = (*FIELDS, *ARGUMENTS, *LEDGER_NAMES.values())
-    if (setting := _ELSEWHERE.get(name, name)) in _INSIDE:
-        raise _error(f'{name} belongs in {_INSIDE[setting]}={{"{setting}": …}}')
+    if (setting := _NAMES_IN_OTHER_LIBRARIES.get(name, name)) in _PARENT_FIELD:
+        raise _error(f'{name} belongs in {_PARENT_FIELD[setting]}={{"{setting}": …}}')
     if name not in known:
-        similar = [_ELSEWHERE[name]] if name in _ELSEWHERE else get_close_matches(name, known, 1, cutoff=0.7)
+        similar = (
+            [_NAMES_IN_OTHER_LIBRARIES[name]]
+            if name in _NAMES_IN_OTHER_LIBRARIES
+            else get_close_matches(name, known, 1, cutoff=0.7)
+        )
         raise _error(f"there is no field {name}" + (f"; did you mean {similar[0]}?" if similar else ""))
 
 
@@ -115,7 +119,7 @@ def _with_compiled(brought: Unwrapped) -> Unwrapped:
     return Unwrapped(model, getattr(model, "loss", None), tuple(metrics) if isinstance(metrics, list) else ())
 
 
-def _described(brought: Unwrapped, fields: dict[str, Any]) -> ModelDescription:
+def _describe_model(brought: Unwrapped, fields: dict[str, Any]) -> ModelDescription:
     """Return a model as data, and remove the arguments that describe it from `fields`."""
     model, loss = brought.model, fields.pop("loss", brought.loss)
     if isinstance(model, ModelDescription):
@@ -170,7 +174,7 @@ def _require_same_training(
 
 
 def _take_metrics(brought: Unwrapped, described: ModelDescription, fields: dict[str, Any]) -> list[str]:
-    """Put the names of metrics into `fields`; return a note if the model came with metrics that nobody can measure."""
+    """Put the names of metrics into `fields`; return a note if the model has metrics that a task cannot express."""
     given = fields.pop("metrics", ())
     asked, unknown = metric_names(given if isinstance(given, list | tuple) else [given])
     if unknown:
@@ -206,12 +210,12 @@ def _add(fields: dict[str, Any], part: str, settings: Mapping[str, Any], source:
     fields[part] = {**settings, **given}
 
 
-def _plain(name: str, value: Any) -> Any:
+def _to_json_value(name: str, value: Any) -> Any:
     """Return an argument as JSON has it."""
     if isinstance(value, Mapping):
-        return {str(key): _plain(f"{name}.{key}", item) for key, item in value.items() if item is not None}
+        return {str(key): _to_json_value(f"{name}.{key}", item) for key, item in value.items() if item is not None}
     if isinstance(value, list | tuple | np.ndarray):
-        return [_plain(name, item) for item in value]
+        return [_to_json_value(name, item) for item in value]
     if isinstance(value, os.PathLike):
         return os.fspath(value)
     if isinstance(value, float | np.floating):

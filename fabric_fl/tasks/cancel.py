@@ -7,12 +7,12 @@ from fl_chaincode.records import RUNNING
 
 
 def end_task(ledger: FLLedger, task: str) -> bool:
-    """End a cancelled task at once where nobody has submitted to its round; return whether it is over and paid."""
+    """End a cancelled task at once if its round has no update; return whether it has finished and is settled."""
     status = ledger.status(task)
     if status.head.status == RUNNING and not status.submitted:
         try:
             ledger.abort(task, status.round.number)
-        except LedgerRefused:  # somebody has submitted meanwhile
+        except LedgerRefused:  # A trainer has submitted an update meanwhile.
             return False
         status = ledger.status(task)
     return status.finished and not status.unsettled

@@ -1,4 +1,4 @@
-"""The task that goes on where another one stands, with other trainers: from its newest model, or a study once more."""
+"""Draft a follow-up task with other trainers: continue from the newest model, or repeat an analysis."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ def next_task(  # noqa: D417 - the rest says itself
     including: Collection[str] = (),
     plain: bool = False,
 ) -> TaskDraft:
-    """Return the draft of a task for the rounds that are left; of a study that of its repetition.
+    """Return the draft of a task for the remaining rounds, or for an analysis the draft of its repetition.
 
     Args:
         newest: The blob of the newest committed model, from which the new task starts.
         name: The new task's id.
-        without: Who trains and validates no more.
-        including: Who trains from now on.
+        without: Organisations that no longer train or validate.
+        including: Organisations that train from now on.
         plain: Whether updates are no longer masked.
 
     Raises:
-        FabricFLError: Too few trainers remain for a masked task (FL-TASK-FEW), or nobody to validate; or models of this
-            kind do not go on (FL-MODEL-KIND).
+        FabricFLError: Too few trainers or no validators remain (FL-TASK-FEW), or this kind of model cannot be
+            continued (FL-MODEL-KIND).
     """
     if kind_of(task.model.kind).again and task.adds_up and task.crossing is None:
-        return _repeated(task, name, without, including)
+        return _repeat_analysis(task, name, without, including)
     if not kind_of(task.model.kind).continues:
         raise FabricFLError(
             f"a model of the kind {task.model.kind} depends on the organisations that took part, so it cannot "
@@ -78,8 +78,8 @@ def next_task(  # noqa: D417 - the rest says itself
     return TaskDraft(spec, newest)
 
 
-def _repeated(task: Task, name: str, without: Collection[str], including: Collection[str]) -> TaskDraft:
-    """Return the same study for new patients: it begins from nothing, with what was counted for the first one."""
+def _repeat_analysis(task: Task, name: str, without: Collection[str], including: Collection[str]) -> TaskDraft:
+    """Return a draft that repeats an analysis for new patients, with a fresh model and the first one's counts."""
     trainers = sorted({*task.trainers, *including} - set(without))
     validators = [validator for validator in task.validators if validator not in without]
     if len(trainers) < LEAST or not validators:

@@ -30,19 +30,19 @@ def create_task(
     """Publish the initial model in the organisation's own store, then create the task; repeating it changes nothing.
 
     Args:
-        ledger: In the name of the sponsor.
-        store: The sponsor's own, where the others fetch the initial model.
-        msp_id: The sponsor, who pays the budget.
-        draft: The task.
-        notify: Is given each of the `task_notices`, and a warning about revoked data; by default, they are logged.
+        ledger: The ledger, connected as the creator.
+        store: The creator's blob store, from which the other organisations fetch the initial model.
+        msp_id: MSP ID of the creator, who pays the reward budget.
+        draft: The task to create.
+        notify: Called with each of the `task_notices` and any warning about revoked data. By default they are logged.
 
     Raises:
-        LedgerRefused: The contract refuses the specification, or the sponsor has too few tokens.
+        LedgerRefused: The contract rejects the specification, or the creator has too few tokens.
         BlobStoreError: The store cannot take the model.
     """
     draft = with_msp_ids(ledger, draft)
     require_funds(ledger, msp_id, draft)
-    # first, so that nobody reads a task whose model is nowhere
+    # The model is stored first, so that it is available as soon as the task can be read.
     store.put(draft.initial)
     budget = draft.spec["budget"]
     created = pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
@@ -66,7 +66,7 @@ def checked_draft(
     """Return a draft with MSP IDs, and notes for its creator. This comes before any organisation works for the task.
 
     Args:
-        ledger: Read, never written.
+        ledger: The ledger, which is only read.
         msp_id: The creator, who pays the reward budget.
         draft: The task.
         accept: The checks to waive.
@@ -83,9 +83,9 @@ def checked_draft(
 
 
 def require_funds(ledger: FLLedger, msp_id: str, draft: TaskDraft) -> None:
-    """Refuse a task that its sponsor cannot pay; one that is on the ledger already is paid.
+    """Reject a task whose reward budget the creator cannot pay. A task that is already on the ledger passes.
 
-    Called before anybody counts data for it, so that the work is not in vain.
+    Called before the initial counts, so that no organisation works for a task that cannot be created.
 
     Raises:
         LedgerRefused: FL-TOKEN-FUNDS, with how much is missing and the command that issues it.

@@ -1,4 +1,4 @@
-"""Declaring data: what goes on the ledger about a file of examples."""
+"""Declare data for a purpose: write its number of examples and a keyed digest to the ledger."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from fabric_fl.ledger import FLLedger
 from fl_chaincode.records import Declaration
 
 _REMEDY = "Write the file with numpy.savez(file, x=features, y=labels)."
-_PART = 1 << 20  # bytes that are read at once
+_CHUNK_BYTES = 1 << 20  # bytes that are read at once
 
 
 def declare_data(
@@ -35,19 +35,19 @@ def declare_data(
 ) -> Declaration:
     """Declare a file of examples for a purpose; repeating it changes nothing.
 
-    On the ledger go the number of its examples and a keyed digest (HMAC-SHA256) of the file; of a packed folder, of all
-    its files one after the other. Nobody can try out with it what stands in the file, unless the organisation shows
-    its key. A file that an earlier version has declared keeps the digest that everybody knows, its SHA-256.
+    The ledger gets the number of examples and a keyed digest (HMAC-SHA256) of the file, or of a packed folder's
+    concatenated files. Without the organisation's key, the digest cannot be used to test guesses about the content. A
+    file that an earlier version declared keeps its plain SHA-256, which all members already know.
 
     Args:
-        ledger: In the name of the organisation that owns the data.
-        msp_id: That organisation.
-        purpose: What for; tasks name it.
+        ledger: The ledger, connected as the organisation that owns the data.
+        msp_id: MSP ID of that organisation.
+        purpose: The purpose for which the data may be used; tasks name it.
         data: A table, an .npz file with arrays x and y, or a packed folder.
-        last_round: Of any task, the last round that may use it; None for no end.
-        reading: What a table leaves open, such as its sheet.
-        private: The organisation's private folder, which has the key. Without it the key lies in the user's own folder
-            for states of programs.
+        last_round: The last round of any task that may use the data; None for no limit.
+        reading: Options for reading a table, such as its sheet.
+        private: The organisation's private folder, which has the key. None uses the user's state directory
+            (`XDG_STATE_HOME`).
         num_examples: What `count_examples` returns, if the caller has already counted.
 
     Raises:
@@ -55,12 +55,12 @@ def declare_data(
         TableError: It is neither arrays nor a table.
         LedgerRefused: The contract refuses it.
     """
-    key = declaring_key(private or _of_user(msp_id))
+    key = declaring_key(private or _user_state_dir(msp_id))
     digest, plain = _digests(data, key)
     num_examples = count_examples(data, reading) if num_examples is None else num_examples
     if any(declaration.digest == plain for declaration in ledger.declarations(msp_id)):  # known for any purpose
         digest = plain
-    return _declared(ledger, msp_id, purpose, digest, num_examples, last_round)
+    return _declare_once(ledger, msp_id, purpose, digest, num_examples, last_round)
 
 
 def declare_examples(ledger: FLLedger, msp_id: str, purpose: str, data: Any, private: Path) -> Declaration:
@@ -83,17 +83,17 @@ def declare_examples(ledger: FLLedger, msp_id: str, purpose: str, data: Any, pri
             code="FL-DATA-TYPE",
             remedy="Declare the arrays (features, labels), the DataFrame or the file from which it is made.",
         )
-    return _declared(ledger, msp_id, purpose, keyed.hexdigest(), len(data), None)
+    return _declare_once(ledger, msp_id, purpose, keyed.hexdigest(), len(data), None)
 
 
-def _declared(
+def _declare_once(
     ledger: FLLedger, msp_id: str, purpose: str, digest: str, num_examples: int, last_round: int | None
 ) -> Declaration:
     """Return the newest declaration for a purpose if it says the same, and otherwise a new one."""
     newest = [declaration for declaration in ledger.declarations(msp_id) if declaration.purpose == purpose][-1:]
     for declaration in newest:
-        said = declaration.num_examples, declaration.last_round, declaration.revoked
-        if declaration.digest == digest and said == (num_examples, last_round, False):
+        details = declaration.num_examples, declaration.last_round, declaration.revoked
+        if declaration.digest == digest and details == (num_examples, last_round, False):
             return declaration
     number = newest[0].number + 1 if newest else 1
     return ledger.declare(purpose, number, digest=digest, num_examples=num_examples, last_round=last_round)
@@ -105,7 +105,7 @@ def is_plain(declaration: Declaration, data: Path) -> bool:
 
 
 def plain_digest(data: Path) -> str:
-    """Return the SHA-256 of a file, or of a packed folder's files one after the other. It stays in the house.
+    """Return the SHA-256 of a file, or of a packed folder's concatenated files. It is for local use only.
 
     Raises:
         DataError: It cannot be read.
@@ -113,7 +113,7 @@ def plain_digest(data: Path) -> str:
     return _digests(data, b"")[1]
 
 
-def _of_user(msp_id: str) -> Path:
+def _user_state_dir(msp_id: str) -> Path:
     state = os.environ.get("XDG_STATE_HOME")
     return (Path(state) if state else Path.home() / ".local" / "state") / "fabric-fl" / msp_id
 
@@ -124,7 +124,7 @@ def _digests(data: Path, key: bytes) -> tuple[str, str]:
     try:
         for file in sorted(data.iterdir()) if data.is_dir() else [data]:
             with file.open("rb") as content:
-                while part := content.read(_PART):
+                while part := content.read(_CHUNK_BYTES):
                     keyed.update(part)
                     plain.update(part)
         return keyed.hexdigest(), plain.hexdigest()

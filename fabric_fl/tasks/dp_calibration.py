@@ -1,4 +1,4 @@
-"""How much noise a task needs for a privacy budget, and who may set one."""
+"""Calibrate the noise multiplier of DP-SGD to a target (epsilon, delta), and set privacy budgets."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from fl_chaincode.specification import PrivacySpec
 from hlf.osutil.strictyaml import Field
 
 DELTA = "0.00001"
-"""How likely a budget may be exceeded where people do not say it."""
+"""The default delta of (epsilon, delta)-differential privacy."""
 
-_MOST = 10**9  # thousandths of noise, beyond which nothing can be learnt
+_MAX_NOISE = 10**9  # thousandths of noise, beyond which nothing can be learnt
 
 
 def read_privacy(given: Field, spec: Mapping[str, Any], earlier: PrivacySpec | None = None) -> dict[str, Any]:
@@ -47,10 +47,10 @@ def read_privacy(given: Field, spec: Mapping[str, Any], earlier: PrivacySpec | N
 
 
 def least_noise(epsilon: str, delta: str, batches: int, epochs: int, rounds: int) -> str:
-    """Return the least noise, with three decimals, for which so many rounds fit a budget.
+    """Return the smallest noise multiplier, to three decimals, with which all rounds fit a privacy budget.
 
     Raises:
-        FabricFLError: None does (FL-PRIVACY-SPEC).
+        FabricFLError: No noise is enough (FL-PRIVACY-SPEC).
     """
 
     def fits(thousandths: int) -> bool:
@@ -60,7 +60,7 @@ def least_noise(epsilon: str, delta: str, batches: int, epochs: int, rounds: int
     low, high = 10, 10_000  # 0.01, below which the contract takes none
     while not fits(high):
         low, high = high, 10 * high
-        if high > _MOST:
+        if high > _MAX_NOISE:
             raise FabricFLError(
                 f"no noise keeps {rounds} rounds within epsilon {epsilon}",
                 code="FL-PRIVACY-SPEC",
@@ -84,7 +84,7 @@ def set_privacy_budget(ledger: FLLedger, msp_id: str, purpose: str, epsilon: str
 
 
 def require_noise_alone(ledger: FLLedger, msp_id: str) -> None:
-    """Refuse a budget to an organisation that trains in a running task without noise: no budget would bound that.
+    """Reject a privacy budget while the organisation trains without noise in a running task, which it cannot bound.
 
     Raises:
         FabricFLError: It names the tasks (FL-PRIVACY-NOISE).

@@ -1,4 +1,4 @@
-"""Whether a masked task would show a single update."""
+"""Check before creating a masked task (secure aggregation) that differencing cannot reveal a single update."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ _ACCEPTED = f"To create it anyway, add {how_to_waive(REVEALED_UPDATE)}; its trai
 
 
 def require_hidden(ledger: FLLedger, spec: Mapping[str, Any], ending: str | None = None) -> tuple[str, ...]:
-    """Refuse a masked task that would show somebody's update together with others on the ledger.
+    """Reject a masked task whose sums, combined with those of other tasks, would reveal one member's update.
 
-    Return in sentences of whose update it would show something similar.
+    Return a warning for each update that they would reveal approximately.
 
     Args:
-        ledger: Read, never written.
-        spec: What tasks:Create would take. What is wrong with it otherwise, the contract says.
-        ending: A task that the new one replaces; it shows nothing if it ends before its first round.
+        ledger: The ledger, which is only read.
+        spec: The specification for tasks:Create. Other faults in it are left to the contract.
+        ending: ID of a task that the new one replaces. It is ignored if it has not started its first round.
 
     Raises:
-        ShownError: It names whom, and what would show nobody.
+        ShownError: An update would be revealed. The error names the member, and how to avoid it.
     """
     if not spec.get("masking"):
         return ()

@@ -1,4 +1,4 @@
-"""Replacing a task: none ever changes, so the old one is cancelled and a new one made of the same file."""
+"""Replace a task: tasks are immutable, so the old one is cancelled and a new one is created from the same file."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ from fabric_fl.tasks.taskgroup import counted_task
 from fl_chaincode.records import RUNNING, Task
 from fl_chaincode.training.spec_parser import specification
 
-_LOOK_S = 1.0
+_POLL_S = 1.0
 
 
 class Replacement(NamedTuple):
-    """What came of a task's file.
+    """The result of `replace_task`.
 
     Attributes:
-        task: As the file describes it, under the next free id: after `cancer` comes `cancer-2`.
-        cancelled: The task that it replaces; None where there was none, or it had ended.
+        task: The task that the file describes, under the next free ID: after `cancer` comes `cancer-2`.
+        cancelled: ID of the task that it replaces; None if there was none, or it had ended.
     """
 
     task: Task
@@ -47,15 +47,15 @@ def replace_task(
     *,
     accept: Accept = True,
 ) -> Replacement:
-    """Cancel the newest task of a file and create the next; where it already runs as the file says, nothing happens.
+    """Cancel the newest task of a file and create the next. Do nothing if the running task matches the file.
 
-    A budget that the old task still holds comes back with the end of its round, and is waited for.
+    If the creator lacks tokens, wait until the old task's round ends and its reward budget is refunded.
 
     Args:
-        ledger: In the name of the sponsor.
-        store: The sponsor's own.
-        msp_id: The sponsor.
-        draft: The file, as it is now.
+        ledger: The ledger, connected as the creator.
+        store: The creator's blob store.
+        msp_id: MSP ID of the creator.
+        draft: The current content of the task file.
         waits: Called once with the old task's id, if its end has to be waited for.
         accept: The checks to waive.
 
@@ -80,7 +80,7 @@ def replace_task(
         require_hidden(ledger, following.spec, ending=old.id)
     if running and not status.cancelled:
         ledger.cancel_task(old.id)
-    told = False
+    has_notified = False
     while True:
         ended = end_task(ledger, old.id)
         try:
@@ -88,10 +88,10 @@ def replace_task(
         except LedgerRefused as refusal:
             if refusal.code != "FL-TOKEN-FUNDS" or ended:
                 raise
-        if not told:
+        if not has_notified:
             waits(old.id)
-            told = True
-        time.sleep(_LOOK_S)
+            has_notified = True
+        time.sleep(_POLL_S)
 
 
 def counted_again(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:

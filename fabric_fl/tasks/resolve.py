@@ -1,4 +1,4 @@
-"""What a task's file leaves to the ledger: who its organisations are, and what was decided when it was created."""
+"""Complete a task draft from the ledger: MSP IDs for names, validators, and the defaults of its first creation."""
 
 from __future__ import annotations
 
@@ -27,17 +27,16 @@ _SHARED = ("validators", "q", "patience_s", "horizon_rounds", "start")
 def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) -> TaskDraft:
     """Return the draft with MSP ids for registered names, and with the defaults with which it was first created.
 
-    Where it does not say who checks, the trainers do, or seven of them. So the same file gives the same task, whatever
-    later versions leave to whom. Where the file says something new of a
-    field, all defaults are today's.
+    Without `validators`, the trainers validate, or seven of them. The same file gives the same task even if a later
+    version changes a default. If the file changes any field, all defaults are the current ones.
 
     Args:
-        ledger: Read, never written.
-        draft: The file.
-        existing: The task that was made of the file; the one with its id unless another one is given.
+        ledger: The ledger, which is only read.
+        draft: The draft from the task file.
+        existing: The task that was created from the file; by default the one with the draft's ID.
 
     Raises:
-        TaskFileError: Nobody, or more than one, has registered under a name.
+        TaskFileError: No organisation, or more than one, has registered under a name.
     """
     if draft.uninherited is not None and (made := existing or ledger.find_task(str(draft.spec["id"]))):
         with suppress(FabricFLError):  # An earlier version may have created it, without inheriting anything.
@@ -90,21 +89,21 @@ def _as_record(spec: Mapping[str, Any], existing: Task) -> dict[str, Any] | None
 
 
 def _as_created(spec: dict[str, Any], existing: Task, defaults: frozenset[str]) -> dict[str, Any]:
-    """Return the specification with the existing task's values for these fields, where the file says what it said."""
+    """Copy the existing task's values for the fields in `defaults`, unless the file differs from it in others."""
     wanted = _as_record(spec, existing)
     if wanted is None:  # the contract says what is wrong with it
         return spec
     record = existing.to_json()
     others = wanted.keys() - defaults - {"id", "sponsor", "model", "data"}
-    said = {"trainers"} if existing.model.kind == COUNTS else others
-    if any(wanted.get(name) != record.get(name) for name in said):
+    compared = {"trainers"} if existing.model.kind == COUNTS else others
+    if any(wanted.get(name) != record.get(name) for name in compared):
         return spec
     kept = {name: record[name] for name in defaults if name in record}
     return {name: value for name, value in spec.items() if name not in defaults} | kept
 
 
 def _with_ids(spec: Mapping[str, Any], participants: Sequence[Participant]) -> str:
-    """Return a cross-industry task's `data` with the MSP ids of those who bring columns."""
+    """Return a linked analysis's `data` with the MSP IDs of the organisations that provide columns."""
     terms = DataSpec.from_text(spec["data"])
     assert terms.crossing is not None  # what the kind of model fixes follows from it
     ids = {part.owner: msp_id_of(part.owner, participants) for part in terms.crossing.parts}

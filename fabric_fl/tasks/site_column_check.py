@@ -1,4 +1,4 @@
-"""Whether a study has a column that names its organisations: its sums by that column are then those of single ones."""
+"""Reject an analysis with a site column: totals by such a column are those of single organisations."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from fabric_fl.ledger import FLLedger
 
 
 class NamedError(FabricFLError):
-    """A study's sums would be told for single organisations."""
+    """An analysis would reveal the totals of single organisations."""
 
     code = "FL-DATA-ORGANISATION"
 
 
 def require_unnamed(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
-    """Refuse a study by whose columns single organisations could be told apart.
+    """Reject an analysis that uses a categorical column whose levels name two or more of its organisations.
 
     Args:
-        ledger: Knows what organisations are called.
-        spec: What tasks:Create would take.
+        ledger: The ledger, which has the organisations' names.
+        spec: The specification for tasks:Create.
 
     Raises:
         NamedError: It names the column and the organisations.
@@ -36,7 +36,7 @@ def require_unnamed(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
         return
     try:
         schema, options = DataSpec.from_text(data).schema, json.loads(spec["model"]["architecture"])
-    except (SchemaError, ValueError):  # the contract, or whoever reads the task, says what is wrong
+    except (SchemaError, ValueError):  # Other checks report an invalid schema or architecture.
         return
     used = {part for name in options.get("columns") or () for part in (name, *name.split(":"))} | {options.get("by")}
     trainers = {

@@ -12,19 +12,19 @@ from fabric_fl.aggregation.millionths import ERRORS
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.specification import CUMULATIVE, FEDPROX, RULES, STEPS
 
-_TOGETHER = 8
+_DEFAULT_MAX_SELECTED = 8
 """How many trainers take part in each round, at most, if the file does not say it."""
-_LITTLE = 10**9
-"""Bytes that a store may take for a whole task without being asked."""
+_KEEP_ALL_BELOW_BYTES = 10**9
+"""By default, all updates of a task are kept if they need fewer bytes than this."""
 
 
 HEAVIEST = 3
 """By how many times an update may outweigh the median, if the file does not say it."""
 USUAL_RULE: Mapping[str, Any] = {"rule": "norm-bound", "norm": "4", "heaviest": HEAVIEST}
-"""No honest update was longer: networks for tables of 50 to 10,000 records with 5 and 20 columns, no or 16 hidden
-units, and 1 or 5 epochs at the usual learning rate sent up to 3.97 in the first round, and below 1 after six."""
+"""The default rule for built-in networks. In trials with tables of 50 to 10,000 records, 5 and 20 columns, 0 or 16
+hidden units and 1 or 5 epochs, honest updates had an L2 norm of up to 3.97 in the first round, and below 1 after 6."""
 NO_RULE: Mapping[str, Any] = {"rule": "none", "heaviest": HEAVIEST}
-"""For models whose usual updates nobody has measured."""
+"""The default rule for models whose typical update norms have not been measured."""
 
 
 @dataclass(frozen=True)
@@ -99,7 +99,8 @@ FIELDS: Mapping[str, TaskField] = {
     ),
     "q": TaskField("the quorum: how many validators must compute the same bytes", otherwise="more than half of them"),
     "k": TaskField(
-        "how many trainers are selected for a round", otherwise=f"all; without `masking` at most {_TOGETHER}"
+        "how many trainers are selected for a round",
+        otherwise=f"all; without `masking` at most {_DEFAULT_MAX_SELECTED}",
     ),
     "min_updates": TaskField(
         "how many updates a model needs", otherwise="more than half of `k`; with `masking` one whole group"
@@ -182,7 +183,7 @@ LEDGER_NAMES: Mapping[str, str] = {"benefit": "worth"}
 """The fields that the ledger knows by an earlier name. Files and calls can use either."""
 
 
-_OF_STEPS = {
+_SERVER_STEP_DEFAULTS = {
     "momentum": "0.9",
     "beta_1": "0.9",
     "beta_2": "0.99",
@@ -204,7 +205,7 @@ def _training(given: Mapping[str, Any]) -> dict[str, Any]:
 def _server(given: Mapping[str, Any]) -> dict[str, Any]:
     step = str(given.get("step", "fedavg"))
     rate = "0.01" if "epsilon" in STEPS.get(step, ()) else "1"
-    return {"step": step, "learning_rate": rate} | {name: _OF_STEPS[name] for name in STEPS.get(step, ())}
+    return {"step": step, "learning_rate": rate} | {name: _SERVER_STEP_DEFAULTS[name] for name in STEPS.get(step, ())}
 
 
 def _aggregation(given: Mapping[str, Any]) -> dict[str, Any]:
@@ -225,13 +226,13 @@ PARTS: Mapping[str, Callable[[Mapping[str, Any]], dict[str, Any]]] = {
     "stop": _stop,
     "masking": lambda _: {"groups": 1},
 }
-"""What holds for the fields of a part, by what the file says of it."""
+"""For each nested field, a function from its given settings to the defaults of the others."""
 
 
 def with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
     """Return a task with a value for each field that its file leaves out and that the ledger needs."""
     if "privacy" in given:
-        given = _private(given)
+        given = _with_privacy_defaults(given)
     parts = {name: given[name] for name in PARTS if isinstance(given.get(name), dict)}
     given = {**given, **{name: PARTS[name](part) | part for name, part in parts.items()}}
     trainers = given["trainers"]
@@ -240,18 +241,18 @@ def with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
     spec = {"validators": drawn, **deepcopy(defaults), **given}
     validators = spec["validators"]
     spec.setdefault("q", len(validators) // 2 + 1 if isinstance(validators, list) else 1)
-    spec.setdefault("k", len(trainers) if "masking" in spec else min(_TOGETHER, len(trainers)))
+    spec.setdefault("k", len(trainers) if "masking" in spec else min(_DEFAULT_MAX_SELECTED, len(trainers)))
     if "min_updates" not in spec:
-        spec["min_updates"] = _fewest(spec)
+        spec["min_updates"] = _default_min_updates(spec)
     if "horizon_rounds" not in given:
-        spec["horizon_rounds"] = _horizon(spec)
+        spec["horizon_rounds"] = _default_horizon_rounds(spec)
     if _inner(spec, "scoring", "rule") in CUMULATIVE or "privacy" in spec:  # its creator rehearses before it joins
         spec.setdefault("start", "joined")
     return spec
 
 
-def _private(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return what a file says with the defaults of tasks with noise, for what it leaves out."""
+def _with_privacy_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the given fields, completed with the defaults for DP-SGD tasks."""
     defaults = {name: deepcopy(field.private) for name, field in FIELDS.items() if field.private is not None}
     parts = {
         name: default | given[name]
@@ -261,20 +262,20 @@ def _private(given: Mapping[str, Any]) -> dict[str, Any]:
     return defaults | dict(given) | parts
 
 
-def _horizon(spec: Mapping[str, Any]) -> int:
+def _default_horizon_rounds(spec: Mapping[str, Any]) -> int:
     """Return for how many models updates are kept: for all, where they take little room."""
     rounds, size, usual = spec["rounds"], _inner(spec, "model", "size"), int(FIELDS["horizon_rounds"].default)
     if not isinstance(rounds, int) or not isinstance(size, int) or rounds < 1:
         return usual
     left_by_one = (len(spec["trainers"]) + 3) * size  # the updates, the model, and its state of twice the size
-    return rounds if rounds * left_by_one < _LITTLE else usual
+    return rounds if rounds * left_by_one < _KEEP_ALL_BELOW_BYTES else usual
 
 
-def _fewest(spec: Mapping[str, Any]) -> int:
-    """Return how many updates make a model: more than half, a whole masked group, and more than twice the liars."""
-    groups, liars, k = _inner(spec, "masking", "groups"), _inner(spec, "aggregation", "byzantine"), spec["k"]
+def _default_min_updates(spec: Mapping[str, Any]) -> int:
+    """Return the default `min_updates`: a majority, a whole masked group, and over twice the Byzantine trainers."""
+    groups, byzantine, k = _inner(spec, "masking", "groups"), _inner(spec, "aggregation", "byzantine"), spec["k"]
     group = len(spec["trainers"]) // groups if isinstance(groups, int) and groups > 0 else 0
-    honest = 2 * liars + 1 if isinstance(liars, int) else 0
+    honest = 2 * byzantine + 1 if isinstance(byzantine, int) else 0
     # A `k` below the size of a group is rejected, and the message must blame it, not this default.
     return max(k // 2 + 1, min(group, k), honest) if isinstance(k, int) else max(1, group, honest)
 

@@ -1,4 +1,4 @@
-"""A task as people write it: the specification in YAML, where it names files instead of text and digests."""
+"""Read and check a task file: a task's specification in YAML, with file names in place of text and digests."""
 
 from __future__ import annotations
 
@@ -45,11 +45,11 @@ from hlf.osutil.strictyaml import Field, load, loads
 _REQUIRED = tuple(name for name, field in FIELDS.items() if field.required)
 _OPTIONAL = tuple(name for name, field in FIELDS.items() if not field.required)
 _MODEL = "{kind: numpy-mlp}"
-"""What reads everybody's table where the file does not name a model: it needs no TensorFlow."""
+"""The default model for a task with a schema. It needs no TensorFlow."""
 _CROSSED = "{kind: logistic}"
 _FILES = ("architecture", "loss", "initial")
 OPTIONAL_FEATURES = ("masking", "privacy", "stop", "metrics", "worst", "seed", "own")
-"""Fields that `none` turns off, as a task needs that would otherwise inherit them."""
+"""Fields that the value `none` turns off, so that a continuing task does not inherit them."""
 _START = {"joined": "joined", "at once": None}
 _DECIMALS = {
     name: fields_of(part, Decimal, Fraction)
@@ -72,11 +72,11 @@ class TaskDraft:
     """A task that is not on the ledger yet.
 
     Attributes:
-        spec: What tasks:Create takes.
+        spec: The specification for tasks:Create.
         initial: The blob with the initial weights.
-        notes: What the file may mean otherwise than its author.
-        request: What the file says of its model; None where it names the model's files.
-        defaults: Fields of `spec` of which the file says nothing.
+        notes: Warnings about values that the author may have meant differently.
+        request: The model that the file asks for; None if it names the model's files.
+        defaults: Names of the fields of `spec` that the file omits.
         uninherited: Of a task that continues another, the draft as earlier versions made it, which inherited nothing.
     """
 
@@ -121,9 +121,9 @@ def read_task_file(path: Path, fetch: Fetch | None = None) -> TaskDraft:
 
     The fields are those of the task's record on the ledger. Under `model`, `architecture` and `initial` name files,
     relative to the task file: the architecture as JSON, the initial weights as a model blob. So does `data`: the schema
-    of everybody's tables, or the terms of a task that was copied, with its counts. With it, `model` may name no files
-    but what its kind takes instead, such as `hidden` units. Decimals may stand in quotes or not. `target` and
-    `min_delta` of a stop rule are decimals or per cent, or whole numbers of millionths.
+    of all organisations' tables, or the schema of a copied task with its counts. With `data`, `model` may give options
+    of its kind, such as `hidden`, instead of files. Decimals may be quoted or not. `target` and `min_delta` of a stop
+    rule are decimals or per cent, or whole numbers of millionths.
 
     What the file leaves out has a default. A small network reads the columns of a table. All organisations that train
     also validate, by majority; of more than seven, seven by lot. The task pays by standing, and then starts when all
@@ -217,7 +217,7 @@ def _read_task(
     elif "worth" in fields:
         turned_off.append("worth")
     trainers = sum(1 for _ in fields["trainers"].sequence())
-    terms = _terms(fields, path)
+    terms = _read_schema(fields, path)
     if "policy" in fields:
         policy = policy_of(fields["policy"])
         terms = DataSpec(policy.schema, policy=policy)
@@ -238,7 +238,7 @@ def _read_task(
     usual = _MODEL if terms is None or terms.crossing is None else _CROSSED
     asked = fields.get("model") or loads(usual, str(path), TaskFileError)
     if "plan" in fields:
-        terms = _planned(fields["plan"], terms, asked)
+        terms = _with_plan(fields["plan"], terms, asked)
     if terms is not None:
         given["data"] = terms.to_text()
     if described is None:
@@ -250,7 +250,7 @@ def _read_task(
     if terms is not None and terms.plan is not None and terms.plan.impossible and model["kind"] not in STUDIES:
         raise fields["plan"].error(f"a task of the kind {model['kind']} cannot exclude people: leave out `impossible`")
     if terms is not None and terms.policy is not None:
-        _require_rule(fields.get("model") or fields["policy"], model, terms.policy)
+        _require_q_network(fields.get("model") or fields["policy"], model, terms.policy)
     fixed = {**kind_of(model["kind"]).fixed(trainers), **follows}
     for name, value in fixed.items():
         # A draft has this scoring, and people turn drafts into analyses by adding a `model`.
@@ -279,19 +279,19 @@ def _read_task(
             usual = "there are none if the schema says what is `usual` for each number"
             unscaled = ", ".join(terms.schema.unscaled)
             notes = (*notes, fields["privacy"].remark(f"{exact}; {usual}: {unscaled}"))
-    with _told_at(fields.get("training", root)):
+    with _errors_at(fields.get("training", root)):
         require_training(spec)
     if "own" in fields:
         spec["own"] = [pattern.string(r"\S{1,200}", "a pattern such as head.*") for pattern in fields["own"].sequence()]
     if "own" in spec:
-        with _told_at(fields.get("own", root)):
+        with _errors_at(fields.get("own", root)):
             require_own_layers(spec, initial)
     if "stop" in fields and kind_of(model["kind"]).metrics:
-        with _told_at(fields["stop"]):
+        with _errors_at(fields["stop"]):
             notes = (*notes, *map(fields["stop"].remark, require_measured(model["loss"], str(spec["stop"]["metric"]))))
     if "metrics" in fields and kind_of(model["kind"]).metrics:
         names = [name.string(r".+", "the name of a metric") for name in fields["metrics"].sequence()]
-        with _told_at(fields["metrics"]):
+        with _errors_at(fields["metrics"]):
             check_metrics(model["loss"], names)
     return TaskDraft(
         spec, initial, notes, request, frozenset(spec.keys() - fields.keys() - taken - {"model"}), uninherited
@@ -299,16 +299,16 @@ def _read_task(
 
 
 @contextmanager
-def _told_at(place: Field) -> Iterator[None]:
-    """Say in which line of the file stands what no model can have."""
+def _errors_at(place: Field) -> Iterator[None]:
+    """Report a `ModelError` from this block at a field's position in the file."""
     try:
         yield
     except ModelError as error:
         raise place.error(f"{error.message}. {error.remedy}") from error
 
 
-def _require_rule(place: Field, model: Mapping[str, Any], policy: Policy) -> None:
-    """Refuse a model that cannot tell what each action is worth."""
+def _require_q_network(place: Field, model: Mapping[str, Any], policy: Policy) -> None:
+    """Reject a model that is not a Q-network with one output for each action of the policy."""
     kind, loss = model["kind"], model["loss"]
     if (kind, loss) != ("numpy-mlp", "mean_squared_error"):
         raise place.error(
@@ -392,16 +392,16 @@ def _model(
         raise model["initial"].error(f"no model blob: {error.message}") from error
     architecture = _text(model["architecture"], path)
     if known.architecture:
-        with _told_at(model["architecture"]):
+        with _errors_at(model["architecture"]):
             architecture = imported(known.architecture)(architecture)
-    with _told_at(model["loss"]):
+    with _errors_at(model["loss"]):
         require_loss(kind, model["loss"].string(r".+", "the name of a loss"))
     files = {"architecture": architecture, "initial": digest(initial), "size": len(initial)}
     return given.plain() | files, initial, None, {}
 
 
-def _terms(fields: Mapping[str, Field], path: Path) -> DataSpec | None:
-    """Return what the columns mean: of everybody's tables, or with `link` of different organisations'."""
+def _read_schema(fields: Mapping[str, Field], path: Path) -> DataSpec | None:
+    """Return the schema of all organisations' tables, or with `link` the combined schema of a linked analysis."""
     data = fields.get("data")
     if data is None or not data.is_list:
         for name in ("link", "numbers"):
@@ -417,7 +417,7 @@ def _terms(fields: Mapping[str, Field], path: Path) -> DataSpec | None:
     return DataSpec(schema, crossing=crossing)
 
 
-def _planned(place: Field, terms: DataSpec | None, model: Field) -> DataSpec:
+def _with_plan(place: Field, terms: DataSpec | None, model: Field) -> DataSpec:
     """Return the terms with the plan that the file says; its model is that of the task."""
     if terms is None:
         raise place.error("a plan needs `data`, the schema of the columns that it asks about")

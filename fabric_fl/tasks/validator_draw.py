@@ -1,4 +1,4 @@
-"""Who checks the rounds of a task whose file does not say it: drawn by lot among many."""
+"""Draw the default validators of a task, reproducibly from its ID."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from fl_chaincode.canonical import H
 
 
 def drawn_validators(task: str, trainers: Sequence[str], members: Collection[str]) -> list[str]:
-    """Return who is to check a task: its trainers, or where none of them is a member, the consortium.
+    """Return a task's default validators: its trainers that are members, or all members if no trainer is one.
 
-    Of more than seven, seven are drawn. The lot follows from the task's id, so that everybody can draw it again.
+    Of more than seven, seven are drawn by a hash of the task's ID, so that any member can repeat the draw.
 
     Args:
-        task: Its id.
-        trainers: MSP ids.
-        members: Organisations that may check.
+        task: ID of the task.
+        trainers: MSP IDs of its trainers.
+        members: MSP IDs of the organisations that may validate.
     """
     candidates = [trainer for trainer in trainers if trainer in members] or list(members)
     lots = [H("fl/validators/v1", task, organisation) for organisation in candidates]

@@ -1,4 +1,4 @@
-"""What a task of the kind `weights` says about its model, besides the names, shapes and values of the weights."""
+"""The `architecture` of a task of the kind `weights`: frozen, tied and running weights, but no layers."""
 
 from __future__ import annotations
 
@@ -49,8 +49,8 @@ class Architecture:
 
     def to_text(self) -> str:
         """Return the JSON text for the task."""
-        said = {name: value for name, value in asdict(self).items() if value}
-        return json.dumps(said, sort_keys=True, separators=(",", ":"))
+        given = {name: value for name, value in asdict(self).items() if value}
+        return json.dumps(given, sort_keys=True, separators=(",", ":"))
 
     @classmethod
     def from_text(cls, text: str) -> Self:

@@ -34,7 +34,7 @@ class ArrayWeights(Weights):
     def load(self, arrays: Sequence[Array]) -> None:
         """Build the model anew from these values and the local arrays."""
         values = self._local | {part.name: array for part, array in zip(self.sent, arrays, strict=True)}
-        self.model = _mapped(self._template, lambda name, leaf: _like(leaf, values[name]))
+        self.model = _map_leaves(self._template, lambda name, leaf: _array_like(leaf, values[name]))
         leaves = dict(_leaves(self.model))
         self.sent = [part._replace(value=leaves[part.name]) for part in self.sent]
 
@@ -63,11 +63,11 @@ def _leaves(tree: Any, name: str = "") -> Iterator[tuple[str, Any]]:
         yield name or "weights", tree
 
 
-def _mapped(tree: Any, change: Callable[[str, Any], Any], name: str = "") -> Any:
+def _map_leaves(tree: Any, change: Callable[[str, Any], Any], name: str = "") -> Any:
     """Return containers of the same types, with changed leaves."""
     if not isinstance(tree, Mapping | list | tuple):
         return None if tree is None else change(name or "weights", tree)
-    changed = {key: _mapped(inner, change, _inside(name, key)) for key, inner in _items(tree)}
+    changed = {key: _map_leaves(inner, change, _inside(name, key)) for key, inner in _items(tree)}
     kind: Any = type(tree)
     if isinstance(tree, Mapping):
         return kind(changed)
@@ -99,7 +99,7 @@ def _role(name: str, leaf: Any) -> Role:
     return Role.STATISTIC if any(word in name for word in _STATISTICS) else Role.TRAINED
 
 
-def _like(leaf: Any, values: Array) -> Any:
+def _array_like(leaf: Any, values: Array) -> Any:
     """Return a new array of a leaf's library and type."""
     if is_from(leaf, "torch"):
         return leaf.new_tensor(values, requires_grad=leaf.requires_grad)

@@ -1,4 +1,4 @@
-"""Packages that are imported only when somebody needs what is in them.
+"""Import packages lazily, on the first access to one of their attributes.
 
 `import tensorflow_federated` loads 1,600 modules, whole libraries of statistics among them. Training uses a sixth.
 """
@@ -15,7 +15,7 @@ from importlib.util import find_spec, module_from_spec
 from types import ModuleType
 from typing import Any
 
-_ASKED_BY_PEOPLE = frozenset({"__all__", "__version__"})  # other such names are asked by whoever looks through modules
+_DUNDERS_THAT_LOAD = frozenset({"__all__", "__version__"})  # Introspection tools probe other dunder names.
 
 Running = Callable[[ModuleType], AbstractContextManager[None]]
 
@@ -24,11 +24,11 @@ _loading: set[str] = set()
 
 
 def postpone(*names: str, running: Running) -> None:
-    """Make packages known without running them; each runs as soon as it is asked for more than a module of its own.
+    """Register packages without executing them. Each is executed when an attribute other than a submodule is read.
 
     Args:
-        names: The outermost first. If that has been imported or is not there, nothing is done.
-        running: Is given each package and returns the context in which that runs.
+        names: Package names, the outermost first. Nothing happens if that one is already imported or is missing.
+        running: Called with a package; returns the context in which it is executed.
     """
     if names[0] in sys.modules or find_spec(names[0]) is None:
         return
@@ -36,17 +36,17 @@ def postpone(*names: str, running: Running) -> None:
         spec = find_spec(name)
         assert spec is not None
         package = module_from_spec(spec)
-        vars(package)["__getattr__"] = partial(_asked, package, running)
+        vars(package)["__getattr__"] = partial(_lazy_attribute, package, running)
         sys.modules[name] = package
         parent, _, own = name.rpartition(".")
         if parent:
             setattr(sys.modules[parent], own, package)
 
 
-def _asked(package: ModuleType, running: Running, name: str) -> Any:
-    """Return a module of a package, or what the package itself says."""
+def _lazy_attribute(package: ModuleType, running: Running, name: str) -> Any:
+    """Return a submodule of a package, or else execute the package and return its attribute."""
     own = f"{package.__name__}.{name}"
-    if name.startswith("__") and name not in _ASKED_BY_PEOPLE:
+    if name.startswith("__") and name not in _DUNDERS_THAT_LOAD:
         raise AttributeError(f"module {package.__name__!r} has no attribute {name!r}")
     if find_spec(own) is not None:
         return import_module(own)
@@ -68,9 +68,9 @@ def _asked(package: ModuleType, running: Running, name: str) -> Any:
 
 @contextmanager
 def called_later(name: str, function: str) -> Iterator[None]:
-    """Let others take a function from a module that is not imported yet; the first call of it imports that.
+    """Replace a module by a stub until the block ends. Calling the stub's `function` imports the real module.
 
-    Whoever asks for more of the module meanwhile gets the module itself.
+    Reading any other attribute of the stub imports the real module, too.
     """
     spec = find_spec(name) if name not in sys.modules else None
     if spec is None:

@@ -1,4 +1,4 @@
-"""Keras models as data, both ways, and what TensorFlow Federated needs beside them."""
+"""Convert Keras models to and from a task's description, and build the loss and optimizer for TFF."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ def _rebuilt(architecture: str, model: Any) -> Any:
 
 
 def _in_order_of(built: Any, named: list[tuple[str, Any]]) -> list[tuple[str, Any]]:
-    """Return weights in the order of a rebuilt model, whose layers may be in another one than the sponsor's."""
+    """Return weights in the order of a rebuilt model, whose layers may be ordered differently from the creator's."""
     values, names = dict(named), [_name(variable) for variable in built.weights]
     if len(values) != len(named) or set(names) != set(values):
         return named
@@ -160,11 +160,11 @@ def _name(variable: Any) -> str:
 
 
 def build_keras_model(architecture: str, weights: ModelBlob | None = None) -> Any:
-    """Build a `tf.keras` model from data; nothing that the data says is imported or run.
+    """Build a `tf.keras` model from a task's architecture, without importing or running anything that it names.
 
     Args:
-        architecture: As `describe_keras_model` wrote it.
-        weights: What the model starts with; by its own initialisers where they are not given.
+        architecture: The architecture as `describe_keras_model` wrote it.
+        weights: Initial weights; None to use the layers' initialisers.
 
     Raises:
         ModelError: The architecture is refused, or the weights do not belong to it.
@@ -173,7 +173,7 @@ def build_keras_model(architecture: str, weights: ModelBlob | None = None) -> An
     if weights is None:
         return _from_json(architecture)
     expected = weights.tensors.shapes
-    guard = _Guard(expected)
+    guard = _ShapeGuard(expected)
     try:
         with tensorflow().variable_creator_scope(guard):
             model = _from_json(architecture)
@@ -190,8 +190,8 @@ def build_keras_model(architecture: str, weights: ModelBlob | None = None) -> An
     return model
 
 
-class _Guard:
-    """Let Keras make variables of given shapes, each once, and none else: so it takes no more memory than they need.
+class _ShapeGuard:
+    """Let Keras create only variables of the given shapes, each once, which bounds the memory of a model.
 
     To look at the shapes in a graph first would be simpler, but there Keras exchanges classes for the whole process,
     and every model that another thread makes meanwhile breaks.
@@ -202,7 +202,7 @@ class _Guard:
         self.refused = False
 
     def __call__(self, create: Callable[..., Any], **options: Any) -> Any:
-        if options.get("shape"):  # Keras gives that of a layer's weights, and none of scalars and what it draws with
+        if options.get("shape"):  # Keras passes a shape for a layer's weights, but not for scalars or random state.
             shape = tuple(options["shape"])
             self.refused = self.refused or not self._left[shape]
             if self.refused:

@@ -1,4 +1,4 @@
-"""A `tf.data.Dataset` with other seeds, so that each round draws anew and a restarted job draws the same again.
+"""Reseed a `tf.data.Dataset`, so that its random choices differ between rounds and repeat after a restart.
 
 TensorFlow has no call for this. But a dataset can be written as a graph, in which its seeds are constants, and be built
 again from that graph.
@@ -36,7 +36,7 @@ class DatasetGraph:
         self._dataset = dataset
         graph = _graph_of(dataset)
         nodes = [] if graph is None else [*graph.node, *_inner_nodes(graph)]
-        self._draws = any(map(_draws, nodes))
+        self._draws = any(map(_is_random, nodes))
         self.can_vary = graph is None or self._draws or any(node.op in _PYTHON for node in nodes)
         self.is_endless = int(dataset.cardinality()) == tf.data.INFINITE_CARDINALITY or (
             graph is not None and _repeats_for_ever(graph)
@@ -69,17 +69,17 @@ def _graph_of(dataset: Any) -> Any:
 
 def _inner_nodes(graph: Any) -> Iterator[Any]:
     """Yield the operations of the functions that the dataset calls, in an order that their names do not affect."""
-    for function in sorted(graph.library.function, key=lambda function: _number(function.signature.name)):
+    for function in sorted(graph.library.function, key=lambda function: _trace_number(function.signature.name)):
         yield from function.node_def
 
 
-def _number(name: str) -> int:
+def _trace_number(name: str) -> int:
     """Return the number at the end of a function's name, which TensorFlow counts up as it traces."""
     last = name.rpartition("_")[2]
     return int(last) if last.isdecimal() else 0
 
 
-def _draws(node: Any) -> bool:
+def _is_random(node: Any) -> bool:
     """Return whether an operation draws other random numbers each time that the dataset is read."""
     if node.op in _SEEDS:
         # A shuffle that keeps its order may separate training from test data, so it must stay as it is.
@@ -114,7 +114,7 @@ def _reseed(graph: Any, random: np.random.Generator) -> None:
 
     has_generators = any(node.op == _GENERATOR for node in inner)
     for node in graph.node:
-        if node.op in _SEEDS and _draws(node):
+        if node.op in _SEEDS and _is_random(node):
             first = _SEEDS[node.op]
             set_constant(node.input[first], draw())
             set_constant(node.input[first + 1], draw())
@@ -123,7 +123,7 @@ def _reseed(graph: Any, random: np.random.Generator) -> None:
                     # Without the handle of the original's generator, the copy makes its own from the seeds.
                     nodes[name].op = "DummySeedGenerator"
                     nodes[name].ClearField("attr")
-        elif node.op == _PARALLEL_MAP and any(map(_draws, inner)):
+        elif node.op == _PARALLEL_MAP and any(map(_is_random, inner)):
             set_constant(node.input[-1], 1)  # Parallel calls would take random numbers in a changing order.
         elif node.op == "AssignVariableOp" and has_generators and _is_generator_state(nodes[node.input[1]]):
             set_constant(node.input[1], draw(3))

@@ -1,4 +1,4 @@
-"""Loading TensorFlow Federated, and ending what it leaves behind."""
+"""Import TensorFlow and TensorFlow Federated (TFF), trace functions, and end TFF's worker processes."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def federated(part: str) -> Any:
 
 @cache
 def tensorflow() -> Any:
-    """Import TensorFlow alone, which is enough for who trains nothing; TensorFlow Federated takes half as long again.
+    """Import only TensorFlow, which is enough without training. Importing TFF as well takes half as long again.
 
     Raises:
         LearningUnavailableError: It does not run on this platform, or is not installed.
@@ -131,7 +131,7 @@ def as_written(function: Callable[..., Any]) -> Any:
 
 
 def loop(count: Any, turn: Callable[[Any, Any], Any], state: Any) -> Any:
-    """Return what `turn(index, state)` makes of the state in `count` turns; both are tensors of a traced function."""
+    """Run `state = turn(index, state)` `count` times as a `tf.while_loop`, and return the final state."""
     tf = tensorflow()
     start = tf.zeros_like(count)
     turns = tf.while_loop(
@@ -200,7 +200,7 @@ def end_workers() -> None:
     It would outlive this process and hold standard output open.
     """
     for pid in _children():
-        with suppress(OSError):  # it may end by itself at the same moment
+        with suppress(OSError):  # It may exit at the same moment.
             if Path(f"/proc/{pid}/comm").read_text().strip() == WORKER:
                 # TFF waits for it when its manager goes, without a limit; it was seen to ignore a polite request.
                 os.kill(pid, signal.SIGKILL)

@@ -192,7 +192,7 @@ class TFFTrainer(BaseTrainer):
         return Clients(data)
 
     def _prepare(self, task: TrainingTask, model: ModelBlob) -> _Prepared:
-        """Check and make once for a task what every round uses: weights change between them, their shapes do not."""
+        """Build and check what every round of a task uses, once: the weights' shapes do not change between rounds."""
         if self._prepared is not None and self._key == (task.setup, model.layout) and self._prepared.data is self._data:
             return self._prepared
         require_kind(task, KIND)
@@ -206,7 +206,7 @@ class TFFTrainer(BaseTrainer):
             require_batch_size(task, keras_model)
         fitting = self._data.fit(interface.input_shape, task.max_examples, self._private)
         self._data.warn_of_batches(task.batch_size)
-        streamed = _too_many(interface, fitting.values())
+        streamed = _needs_streaming(interface, fitting.values())
         if streamed:
             logger.warning("the data take more than a quarter of the memory: batches are read when they are needed")
         clients = _as_tensors(fitting, interface, streamed=streamed)
@@ -251,7 +251,7 @@ class TFFTrainer(BaseTrainer):
         clients = held_out.fit(prepared.interface.input_shape, None, self._private).values()
         if any(examples.weights is not None for examples in clients):
             raise DataError("a holdout cannot have weights", code="FL-DATA-WEIGHTS")
-        if len(clients) == 1 and _too_many(prepared.interface, clients):
+        if len(clients) == 1 and _needs_streaming(prepared.interface, clients):
             (examples,) = clients
             kept = Streamed(examples, prepared.interface)
             self._fitted = kept.features, kept.labels()
@@ -280,7 +280,7 @@ def _require_whole_batches(clients: Mapping[str, Examples], task: TrainingTask) 
         logger.warning("%d examples are not trained on, because the stateful model takes whole batches only", rest)
 
 
-def _too_many(interface: Interface, clients: Collection[Examples]) -> bool:
+def _needs_streaming(interface: Interface, clients: Collection[Examples]) -> bool:
     """Return whether the examples would take more than a quarter of the memory as the model takes them."""
     each = interface.input_dtype.itemsize
     size = sum(each * int(np.prod(examples.x.shape, dtype=np.int64)) for examples in clients)

@@ -1,4 +1,4 @@
-"""TensorFlow Federated's own objects in place of a model. This is the only module that reads their private parts."""
+"""Extract the Keras model from TensorFlow Federated's wrappers. Only this module reads their private attributes."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ and in the web interface, from one snapshot of the local copy::
 
     steps = reports.steps(reading, caller)
 
-The first step is the most urgent one: a headline, or the one line that a command ends with. Where no step `must` be
+The first step is the most urgent one: a headline, or the one line that a command ends with. If no step `must` be
 taken, everything is all right. Texts are sentences that name organisations by their MSP ids;
 `fabric_fl.ledger.display_names.named` puts the registered names before them.
 """

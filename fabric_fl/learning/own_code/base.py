@@ -1,4 +1,4 @@
-"""What the trainers for own code share: the checks of what that code returns, and which metrics leave."""
+"""Base class of the trainers for own code: validates what that code returns, and selects the metrics to send."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class OwnCodeTrainer(ABC):
         """Compare the organisation's model with the task's, and return whether `job.penalty()` can be offered."""
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Check the model and what `evaluate` returns, before anybody waits for this organisation."""
+        """Check the model and what `evaluate` returns, before any other organisation waits for this one."""
         if not self._has_penalty(model) and task.algorithm is not None:
             raise ModelError(
                 f"{task.id} trains with {task.algorithm}, for which `fit` needs `job.penalty()`, and only the `fit` of "
@@ -82,7 +82,7 @@ class OwnCodeTrainer(ABC):
             TrainerError: `fit` has returned other shapes, or has never changed a weight.
             TrainingError: A weight is NaN or infinite.
         """
-        seed %= 2**31  # which every library takes
+        seed %= 2**31  # Every library accepts a seed in this range.
         with seeded(seed):
             seed_tensorflow(seed)
             first, last, count = self._train(task, model, seed)
@@ -114,7 +114,7 @@ class OwnCodeTrainer(ABC):
             self.site.metrics.note_evaluation(digest(encode(model)), kept)
         return {name: value for name, value in metrics.items() if name in sent}
 
-    def close(self) -> None:  # noqa: B027 - The organisation's objects are its own to close.
+    def close(self) -> None:  # noqa: B027 - The organisation closes its own objects.
         """Release nothing."""
 
     def _measured(self, task: TrainingTask, model: ModelBlob) -> dict[str, float] | None:

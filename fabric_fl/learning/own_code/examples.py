@@ -1,4 +1,4 @@
-"""Count examples as a person would, and hold out a share of them, whatever holds them."""
+"""Count and split the examples of any data container: arrays, dicts, data frames, data sets and loaders."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from fabric_fl.learning.torch.sampling import is_plain, loader_like, sampled
 
 Indices = npt.NDArray[np.intp]
 
-_COLUMNS = 3  # A list of so many arrays or fewer is [x, y, weights], and a longer one a list of examples.
+_MAX_COLUMN_ARRAYS = 3  # A list of so many arrays or fewer is [x, y, weights], and a longer one a list of examples.
 _INPUTS = 64  # Beside labels, a list of so many arrays or fewer may be the inputs of a model.
 _ROWS = 1024  # that are hashed at a time
 
 
 def count_examples(data: Any) -> int | None:
     """Return the number of examples in arrays, pairs, dicts, data frames, data sets or loaders; None if unclear."""
-    return next(iter(_counts(data)), None)
+    return next(iter(_candidate_counts(data)), None)
 
 
 def split(data: Any, share: Share) -> tuple[Any, Any]:
@@ -48,25 +48,25 @@ def split(data: Any, share: Share) -> tuple[Any, Any]:
     held = share.chosen(_rows(columns, count) if has_values else [(positions, positions)])
     if held.all():
         raise share.leaves_nothing(is_held_out=False)
-    held_out = _taken(data, count, positions[held], is_held_out=True) if held.any() else None
-    return _taken(data, count, positions[~held], is_held_out=False), held_out
+    held_out = _select_examples(data, count, positions[held], is_held_out=True) if held.any() else None
+    return _select_examples(data, count, positions[~held], is_held_out=False), held_out
 
 
-def _counts(data: Any) -> list[int]:
+def _candidate_counts(data: Any) -> list[int]:
     """Return the numbers of examples that the data can mean, the most likely first."""
-    if _is_setting(data):
+    if _is_scalar(data):
         return []
     if isinstance(data, tuple | Mapping):
         return _common(data)
     if isinstance(data, list):
         are_columns = len(data) <= _INPUTS and all(hasattr(part, "shape") or _is_group(part) for part in data)
         inner = _common(data) if are_columns else []
-        return [*inner, len(data)] if len(data) <= _COLUMNS else [len(data), *inner]
+        return [*inner, len(data)] if len(data) <= _MAX_COLUMN_ARRAYS else [len(data), *inner]
     if hasattr(data, "element_spec"):
-        return _of_tensorflow(data)
+        return _count_tf_dataset(data)
     if _is_loader(data):
         is_stream = isinstance(data.dataset, sys.modules["torch"].utils.data.IterableDataset)
-        return _counts(data.dataset) if is_stream else [len(sampled(data).dataset)]
+        return _candidate_counts(data.dataset) if is_stream else [len(sampled(data).dataset)]
     if is_from(data, "keras", "tf_keras") and hasattr(data, "on_epoch_end"):  # A Sequence holds batches.
         sizes = [count_examples(data[number]) for number in range(len(data))]
         return [] if None in sizes else [sum(size or 0 for size in sizes)]
@@ -77,15 +77,15 @@ def _counts(data: Any) -> list[int]:
 
 def _common(group: Any) -> list[int]:
     """Return the numbers on which all members of a pair or dict agree."""
-    first, *others = [_counts(part) for part in _members(group)] or [[]]
+    first, *others = [_candidate_counts(part) for part in _members(group)] or [[]]
     return [count for count in first if all(count in counts for counts in others)]
 
 
 def _members(group: Any) -> list[Any]:
-    return [part for part in (group.values() if isinstance(group, Mapping) else group) if not _is_setting(part)]
+    return [part for part in (group.values() if isinstance(group, Mapping) else group) if not _is_scalar(part)]
 
 
-def _of_tensorflow(dataset: Any) -> list[int]:
+def _count_tf_dataset(dataset: Any) -> list[int]:
     """Count a `tf.data.Dataset` by reading it once."""
     tf = sys.modules["tensorflow"]
     if dataset.cardinality() == tf.data.INFINITE_CARDINALITY:
@@ -116,7 +116,7 @@ def _rows(columns: list[Any], count: int) -> Iterator[tuple[Array, Array]]:
     """Yield the bytes of each example's features and of its label, some examples at a time."""
     for start in range(0, count, _ROWS):
         rows = np.arange(start, min(count, start + _ROWS))
-        *features, labels = (_bytes(_taken(column, count, rows, is_held_out=True)) for column in columns)
+        *features, labels = (_bytes(_select_examples(column, count, rows, is_held_out=True)) for column in columns)
         yield np.hstack([np.empty((len(rows), 0), np.uint8), *features]), labels
 
 
@@ -128,18 +128,22 @@ def _bytes(column: Any) -> Array:
     return np.ascontiguousarray(array.reshape(len(array), -1)).view(np.uint8)
 
 
-def _taken(data: Any, count: int, rows: Indices, *, is_held_out: bool) -> Any:
+def _select_examples(data: Any, count: int, rows: Indices, *, is_held_out: bool) -> Any:
     """Return some examples in the form of `data`."""
-    if _is_setting(data):
+    if _is_scalar(data):
         return data
     if _holds_columns(data, count):
         kind: Any = type(data)
         if isinstance(data, Mapping):
-            return kind({name: _taken(part, count, rows, is_held_out=is_held_out) for name, part in data.items()})
-        parts = [_taken(part, count, rows, is_held_out=is_held_out) for part in data]
+            return kind(
+                {name: _select_examples(part, count, rows, is_held_out=is_held_out) for name, part in data.items()}
+            )
+        parts = [_select_examples(part, count, rows, is_held_out=is_held_out) for part in data]
         return kind(*parts) if hasattr(data, "_fields") else kind(parts)
     if _is_loader(data):
-        return loader_like(data, _taken(data.dataset, count, rows, is_held_out=is_held_out), trains=not is_held_out)
+        return loader_like(
+            data, _select_examples(data.dataset, count, rows, is_held_out=is_held_out), trains=not is_held_out
+        )
     return _rows_of(data, rows)
 
 
@@ -168,8 +172,8 @@ def _is_group(data: Any) -> bool:
     return isinstance(data, tuple | Mapping)
 
 
-def _is_setting(data: Any) -> bool:
-    """Return whether it is a single value, which may stand beside the examples."""
+def _is_scalar(data: Any) -> bool:
+    """Return whether `data` is a single value, such as an option that is passed beside the examples."""
     return data is None or isinstance(data, str | bytes | Number | os.PathLike)
 
 

@@ -26,7 +26,7 @@ class Site:
 
     @contextmanager
     def calling(self, function: str) -> Iterator[None]:
-        """Add to an exception from this block whose function has raised it."""
+        """Add a note to any exception from this block that names the function and the organisation."""
         try:
             yield
         except Exception as error:

@@ -26,7 +26,7 @@ _PLAIN_STEPS = (
 
 
 class Penalty:
-    """The term whose gradient is FedProx's pull towards the present weights, or SCAFFOLD's correction.
+    """The loss term for FedProx (the proximal term) or SCAFFOLD (the correction), as `job.penalty()` returns it.
 
     Args:
         task: The task in this round.
@@ -114,7 +114,7 @@ class Penalty:
 
 
 class OwnLoop:
-    """Call `fit(net, job)`.
+    """Call a user's `fit(net, job)`, and manage the optimizer state that it keeps between rounds.
 
     Many scripts create their optimizer and schedule outside of it, so these remember earlier rounds. When training
     begins again, as it does for a comparison, they are put back to where they began.

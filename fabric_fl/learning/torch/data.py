@@ -17,26 +17,26 @@ from fabric_fl.learning.torch.runtime import pytorch
 from fabric_fl.learning.torch.sampling import loader_like, sampled
 from fabric_fl.learning.way_out import WAY_OUT
 
-_MEND = "Correct it, or leave it out of the data set."
-_PAD = "For texts of different lengths, give a DataLoader with a `collate_fn` that pads them."
+_REMEDY_EXAMPLE = "Correct it, or leave it out of the data set."
+_REMEDY_PADDING = "For texts of different lengths, give a DataLoader with a `collate_fn` that pads them."
 _FORMS = "Give a pair (features, labels) of arrays, a torch Dataset with a length, or a DataLoader of one."
 
 
 class TorchData:
-    """Examples by their numbers.
+    """Indexed access to an organisation's examples, in batches for PyTorch.
 
     Args:
         data: A pair (features, labels) of arrays, or with weights a triple; a `Dataset` with a length; or a
             `DataLoader` of one. The loader decides which examples are drawn and how they are joined into a batch; the
             task decides their order and the batch size.
-        workers: So many processes read examples; with a `DataLoader`, its own number unless this is more.
+        workers: Number of worker processes that read examples; a `DataLoader` keeps its own number if that is larger.
 
     Attributes:
         classes: Names of the classes, in the order of their numbers; empty where the data does not say.
         has_repeats: Whether a sampler of an unknown kind repeats examples.
 
     Raises:
-        DataError: It is nothing of these, or empty; arrays hold something that is not a finite number.
+        DataError: The data have none of these forms, are empty, or hold arrays with values that are not finite.
     """
 
     def __init__(self, data: Any, workers: int = 0) -> None:
@@ -120,7 +120,7 @@ class TorchData:
             yield np.frombuffer(said, np.uint8)[np.newaxis], np.zeros(1)
 
     def only(self, chosen: np.ndarray[Any, np.dtype[np.bool_]]) -> TorchData:
-        """Return some examples, which stay where they are."""
+        """Return the examples that a boolean mask selects, without reading a data set."""
         if self._examples is not None:
             return TorchData(self._examples.only(chosen), self._workers)
         some = copy(self)
@@ -162,7 +162,7 @@ class TorchData:
             DataError: As `batches`; or an example holds NaN or infinity.
         """
         if self._examples is not None:
-            return  # they were looked through
+            return  # Arrays were checked when they were given.
         for batch in self.batches(self.in_order(size)):
             if not all(tensor.isfinite().all() for tensor in tensors_in(batch)):
                 raise DataError(
@@ -170,13 +170,13 @@ class TorchData:
                 )
 
     def in_order(self, size: int) -> list[Array]:
-        """Return the numbers of all examples, cut into batches."""
+        """Return the indices of all examples in order, cut into batches."""
         return [np.arange(start, min(start + size, len(self))) for start in range(0, len(self), size)]
 
     def shuffled(self, size: int, seed: int, epochs: int) -> list[Array]:
-        """Return the numbers of each batch, every epoch in an order of its own.
+        """Return the indices of each batch, shuffled anew for every epoch.
 
-        A single example at the end joins the batch before it: normalisations cannot learn from one.
+        A single example at the end joins the previous batch, because batch normalisation cannot train on one.
         """
         batches: list[Array] = []
         for epoch in range(epochs):
@@ -194,7 +194,7 @@ class TorchData:
     def unfit(self) -> int | None:
         """Return the number of the first example with NaN or infinity in it; None where there is none."""
         if self._examples is not None:
-            return None  # they were looked through
+            return None  # Arrays were checked when they were given.
         for number, batch in enumerate(self.batches([np.array([index]) for index in range(len(self))])):
             if not all(tensor.isfinite().all() for tensor in tensors_in(batch)):
                 return number
@@ -210,7 +210,7 @@ class TorchData:
                 return DataError(
                     f"example {number} of the data set cannot be read: {type(own).__name__}: {own}",
                     code="FL-DATA-EXAMPLE",
-                    remedy=_MEND,
+                    remedy=_REMEDY_EXAMPLE,
                 )
             parts = example if isinstance(example, tuple | list) else [example]
             shapes[number] = ", ".join(str(list(part.shape)) for part in parts if hasattr(part, "shape"))
@@ -218,12 +218,12 @@ class TorchData:
         odd = next((number for number, shape in shapes.items() if shape != usual), None)
         if odd is None:
             said = f"examples {numbers[0]} to {numbers[-1]} cannot form a batch: {type(error).__name__}: {error}"
-            return DataError(said, code="FL-DATA-EXAMPLE", remedy=f"{_MEND} {_PAD}")
+            return DataError(said, code="FL-DATA-EXAMPLE", remedy=f"{_REMEDY_EXAMPLE} {_REMEDY_PADDING}")
         return DataError(
             f"example {odd} of the data set has the shape {shapes[odd]}, and others have {usual}",
             code="FL-DATA-EXAMPLE",
             remedy="Give all examples the same shape, as `Resize` and `convert('RGB')` do for images, or leave it out. "
-            + _PAD,
+            + _REMEDY_PADDING,
         )
 
 
@@ -271,7 +271,7 @@ def features_and_labels(batch: Any) -> tuple[Any, Any]:
 
 
 def tensors_in(batch: Any) -> Iterator[Any]:
-    """Yield the tensors of a batch, however deep in it they lie."""
+    """Yield the tensors of a batch, at any depth of nesting."""
     if isinstance(batch, pytorch().Tensor):
         yield batch
     elif isinstance(batch, Mapping):

@@ -1,4 +1,4 @@
-"""Several processes that train for one organisation, as `torchrun` starts them.
+"""Data-parallel training in several processes of one organisation, as `torchrun` starts them.
 
 Only rank 0 takes part in the task. It sends each round's work to the other ranks, and all train at the same time.
 """
@@ -22,7 +22,7 @@ from fabric_fl.learning.trainer import TrainingTask
 
 logger = logging.getLogger(__name__)
 
-_MEETING = timedelta(seconds=60)
+_RENDEZVOUS_TIMEOUT = timedelta(seconds=60)
 _BETWEEN_ROUNDS = timedelta(days=365)  # Other organisations may keep a task waiting for a long time.
 _meetings: Counter[str] = Counter()
 
@@ -38,11 +38,11 @@ def world_size() -> int:
 
 
 class Team:
-    """All ranks, once they have met.
+    """The process group of all ranks, after their rendezvous.
 
     Attributes:
-        rank: This process's.
-        size: How many there are.
+        rank: Rank of this process.
+        size: Number of ranks.
     """
 
     def __init__(self) -> None:
@@ -105,12 +105,12 @@ def _have_met(name: str) -> bool:
     if distributed.is_initialized():
         store = distributed.distributed_c10d._get_default_store()
     else:
-        store, _, _ = next(distributed.rendezvous("env://", timeout=_MEETING))
+        store, _, _ = next(distributed.rendezvous("env://", timeout=_RENDEZVOUS_TIMEOUT))
     _meetings[name] += 1
     key = f"fabric-fl/{os.environ.get('TORCHELASTIC_RESTART_COUNT', '0')}/{name}/{_meetings[name]}"
     store.set(f"{key}/{rank()}", "here")
     try:
-        store.wait([f"{key}/{other}" for other in range(world_size())], _MEETING)
+        store.wait([f"{key}/{other}" for other in range(world_size())], _RENDEZVOUS_TIMEOUT)
         seen = "together"
     except RuntimeError:  # The time is up.
         seen = "apart"

@@ -1,4 +1,4 @@
-"""Training PyTorch modules with noise, as `noise.py` has it: the gradient of each example is shortened by itself."""
+"""DP-SGD for PyTorch modules, with per-example gradients by `torch.func.vmap`. See `privacy/dp_sgd.py`."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from fabric_fl.learning.trainer import TrainingTask
 
 
 def require_without_statistics(task: TrainingTask, module: TaskModule) -> None:
-    """Refuse what no noise is added to.
+    """Reject a module or optimizer for which DP-SGD gives no guarantee or is not implemented.
 
     Raises:
-        ModelError: Running statistics travel, or the optimizer is not sgd, whose momentum belongs to the server step.
+        ModelError: The module sends running statistics, which get no noise, or the optimizer is not sgd.
     """
     require_sgd(task.optimizer)
     if module.has_statistics:
@@ -32,14 +32,14 @@ def require_without_statistics(task: TrainingTask, module: TaskModule) -> None:
 
 
 def learn_with_noise(task: TrainingTask, module: TaskModule, data: TorchData, device: Any) -> None:
-    """Train a module in place, so that nobody can tell from it whether a single example was there."""
+    """Train a module in place with DP-SGD."""
     assert task.privacy is not None
     require_without_statistics(task, module)
-    module.net.eval()  # nothing in it is drawn, or depends on other examples
+    module.net.eval()  # No dropout, and no layer that mixes the examples of a batch.
     noise, parameters = DPSGD.of(task.privacy), [part for _, part in module.parts()]
 
     def clipped(weights: Weights, parts: list[npt.NDArray[np.int64]]) -> Weights:
-        _put(parameters, weights)
+        _assign(parameters, weights)
         total = [np.zeros_like(array) for array in weights]
         for batch in data.batches(parts):
             of_batch = clipped_gradients(module, task.loss, moved(batch, device), noise)
@@ -55,11 +55,11 @@ def learn_with_noise(task: TrainingTask, module: TaskModule, data: TorchData, de
         at_once=task.batch_size,
         clipped=clipped,
     )
-    _put(parameters, trained)
+    _assign(parameters, trained)
 
 
 def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: DPSGD) -> Weights:
-    """Add up the gradients of single examples, each shortened to the noise's `clip` over all tensors together."""
+    """Sum a batch's per-example gradients, each clipped to the L2 norm `clip` over all tensors together."""
     torch = pytorch()
     features, labels = features_and_labels(batch)
     if not torch.is_tensor(features):
@@ -80,15 +80,15 @@ def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: DPSGD) -
     of_examples = torch.func.vmap(torch.func.grad(of_one), in_dims=(None, 0, 0))(learnt, features, targets)
     rows = [of_examples[name].flatten(1).to("cpu").double() for name in learnt]
     squares = sum(row.square().sum(dim=1) for row in rows)
-    shares = torch.from_numpy(noise.clip_factors(squares.numpy()))
+    factors = torch.from_numpy(noise.clip_factors(squares.numpy()))
     gradients: Weights = []
     for name, row in zip(learnt, rows, strict=True):
-        usable = torch.where(shares[:, None] > 0, row, 0.0)  # also where a gradient is not a number
-        gradients.append((shares @ usable).reshape(learnt[name].shape).numpy())
+        usable = torch.where(factors[:, None] > 0, row, 0.0)  # also where a gradient is not a number
+        gradients.append((factors @ usable).reshape(learnt[name].shape).numpy())
     return gradients
 
 
-def _put(parameters: list[Any], weights: Weights) -> None:
+def _assign(parameters: list[Any], weights: Weights) -> None:
     with pytorch().no_grad():
         for parameter, array in zip(parameters, weights, strict=True):
             parameter.copy_(pytorch().from_numpy(array))

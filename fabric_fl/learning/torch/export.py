@@ -1,4 +1,4 @@
-"""A committed PyTorch model, taken out for programs that know nothing of this one: its whole state, or as ONNX."""
+"""Export a committed PyTorch model for use without fabric-fl: its full state dict as safetensors, or ONNX."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def save_state(place: Path, task: Task, _number: int, model: ModelBlob, _state: 
     """Write all parameters and buffers as safetensors, under the names that the factory's own module has.
 
     Raises:
-        ModelError: The factory is not allowed, or makes another module than the sponsor's.
+        ModelError: The factory is not allowed, or builds a different module from the creator's.
         LearningUnavailableError: A package is not installed.
     """
     require_package("safetensors", "safetensors")
@@ -43,7 +43,7 @@ def save_onnx(place: Path, task: Task, _number: int, model: ModelBlob, _state: S
     require_package("onnxscript", "ONNX", "onnx", "onnxscript")
     torch = pytorch()
     architecture = task.model.architecture
-    net, probe = _answering_with_a_tensor(module_of(architecture, model)), Recipe.from_text(architecture).probe
+    net, probe = _returning_logits(module_of(architecture, model)), Recipe.from_text(architecture).probe
     try:
         with _quiet():
             torch.onnx.export(
@@ -53,7 +53,7 @@ def save_onnx(place: Path, task: Task, _number: int, model: ModelBlob, _state: S
                 input_names=["examples"],
                 output_names=["outputs"],
                 verbose=False,
-                **_any_number(torch),
+                **_dynamic_batch_options(torch),
             )
     except (torch.onnx.OnnxExporterError, RuntimeError, TypeError) as error:
         raise ModelError(
@@ -64,8 +64,8 @@ def save_onnx(place: Path, task: Task, _number: int, model: ModelBlob, _state: S
     return place
 
 
-def _answering_with_a_tensor(net: Any) -> Any:
-    """Return a module that gives the logits alone, whatever object this one answers with."""
+def _returning_logits(net: Any) -> Any:
+    """Wrap a module so that it returns only the logits tensor, whatever object it returns itself."""
 
     class Answering(pytorch().nn.Module):  # type: ignore[misc]
         def __init__(self) -> None:
@@ -78,8 +78,8 @@ def _answering_with_a_tensor(net: Any) -> Any:
     return Answering().eval()
 
 
-def _any_number(torch: Any) -> dict[str, Any]:
-    """Return the exporter's options for any number of examples. PyTorch 2.6's newer exporter knows no BatchNorm."""
+def _dynamic_batch_options(torch: Any) -> dict[str, Any]:
+    """Return the exporter's options for a dynamic batch size. PyTorch 2.6's newer exporter lacks BatchNorm."""
     if [int(part) for part in torch.__version__.split(".")[:2]] < [2, 7]:
         return {"dynamo": False, "dynamic_axes": {name: {0: "number"} for name in ("examples", "outputs")}}
     return {"dynamo": True, "dynamic_shapes": ({0: torch.export.Dim.DYNAMIC},), "external_data": False}

@@ -15,8 +15,8 @@ class Loss:
     """A mean loss, called with outputs and labels.
 
     Attributes:
-        targets: Returns labels as `mean` takes them beside such outputs, or refuses them.
-        mean: Called with outputs and targets; it looks at no values, so that PyTorch can follow it for single examples.
+        targets: Called with outputs and labels; validates the labels and converts them for `mean`.
+        mean: Called with outputs and targets. It does not branch on values, so that `vmap` can apply it per example.
     """
 
     targets: Callable[[Any, Any], Any]
@@ -36,11 +36,11 @@ class Loss:
 IGNORED = -100
 """The label of a pixel or a token that counts neither in the loss nor in metrics, as in PyTorch."""
 
-_SMALL = 1e-7  # below which a probability does not count, as in Keras
+_MIN_PROBABILITY = 1e-7  # Probabilities are clamped to this, as in Keras.
 
 
-def _like(outputs: Any, labels: Any) -> Any:
-    """Return labels in the outputs' shape: one answer an example may stand as `[n]` or `[n, 1]`."""
+def _in_output_shape(outputs: Any, labels: Any) -> Any:
+    """Return labels in the outputs' shape. One label per example may be given as `[n]` or `[n, 1]`."""
     if outputs.numel() != labels.numel() or len(outputs) != len(labels):
         message = f"the model's outputs have the shape {list(outputs.shape)}, and labels have {list(labels.shape)}"
         raise DataError(message, code="FL-DATA-SHAPE")
@@ -80,27 +80,27 @@ def _functional(name: str) -> Callable[[Any, Any], Any]:
     return mean
 
 
-def _sparse_of_shares(outputs: Any, targets: Any) -> Any:
-    return pytorch().nn.functional.nll_loss(outputs.clamp(_SMALL).log(), targets)
+def _sparse_from_probabilities(outputs: Any, targets: Any) -> Any:
+    return pytorch().nn.functional.nll_loss(outputs.clamp(_MIN_PROBABILITY).log(), targets)
 
 
-def _one_hot_of_shares(outputs: Any, targets: Any) -> Any:
-    return -(targets * outputs.clamp(_SMALL).log()).sum(dim=1).mean()
+def _one_hot_from_probabilities(outputs: Any, targets: Any) -> Any:
+    return -(targets * outputs.clamp(_MIN_PROBABILITY).log()).sum(dim=1).mean()
 
 
-def _binary_of_shares(outputs: Any, targets: Any) -> Any:
-    return pytorch().nn.functional.binary_cross_entropy(outputs.clamp(_SMALL, 1 - _SMALL), targets)
+def _binary_from_probabilities(outputs: Any, targets: Any) -> Any:
+    return pytorch().nn.functional.binary_cross_entropy(outputs.clamp(_MIN_PROBABILITY, 1 - _MIN_PROBABILITY), targets)
 
 
 LOSSES: Mapping[str, Loss] = {
-    "binary_crossentropy": Loss(_like, _binary_of_shares),
-    "binary_crossentropy_from_logits": Loss(_like, _functional("binary_cross_entropy_with_logits")),
-    "categorical_crossentropy": Loss(_like, _one_hot_of_shares),
-    "categorical_crossentropy_from_logits": Loss(_like, _functional("cross_entropy")),
-    "sparse_categorical_crossentropy": Loss(_classes, _sparse_of_shares),
+    "binary_crossentropy": Loss(_in_output_shape, _binary_from_probabilities),
+    "binary_crossentropy_from_logits": Loss(_in_output_shape, _functional("binary_cross_entropy_with_logits")),
+    "categorical_crossentropy": Loss(_in_output_shape, _one_hot_from_probabilities),
+    "categorical_crossentropy_from_logits": Loss(_in_output_shape, _functional("cross_entropy")),
+    "sparse_categorical_crossentropy": Loss(_classes, _sparse_from_probabilities),
     "sparse_categorical_crossentropy_from_logits": Loss(_classes, _functional("cross_entropy")),
-    "mean_squared_error": Loss(_like, _functional("mse_loss")),
-    "mean_absolute_error": Loss(_like, _functional("l1_loss")),
-    "huber": Loss(_like, _functional("huber_loss")),
+    "mean_squared_error": Loss(_in_output_shape, _functional("mse_loss")),
+    "mean_absolute_error": Loss(_in_output_shape, _functional("l1_loss")),
+    "huber": Loss(_in_output_shape, _functional("huber_loss")),
 }
 """By their names in tasks."""

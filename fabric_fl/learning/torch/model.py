@@ -1,7 +1,7 @@
-"""PyTorch modules in tasks: which of their parts travel, and how a task describes them.
+"""PyTorch modules in tasks: which of their tensors are sent, and how a task describes them.
 
-What travels are the trained parameters, then `running_mean` and `running_var` of each normalisation that is trained.
-All else stays at home, and everybody checks that it is the same.
+The trained parameters are sent, then `running_mean` and `running_var` of each trained normalisation layer. All other
+tensors stay local, and each organisation checks that they equal the creator's.
 """
 
 from __future__ import annotations
@@ -42,16 +42,16 @@ class TaskModule:
     """A module of which a task trains a part.
 
     Args:
-        net: The module. Adapters are put into it where the recipe has some and it has none, and what is not trained
-            needs no gradients any more.
-        recipe: The task's.
+        net: The module. It gets the recipe's LoRA adapters if it has none, and parameters that are not trained are
+            frozen.
+        recipe: The task's description of the module.
 
     Attributes:
         net: The module, without what `torch.compile` or `DataParallel` have wrapped around it.
         called: The module as it was given. It computes; its parameters are those of `net`.
 
     Raises:
-        ModelError: None of its parameters has such a name.
+        ModelError: A pattern in `recipe.trained` matches no parameter, or the adapters do not fit.
     """
 
     def __init__(self, net: Any, recipe: Recipe) -> None:
@@ -71,7 +71,7 @@ class TaskModule:
                     code="FL-MODEL-OPTION",
                     remedy="The task's creator must name layers that the module has: `lora.target_modules`.",
                 ) from error
-        self._trained = set(_chosen(net, recipe))
+        self._trained = set(_trained_names(net, recipe))
         for name, parameter in net.named_parameters():
             parameter.requires_grad_(name in self._trained)
         # layers whose own parameters are trained; the statistics of other normalisations are frozen with them
@@ -87,7 +87,7 @@ class TaskModule:
         self._kept = {name: buffer.detach().clone() for name, buffer in net.named_buffers()}
 
     def parts(self) -> list[tuple[str, Any]]:
-        """Return what travels, by name and in its order."""
+        """Return the names and tensors that are sent, in the task's order."""
         parameters = [(name, part) for name, part in self.net.named_parameters() if name in self._trained]
         return parameters + [
             (_inside(prefix, name), getattr(layer, name))
@@ -98,22 +98,22 @@ class TaskModule:
 
     @property
     def layout(self) -> Layout:
-        """Names and shapes of what travels."""
+        """Names and shapes of the tensors that are sent."""
         return Tensors.in_order(
             [(name, np.broadcast_to(np.float32(0), tuple(part.shape))) for name, part in self.parts()]
         ).layout
 
     @property
     def has_statistics(self) -> bool:
-        """Whether running statistics travel."""
+        """Whether running statistics are sent."""
         return any(name.endswith(_STATISTICS) for name, _ in self.parts())
 
     def weights(self) -> list[Array]:
-        """Return copies of what travels, float32."""
+        """Return float32 copies of the tensors that are sent."""
         return [part.detach().to("cpu", pytorch().float32, copy=True).numpy() for _, part in self.parts()]
 
     def load(self, model: ModelBlob) -> None:
-        """Take a model's weights, and put everything back that training changes and that does not travel."""
+        """Load a model's weights, and reset the buffers that training changes but that are not sent."""
         torch = pytorch()
         with torch.no_grad():
             for name, buffer in self.net.named_buffers():
@@ -124,7 +124,7 @@ class TaskModule:
                 part.copy_(values.clamp_(min=0) if name.endswith("running_var") else values)
 
     def outputs(self, features: Any) -> Any:
-        """Return what the module says of a batch's features."""
+        """Return the module's outputs for a batch's features."""
         if isinstance(features, Mapping) and _accepts(self.net, **features):  # as a tokenizer gives them
             return outputs_of(self.called(**features))
         if isinstance(features, list | tuple) and len(features) > 1 and _accepts(self.net, *features):
@@ -132,7 +132,7 @@ class TaskModule:
         return outputs_of(self.called(self.taken(features)))
 
     def taken(self, features: Any) -> Any:
-        """Return features as the module takes them: pixels from 0 to 255 have to be numbers with a fraction."""
+        """Cast features to the module's floating-point type, such as integer pixels. Token indices are unchanged."""
         if self._takes_words or not isinstance(features, pytorch().Tensor):
             return features
         if features.is_floating_point() and self._precision == pytorch().float32:
@@ -140,7 +140,7 @@ class TaskModule:
         return features.to(self._precision)
 
     def train(self) -> None:
-        """Let it learn: frozen normalisations stay as they are, because they would drift away from each other."""
+        """Enter training mode, except in frozen normalisation layers, which would drift between organisations."""
         self.net.train()
         for prefix, layer in self.net.named_modules():
             if _statistics(layer) and prefix not in self._learning:
@@ -177,9 +177,9 @@ class TaskModule:
         return known.hexdigest()
 
     def answers(self, probe: Probe) -> Array:
-        """Return what the module says of the probe's inputs, with fixed numbers in the place of what travels.
+        """Return the module's outputs for the probe's inputs, with fixed values for the tensors that are sent.
 
-        The module itself stays as it is: what answers is a copy on the processor, in float32 or its own float64.
+        The module is not changed: a copy runs on the CPU, in float32, or in float64 if the module has that type.
 
         Raises:
             ModelError: It does not take such inputs.
@@ -191,7 +191,7 @@ class TaskModule:
         known = {**dict(net.named_parameters()), **dict(net.named_buffers())}
         with torch.no_grad():
             for place, (name, _) in enumerate(self.parts()):
-                known[name].copy_(torch.from_numpy(_probing(name, tuple(known[name].shape), place + 1)))
+                known[name].copy_(torch.from_numpy(_fixed_weight(name, tuple(known[name].shape), place + 1)))
             try:
                 return np.asarray(outputs_of(net(inputs)).float().numpy())
             except NotImplementedError as error:
@@ -310,10 +310,10 @@ def outputs_of(answer: Any) -> Any:
 
 
 def made_module(recipe: Recipe, allow: Collection[str] = ()) -> Any:
-    """Let a task's factory make its module, with the same random weights everywhere: they may stay frozen.
+    """Build a module with the task's factory and a fixed seed, so that frozen random weights are equal everywhere.
 
     Args:
-        recipe: The task's.
+        recipe: The task's description of the module.
         allow: Factories that may be imported, besides those that `allowing` names.
 
     Raises:
@@ -332,7 +332,7 @@ def module_of(architecture: str, model: ModelBlob, net: Any = None) -> Any:
     Adapters are merged into their layers.
 
     Raises:
-        ModelError: Its factory is not allowed, or makes another module than the sponsor's.
+        ModelError: Its factory is not allowed, or builds a different module from the creator's.
     """
     recipe = Recipe.from_text(architecture)
     module = TaskModule(made_module(recipe) if net is None else net, recipe)
@@ -379,7 +379,7 @@ def answers_of(task: TrainingTask, model: ModelBlob, x: Array, net: Any = None) 
     return np.asarray(outputs.double().numpy())
 
 
-def describe_torch_model(  # noqa: D417 - the rest stands in Recipe
+def describe_torch_model(  # noqa: D417 - Recipe describes the other arguments
     net: Any,
     loss: str,
     shape: tuple[int, ...],
@@ -391,15 +391,15 @@ def describe_torch_model(  # noqa: D417 - the rest stands in Recipe
     lora: Mapping[str, Any] | None = None,
     classes: tuple[str, ...] = (),
 ) -> ModelDescription:
-    """Turn a PyTorch module into data: how everybody comes by the same one, and its trained weights as they are now.
+    """Describe a PyTorch module for a task: how each organisation builds the same one, and its initial weights.
 
     Args:
         net: The module. If `lora` is given, adapters are put into it.
         loss: One of `LOSSES`, or `own`.
-        shape: Of one input.
-        below: Where inputs are whole numbers, what they are below of.
-        factory: Who makes the same module; without it, every organisation brings one.
-        classes: Their names, in the order of their numbers: a data set with other classes is rejected.
+        shape: Shape of one input.
+        below: Exclusive upper bound of integer inputs, such as the vocabulary size; None for float inputs.
+        factory: `module:name` of a function that builds the module. Without it, each organisation provides its own.
+        classes: Class names, in the order of their numbers. A data set with other classes is rejected.
 
     Raises:
         ModelError: It cannot be described.
@@ -494,7 +494,7 @@ def _listed(field: Field | None) -> Iterator[Field]:
     return iter(()) if field is None else field.sequence()
 
 
-def _chosen(net: Any, recipe: Recipe) -> Iterator[str]:
+def _trained_names(net: Any, recipe: Recipe) -> Iterator[str]:
     """Yield the names of the parameters that are trained."""
     names = [name for name, part in net.named_parameters() if part.is_floating_point()]
     adapted = [name for name in names if "lora_" in name]
@@ -530,8 +530,8 @@ def _statistics(layer: Any) -> tuple[str, ...]:
     return _STATISTICS if all(getattr(layer, name, None) is not None for name in _STATISTICS) else ()
 
 
-def _probing(name: str, shape: tuple[int, ...], place: int) -> Array:
-    """Return the numbers that stand in for a trained part: as large as in a module that has learnt something."""
+def _fixed_weight(name: str, shape: tuple[int, ...], place: int) -> Array:
+    """Return fixed values for a trained tensor, of about the size that a trained module has."""
     numbers = fixed_numbers(shape, place)
     if len(shape) > 1:
         return np.asarray(numbers * (6.0 / max(1, prod(shape[1:]))) ** 0.5, np.float32)

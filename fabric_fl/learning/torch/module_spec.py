@@ -1,8 +1,8 @@
-"""How everybody comes by the same PyTorch module: the architecture of the kind `torch`, as JSON.
+"""The architecture of the kind `torch`, as JSON: how each organisation gets the same PyTorch module.
 
-A task names a factory, which is code of somebody's package. Nothing of it is imported unless the organisation has
-allowed exactly that name: permissions never come from a task. Or the organisation brings a module of its own. Either
-way the module is compared with what the creator had: names, shapes, frozen weights, and what it says of fixed inputs.
+A task names a factory, which is code in some package. It is imported only if the organisation has allowed exactly that
+name: permissions never come from a task. Alternatively, the organisation provides its own module. Either way, the
+module is compared with the creator's: names, shapes, frozen weights, and outputs for fixed inputs.
 """
 
 from __future__ import annotations
@@ -49,14 +49,14 @@ class Recipe:
     """The architecture of a task's module.
 
     Attributes:
-        factory: `module:name` of what makes the module; "" where everybody brings one.
-        args: Its arguments.
+        factory: `module:name` of the function that builds the module; "" if each organisation provides its own.
+        args: The factory's keyword arguments.
         trained: Patterns of the names of trained parameters; empty for all.
-        lora: Options of the adapters; None where there are none.
-        versions: Of the packages with which the creator made the module.
-        frozen: SHA-256 over what is not trained.
-        probe: What the module says.
-        classes: Their names, in the order of their numbers; empty where the task has none.
+        lora: Options of the LoRA adapters; None if there are none.
+        versions: Versions of the packages with which the creator built the module.
+        frozen: SHA-256 of the weights that are not trained.
+        probe: The module's fingerprint: its outputs for fixed inputs.
+        classes: Class names, in the order of their numbers; empty if the task has none.
     """
 
     factory: str
@@ -69,7 +69,7 @@ class Recipe:
     classes: tuple[str, ...] = ()
 
     def to_text(self) -> str:
-        """Return the JSON text that stands in the task."""
+        """Return the JSON text for the task."""
         fields = asdict(self)
         if not self.classes:
             del fields["classes"]  # earlier versions do not know it
@@ -77,10 +77,10 @@ class Recipe:
 
     @classmethod
     def from_text(cls, text: str) -> Self:
-        """Read the JSON text of a task, which somebody else wrote.
+        """Parse the JSON text of a task, which another organisation may have written.
 
         Raises:
-            ModelError: It is not such a text (FL-MODEL-SHAPE), or its arguments name places (FL-MODEL-UNSAFE).
+            ModelError: The text is invalid (FL-MODEL-SHAPE), or an argument could be a path or URL (FL-MODEL-UNSAFE).
         """
         try:
             fields = json.loads(text)
@@ -161,7 +161,7 @@ class Recipe:
             raise ModelError(
                 f"{self.factory} did not build a module: {type(error).__name__}: {error}",
                 code="FL-MODEL-SHAPE",
-                remedy=f"Check the arguments and the package's version. The creator had {_told(self.versions)}.",
+                remedy=f"Check the arguments and the package's version. The creator had {_as_text(self.versions)}.",
             ) from error
 
 
@@ -181,9 +181,9 @@ def require_alike(recipe: Recipe, frozen: str, outputs: Array) -> None:
     """Refuse a module that is not the creator's, though its names and shapes are.
 
     Raises:
-        ModelError: Its frozen weights or what it says differ (FL-MODEL-SHAPE).
+        ModelError: Its frozen weights or its outputs differ (FL-MODEL-SHAPE).
     """
-    remedy = f"Use the creator's module and pretrained weights. They were made with {_told(recipe.versions)}."
+    remedy = f"Use the creator's module and pretrained weights. They were made with {_as_text(recipe.versions)}."
     if frozen != recipe.frozen:
         raise ModelError("the module's frozen weights are not those of the task", code="FL-MODEL-SHAPE", remedy=remedy)
     distance = recipe.probe.distance(outputs)
@@ -201,7 +201,7 @@ def _sizes(shape: Any) -> tuple[int, ...]:
 
 
 def _require_plain(value: Any) -> None:
-    """Refuse arguments with text in which a path or an address could stand: some factories load what lies there."""
+    """Reject text arguments that could be a path or a URL, because some factories would load it."""
     if isinstance(value, Mapping):
         for name, inner in value.items():
             _require_plain(str(name))
@@ -239,5 +239,5 @@ def _is_version(name: Any, number: Any) -> bool:
     return all(isinstance(text, str) and re.fullmatch(r"[A-Za-z0-9_.+-]{1,40}", text) for text in (name, number))
 
 
-def _told(versions: Mapping[str, str]) -> str:
+def _as_text(versions: Mapping[str, str]) -> str:
     return ", ".join(f"{name} {number}" for name, number in versions.items()) or "versions that the task does not name"

@@ -1,4 +1,4 @@
-"""Loading PyTorch, and saying how it is installed where it is not."""
+"""Import PyTorch and PEFT on demand, with an installation hint if they are missing."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ def require_package(module: str, name: str, *packages: str) -> None:
     """Refuse an environment without a module, without loading it.
 
     Args:
-        module: What would be imported.
-        name: What people call it.
+        module: Name of the module to import.
+        name: Name of the library in the error message.
         packages: What to install; the package that is named like the module unless given.
 
     Raises:

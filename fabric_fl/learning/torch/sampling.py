@@ -40,10 +40,10 @@ def sampled(loader: Any) -> Sampled:
     if is_usual and isinstance(sampler, data.WeightedRandomSampler):
         weights = np.asarray(sampler.weights, np.float64)
         drawn = np.flatnonzero(weights)
-        return Sampled(_some(dataset, drawn), weights[drawn] / weights.sum(), len(sampler))
+        return Sampled(_subset(dataset, drawn), weights[drawn] / weights.sum(), len(sampler))
     indices = list(sampler) if is_usual else [index for batch in loader.batch_sampler for index in batch]
     drawn = np.unique([int(index) for index in indices])
-    return Sampled(_some(dataset, drawn), has_repeats=len(drawn) < len(indices))
+    return Sampled(_subset(dataset, drawn), has_repeats=len(drawn) < len(indices))
 
 
 def is_plain(loader: Any) -> bool:
@@ -61,10 +61,10 @@ def loader_like(
     """Return a `DataLoader` with another one's settings, for some of its examples.
 
     Args:
-        loader: The other one.
+        loader: The loader whose settings are copied.
         dataset: The examples.
-        chances: As in `Sampled`.
-        draws: Likewise.
+        chances: Each example's probability of being drawn; None to draw each once per epoch.
+        draws: Number of draws in an epoch; None for the number of examples.
         trains: Whether it is for training. Otherwise it reads all examples, in their order.
     """
     data, batches = pytorch().utils.data, loader.batch_sampler
@@ -79,5 +79,5 @@ def loader_like(
     )
 
 
-def _some(dataset: Any, indices: Array) -> Any:
+def _subset(dataset: Any, indices: Array) -> Any:
     return dataset if len(indices) == len(dataset) else pytorch().utils.data.Subset(dataset, indices.tolist())

@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 def require_same_training(
     net: Any, loss: Any, optimizer: Any, described: ModelDescription, fields: Mapping[str, Any]
 ) -> None:
-    """Reject a description that trains differently than the user's PyTorch objects, which stay as they are.
+    """Reject a description that trains differently from the user's PyTorch objects. These are not changed.
 
     Args:
         net: The user's module.
@@ -54,7 +54,7 @@ def require_same_training(
     start = _values(own)
 
     def compare(what: str, factor: float, mine: Callable[[], object], other: Callable[[], object]) -> None:
-        steps = partial(_after, own, mine), partial(_after, theirs, other)
+        steps = partial(_weights_after, own, mine), partial(_weights_after, theirs, other)
         step_check.require_same_steps(what, list(pairs), step_check.enlarged(start, factor), *steps)
 
     with _restored(net, own), pytorch().random.fork_rng(()), pytorch().enable_grad():
@@ -62,7 +62,7 @@ def require_same_training(
         held = {id(part) for group in getattr(optimizer, "param_groups", ()) for part in group["params"]}
         for factor in (1, 10_000) if held & {id(part) for part in net.parameters()} else ():
             mine = partial(_descend, own, partial(_unused_copy, optimizer), factor)
-            other = partial(_descend, theirs, partial(_of_task, fields, theirs), factor)
+            other = partial(_descend, theirs, partial(_task_optimizer, fields, theirs), factor)
             compare(step_check.OPTIMIZER, factor, mine, other)
         of_task = LOSSES.get(described.loss, lambda outputs, labels: (outputs * labels).mean())
         x = rebuilt.taken(pytorch().from_numpy(recipe.probe.inputs())).to(own[0].device)
@@ -79,7 +79,7 @@ def require_same_training(
 
 @contextmanager
 def _restored(net: Any, trained: Sequence[Any]) -> Iterator[None]:
-    """Lend the module itself: a copy would lose what the task's copy loses."""
+    """Restore the module's state afterwards. A copy of it would lose the same features as the task's copy."""
     values = [(part, part.detach().clone()) for part in (*trained, *net.buffers())]
     flags = [(part, part.requires_grad, part.grad) for part in net.parameters()]
     modes = [(layer, layer.training) for layer in net.modules()]
@@ -104,7 +104,7 @@ def _values(parts: Sequence[Any]) -> list[Array]:
     return [part.detach().to("cpu", pytorch().float32, copy=True).numpy() for part in parts]
 
 
-def _after(parts: Sequence[Any], train: Callable[[], object], start: Sequence[Array]) -> list[Array]:
+def _weights_after(parts: Sequence[Any], train: Callable[[], object], start: Sequence[Array]) -> list[Array]:
     with pytorch().no_grad():
         for part, array in zip(parts, start, strict=True):
             part.copy_(pytorch().from_numpy(array))
@@ -130,7 +130,7 @@ def _unused_copy(optimizer: Any) -> Any:
     return copy
 
 
-def _of_task(fields: Mapping[str, Any], parts: Sequence[Any]) -> Any:
+def _task_optimizer(fields: Mapping[str, Any], parts: Sequence[Any]) -> Any:
     given = [(name, repr(value)) for name, value in fields.items() if name not in ("optimizer", "learning_rate")]
     return make_optimizer(fields["optimizer"], fields["learning_rate"], parts, given)
 

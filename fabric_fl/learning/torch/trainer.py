@@ -1,4 +1,4 @@
-"""Training with PyTorch: an organisation's own module, loop, data and device in a task that fixes the rest."""
+"""The trainer for PyTorch modules, with the built-in training loop or the organisation's own."""
 
 from __future__ import annotations
 
@@ -143,7 +143,7 @@ class TorchTrainer(BaseTrainer):
                     for batch in data.batches([few]):
                         loss, outputs, _ = self._forward(task, module, moved(batch, self._device))
                 if not loss.isfinite():
-                    raise _not_finite(data, "the loss of the first examples is not finite")
+                    raise _not_finite_error(data, "the loss of the first examples is not finite")
                 if task.loss.startswith("sparse_"):
                     require_weighted_classes(self._class_weight, task.loss, outputs.shape[1])
                     _compare_classes(Recipe.from_text(task.architecture).classes, data.classes, outputs.shape[1])
@@ -162,7 +162,7 @@ class TorchTrainer(BaseTrainer):
             self._team.ask(task, model, seed)
         arrays = self._train(task, model, seed).weights()
         if not all(np.isfinite(array).all() for array in arrays):
-            raise _not_finite(self._data, "training diverged: the weights are not finite any more")
+            raise _not_finite_error(self._data, "training diverged: the weights are not finite any more")
         delta = (initial - array for initial, array in zip(model.tensors.arrays(), arrays, strict=True))
         return TrainResult(Tensors(dict(zip(model.tensors.names, delta, strict=True))), len(self._data))
 
@@ -260,7 +260,7 @@ class TorchTrainer(BaseTrainer):
         self._read(task)
         module = self._prepared(task, model)
         module.load(model)
-        with self._seeded(seed + (0 if self._team is None else self._team.rank)), _naming_memory():
+        with self._seeded(seed + (0 if self._team is None else self._team.rank)), _reporting_out_of_memory():
             if task.privacy is not None:
                 learn_with_noise(task, module, self._data, self._device)
             elif self._fit is None:
@@ -276,8 +276,8 @@ class TorchTrainer(BaseTrainer):
         penalty = Penalty(task, [part for _, part in module.parts()])
         batches = self._data.shuffled(task.batch_size, seed, task.epochs)
         own = batches if self._team is None else [batch[self._team.rank :: self._team.size] for batch in batches]
-        # a data set gives the parts one by one, so that no more than one lies in memory
-        # and two in each at least, because normalisations cannot learn from one
+        # Micro-batches are read one at a time, to save memory. Each has at least two examples, because batch
+        # normalisation cannot train on one.
         parts = [
             np.array_split(batch, max(1, min(self._accumulate, len(batch) // 2))) if len(batch) else [] for batch in own
         ]
@@ -384,7 +384,7 @@ class TorchTrainer(BaseTrainer):
         except pytorch().OutOfMemoryError:
             raise
         except (RuntimeError, ValueError, TypeError, IndexError) as error:
-            message = f"the model does not take {_described(features)}: {str(error).splitlines()[0]}"
+            message = f"the model does not take {_describe_features(features)}: {str(error).splitlines()[0]}"
             raise DataError(message, code="FL-DATA-SHAPE") from error
         return (
             LOSSES[task.loss](outputs, labels, self._weights(labels, weights) if is_training else None),
@@ -401,7 +401,7 @@ class TorchTrainer(BaseTrainer):
         # Gradients take as much memory as in training. Without them, four times as many examples fit.
         size = -(-task.batch_size // self._accumulate) * (1 if pytorch().is_grad_enabled() else 4)
         chosen = held_out.in_order(size)
-        with _naming_memory():
+        with _reporting_out_of_memory():
             for numbers, batch in zip(chosen, held_out.batches(chosen), strict=True):
                 yield *self._forward(task, module, moved(batch, self._device)), len(numbers) / len(held_out)
 
@@ -416,11 +416,11 @@ class TorchTrainer(BaseTrainer):
                     labels.append(_labels_like(outputs, given.cpu().numpy(), task.loss))
         if len(answers) == 1:
             return total, answers[0], labels[0]
-        said, true = np.concatenate(answers[1:]), np.concatenate(labels[1:])
+        predictions, true = np.concatenate(answers[1:]), np.concatenate(labels[1:])
         if task.loss.startswith("sparse_") and (true == IGNORED).any():
-            counted = true.reshape(said.shape[:-1]) != IGNORED
-            return total, said[counted], true.reshape(counted.shape)[counted]
-        return total, said, true
+            counted = true.reshape(predictions.shape[:-1]) != IGNORED
+            return total, predictions[counted], true.reshape(counted.shape)[counted]
+        return total, predictions, true
 
     def _precision(self) -> AbstractContextManager[Any]:
         if self._autocast is None:
@@ -439,7 +439,7 @@ class TorchTrainer(BaseTrainer):
 
 
 @contextmanager
-def _naming_memory() -> Iterator[None]:
+def _reporting_out_of_memory() -> Iterator[None]:
     try:
         yield
     except pytorch().OutOfMemoryError as error:
@@ -466,7 +466,7 @@ def _device(given: Any) -> Any:
         ) from error
 
 
-def _described(features: Any) -> str:
+def _describe_features(features: Any) -> str:
     if isinstance(features, Mapping):
         return f"the inputs {', '.join(map(str, features))}"
     if isinstance(features, list | tuple):
@@ -485,7 +485,7 @@ def _labels_like(outputs: Any, labels: Array, loss: str) -> Array:
 
 
 def _compare_classes(named: tuple[str, ...], own: tuple[str, ...], outputs: int) -> None:
-    """Find out whether a data set numbers its classes as the task does: torchvision counts the folders that there are.
+    """Check that a data set numbers its classes as the task does; torchvision numbers the folders that it finds.
 
     Args:
         named: The task's classes; empty where it does not name them.
@@ -515,7 +515,7 @@ def _compare_classes(named: tuple[str, ...], own: tuple[str, ...], outputs: int)
     )
 
 
-def _not_finite(data: TorchData, otherwise: str) -> DataError | TrainingError:
+def _not_finite_error(data: TorchData, otherwise: str) -> DataError | TrainingError:
     """Return the error that says why something is not finite: an example, or training itself."""
     number = data.unfit()
     if number is None:

@@ -1,9 +1,9 @@
-"""Strict decoding of arguments: what is not exactly of the documented form is refused, never adjusted.
+"""Strict decoders for the arguments of contract functions: a value of the wrong form is rejected, never adjusted.
 
-Messages name arguments and fields, and show a caller's own text only shortened and in ASCII.
+Error messages name the argument or field, and quote the caller's text only truncated and in ASCII.
 
-A decoder takes (what, value) and is made of the forms and `Fields` here alone: then it can also be asked what it takes
-(`probe.describe`), which is where fl:Describe and the reference page come from.
+A decoder takes (what, value), where `what` names the argument. If it is built only from `Form` and `Fields`,
+`schema_probe.describe` can derive its JSON Schema, which is the source of fl:Describe and the reference page.
 """
 
 import re
@@ -36,7 +36,7 @@ _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 
 
 def shown(text: str) -> str:
-    """Show a caller's text in a message: ASCII, at most 40 characters of it."""
+    """Return a caller's text for an error message: quoted, in ASCII and at most 40 characters long."""
     return ascii(text[:40])
 
 
@@ -45,12 +45,12 @@ def invalid(what: str, form: str) -> FLError:
 
 
 class Form(Generic[T]):
-    """A decoder of one value that can also be asked what it takes.
+    """A decoder of one value, together with the JSON Schema of what it accepts.
 
     Args:
-        decode: returns the value, or refuses it.
-        schema: the JSON Schema of what it takes.
-        example: a value that it returns.
+        decode: function that returns the decoded value, or raises FLError.
+        schema: the JSON Schema of the accepted values.
+        example: a valid value, which is returned while the schema is probed.
     """
 
     def __init__(self, decode: Callable[[str, Any], T], schema: Schema, example: T) -> None:
@@ -66,7 +66,7 @@ class Form(Generic[T]):
 
 
 def matching(pattern: re.Pattern[str], form: str, example: str) -> Form[str]:
-    """Decode text of a pattern, which people read as `form`."""
+    """Return a decoder for text that matches a pattern. `form` describes the pattern in error messages."""
 
     def decode(what: str, value: Any) -> str:
         if not isinstance(value, str) or not pattern.fullmatch(value):
@@ -120,7 +120,7 @@ number = Form(
 
 
 def elements_in_hex(count: int) -> Form[str]:
-    """Decode so many 32-bit numbers, written as hex digits."""
+    """Return a decoder for `count` 32-bit numbers, written as hex digits."""
     return matching(re.compile(f"[0-9a-f]{{{8 * count}}}"), f"{8 * count} lower-case hex digits", "0" * 8 * count)
 
 
@@ -146,7 +146,7 @@ def one_of(*choices: str) -> Form[str]:
 
 
 class Fields:
-    """A JSON object of which every field is taken once, by its documented form; a left-over field is refused.
+    """A decoder for the fields of a JSON object. Each field is taken once, and a field that is left over is rejected.
 
     A context manager: leaving it checks that nothing is left over.
     """
@@ -232,13 +232,13 @@ def between(low: int, high: int) -> Form[int]:
 
 
 def two_digits(number: int) -> int:
-    """Return a count as it may be told: 1,234 as 1,200."""
+    """Round a count to two significant digits: 1,234 becomes 1,200."""
     step = int(10 ** max(0, len(str(number)) - 2))
     return (number + step // 2) // step * step
 
 
 def rounded(least: int) -> Form[int]:
-    """Decode a count in two digits."""
+    """Return a decoder for a count of at least `least` that is rounded to two significant digits."""
     form = f"a number from {least} in two digits, such as 1200"
 
     def decode(what: str, value: Any) -> int:
@@ -250,7 +250,7 @@ def rounded(least: int) -> Form[int]:
 
 
 def of_100(step: int) -> Form[int]:
-    """Decode how many of 100, in steps."""
+    """Return a decoder for a percentage that is a multiple of `step`."""
 
     def decode(what: str, value: Any) -> int:
         if type(value) is not int or not 0 <= value <= 100 or value % step:
@@ -297,7 +297,7 @@ def nullable(decode: Callable[[str, Any], T]) -> Callable[[str, Any], T | None]:
 def elements(
     what: str, value: Any, decode: Callable[[str, Any], T], *, low: int = 0, distinct: bool = False
 ) -> list[T]:
-    """Decode a list; the caller checks what `low` and `distinct` say, which are told to whoever asks."""
+    """Decode a list. `low` and `distinct` only go into the schema: the caller must enforce them."""
     if isinstance(value, Probe):
         item = value.part("items")
         value.schema |= {"type": "array", "items": item.schema, "minItems": low, "maxItems": MAX_LIST}

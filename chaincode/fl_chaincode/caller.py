@@ -1,4 +1,4 @@
-"""Who calls: an organisation (its MSP id), and what its certificate allows."""
+"""The caller of a contract function: its organisation's MSP ID, and the roles in its X.509 certificate."""
 
 import json
 from collections.abc import Mapping

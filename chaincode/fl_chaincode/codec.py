@@ -1,4 +1,4 @@
-"""The base of all records: frozen data classes whose fields are exactly the fields of their JSON.
+"""The base classes of ledger records: frozen data classes that map field by field to canonical JSON.
 
 Compatibility law: a field is never removed and never changes its meaning; a new one has a default; a record of another
 schema, or with a field that this version does not know, is refused.
@@ -18,8 +18,8 @@ _AS_IT_IS = (str, int)  # types whose JSON needs no change: most fields of most 
 class Value:
     """A part of a record. Subclasses are frozen data classes.
 
-    `NESTED` names the fields that are such parts; `ABSENT` the later fields that the JSON leaves out while they are
-    None, so that what uses none of them keeps the bytes that it always had.
+    `NESTED` names the fields that are themselves `Value`s. `ABSENT` names fields that were added later and are omitted
+    from the JSON while they are None, so that a record that does not use them keeps its original bytes.
     """
 
     NESTED: ClassVar[Mapping[str, type["Value"]]] = {}
@@ -61,7 +61,7 @@ class Value:
 
 
 class Record(Value):
-    """What stands under one key of the world state, with a `schema` beside its fields.
+    """The value of one key of the world state. Its JSON has a `schema` version beside its fields.
 
     `PREFIX` and the fields in `KEY` make the key: text as it is, numbers with eight digits, joined by ``/``.
     """
@@ -107,7 +107,7 @@ def plain(value: Any) -> Any:
     if isinstance(value, Value):
         return value.to_json()
     if isinstance(value, list | tuple):
-        if hasattr(value, "_asdict"):  # an answer that programs take apart
+        if hasattr(value, "_asdict"):  # a named tuple is encoded as an object
             return plain(value._asdict())
         return [plain(item) for item in value]
     if isinstance(value, dict):

@@ -1,4 +1,4 @@
-"""The schema of all contracts, made of the definitions that calls are decoded, judged and answered by.
+"""Build the response of fl:Describe, the contract's schema, from the decoders and types that calls really use.
 
 Its form is that of Fabric's contract metadata (contracts, transactions, parameters, components), with what Fabric's
 does not have: roles, keys and error codes.
@@ -67,7 +67,7 @@ def _function(name: str, entry: Query | Write, components: dict[str, Schema]) ->
 
 
 def _standing(entry: Write) -> str | None:
-    """Return what the caller's organisation must be, by its record on the ledger."""
+    """Return the participant status that the caller's organisation needs for a function; None if any will do."""
     return "active" if entry.active else "not suspended" if entry.owner else None
 
 
@@ -88,7 +88,7 @@ def _component(kind: type[Value], components: dict[str, Schema]) -> None:
         properties = {"schema": {"type": "integer", "minimum": SCHEMA, "maximum": SCHEMA}, **properties}
         described["key"] = "/".join([kind.PREFIX, *(f"<{part}>" for part in kind.KEY)])
     fields = dataclasses.fields(kind)  # type: ignore[arg-type]
-    later = [field.name for field in fields if not is_required(field)]  # records of before lack them
+    later = [field.name for field in fields if not is_required(field)]  # older records lack them
     required = [name for name in properties if name not in later]
     components[kind.__name__] = {
         **described,

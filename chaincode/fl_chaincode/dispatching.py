@@ -1,4 +1,4 @@
-"""One call: find the function, decode its arguments, judge the caller, apply the rule, encode the answer."""
+"""Dispatch one contract call: find the function, decode its arguments, check access, run it and encode the result."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -16,7 +16,7 @@ from fl_chaincode.state import Reader, State, Writer
 
 @dataclass(frozen=True)
 class Outcome:
-    """What a call answers: canonical JSON, and the chaincode event of a call that wrote something."""
+    """The result of a call: its canonical JSON payload, and its chaincode event if it wrote anything."""
 
     payload: bytes
     event: tuple[str, bytes] | None = None
@@ -31,7 +31,7 @@ def dispatch(
 
     Args:
         state: the world state as this transaction sees it.
-        caller: from the proposal's creator.
+        caller: the identity of the proposal's creator.
         function: contract and function, as in ``rounds:Read``.
         arguments: the rest of the call's arguments.
         consortium: the organisations that this process's operator has configured, for consortium:Init.
@@ -83,7 +83,7 @@ def _judge_organisation(state: Writer, caller: Caller, entry: Write) -> None:
 
 
 def _about(decoded: Mapping[str, Any], record: Any) -> dict[str, Any]:
-    """Return what the event tells: which task and round, where they apply. Listeners read the rest."""
+    """Return the event's payload: the task and round, if they apply. Listeners read the rest from the ledger."""
     if isinstance(record, Task):
         return {"task": record.id, "round": 1}
     return {name: decoded[name] for name in ("task", "round") if name in decoded}

@@ -1,4 +1,4 @@
-"""Refusals: one exception, and every stable code with its remedy.
+"""The contract's errors: `FLError`, and every stable error code with its remedy.
 
 A refusal reads ``FL-ROUND-SEALED: sentence`` wherever it is seen: in the chaincode's response, in a peer's error
 detail, in the SDK's exceptions and in the documentation. A code is never renamed and never changes its meaning.

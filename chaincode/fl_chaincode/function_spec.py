@@ -1,4 +1,4 @@
-"""What the contract knows of each of its functions: rule, arguments and who may call it."""
+"""The declaration of a contract function: its implementation (rule), argument decoders and access conditions."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -29,8 +29,8 @@ class Write:
     Attributes:
         rule: called with the state, the caller and the decoded arguments; returns the record that it has written.
         arguments: name and decoder of each, in order.
-        role: which the caller's certificate must have in its attribute fl.roles; None where the guard is ledger data
-            alone, so that anybody may call.
+        role: the role that the caller's certificate must have in its attribute fl.roles; None if any caller may call,
+            because only ledger data guards the function.
         active: whether the caller's organisation must be registered and active.
         owner: whether it must be registered and not suspended: one that has withdrawn still disposes of what it owns.
         optional: how many of the last arguments may be left out.

@@ -1,4 +1,4 @@
-"""The hashes of docs/protocol.md, for the rules, the SDK and the auditor alike."""
+"""The protocol's hashes and commitments (docs/protocol.md), shared by the contract, the SDK and the auditor."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -17,12 +17,12 @@ def group_rank(task: str, trainer: str) -> str:
 
 
 def trainers_digest(trainers: Sequence[str]) -> str:
-    """Return what stands for a sorted list of trainers where their groups follow from it alone."""
+    """Return the digest of a sorted list of trainers, which replaces the task's ID when their groups are formed."""
     return H("fl/trainers/v1", *trainers)
 
 
 def seat_rank(task: str, round_number: int, trainer: str) -> str:
-    """Return the hash by which the trainers of a round are seated where columns of different organisations meet."""
+    """Return the hash by which the trainers of a linked analysis are assigned their party numbers in a round."""
     return H("fl/cross/seat/v1", task, round_number, trainer)
 
 

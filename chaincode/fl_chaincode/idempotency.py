@@ -1,4 +1,4 @@
-"""Repeated requests: a request_id stands for one content, and carrying it out twice is answered from the record."""
+"""Idempotent requests: a repeated request_id returns the stored record, and must have the same content."""
 
 import dataclasses
 from typing import Any
@@ -8,7 +8,7 @@ from fl_chaincode.errors import FLError
 
 
 def check_same(stored: Record, request: Any) -> None:
-    """Refuse a request whose id stands for another one.
+    """Reject a request whose ID was already used with different content.
 
     Args:
         stored: the record that the first request with this id made.

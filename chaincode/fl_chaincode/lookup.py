@@ -1,4 +1,4 @@
-"""Point reads that several rules share, with their refusals."""
+"""Reads by key of tasks, rounds, votes and models that several contract functions share."""
 
 from fl_chaincode.args import shown
 from fl_chaincode.errors import FLError
@@ -58,7 +58,7 @@ def joined(state: KeyReader, task: Task) -> tuple[str, ...]:
 
 
 def maskings(state: KeyReader, task: Task) -> list[Masking]:
-    """Return with what a masked task's trainers have joined it."""
+    """Return the join records, with keys and weights, of a masked task's trainers."""
     records = state.get_many(Masking, [(task.id, trainer) for trainer in task.trainers])
     return [record for record in records if record is not None]
 
@@ -106,7 +106,7 @@ def openings(state: KeyReader, round_: Round) -> dict[str, Opening]:
 
 
 def voters(state: KeyReader, round_: Round, kind: str, attempt: int) -> tuple[str, ...]:
-    """Return which of the round's validators have voted so in this attempt."""
+    """Return the validators that have cast this kind of vote in this attempt."""
     return tuple(vote.organisation for vote in votes(state, round_, kind, attempt))
 
 

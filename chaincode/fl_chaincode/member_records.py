@@ -1,4 +1,4 @@
-"""Records about organisations: who decides together, who takes part, and on which data."""
+"""The ledger records of governance: consortium, motions, participants, data declarations and privacy budgets."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -11,7 +11,7 @@ ACTIVE, SUSPENDED, WITHDRAWN = "active", "suspended", "withdrawn"
 ADD, REMOVE, SUSPEND, REINSTATE, CANCEL = "add", "remove", "suspend", "reinstate", "cancel"
 ADMIT, DISMISS = "admit", "dismiss"
 ON_THE_CHANNEL = (ADMIT, DISMISS)
-"""Motions about who belongs to the channel itself, whose own rules decide that: administrators sign its change."""
+"""Motions about the channel's membership, which also need administrators' signatures on a configuration update."""
 MOTIONS = (ADD, REMOVE, SUSPEND, REINSTATE, CANCEL, *ON_THE_CHANNEL)
 
 
@@ -61,8 +61,8 @@ class Motion(Record):
 class Participant(Record):
     """``participant/<msp>``: ``{"msp_id","name","description","roles":[role],"status","suspended_by":…|null}``.
 
-    It has ``"contact"``, too, where the organisation has said whom to call. Roles are those of the certificate that
-    registered, for information: each call is judged by its own certificate.
+    It also has ``"contact"`` if the organisation has given one. The roles are those of the certificate that registered,
+    for information only: each call is checked against its own certificate.
     """
 
     PREFIX = "participant"
@@ -117,11 +117,11 @@ class Declared(Record):
 
 @dataclass(frozen=True)
 class Budget(Record):
-    """``privacy/<msp>/<purpose>``: how much noisy training for a purpose may tell of a single record.
+    """``privacy/<msp>/<purpose>``: an organisation's differential privacy budget for a purpose.
 
-    ``{"participant","purpose","epsilon":"3","delta":"0.00001","spent":[int],"recalled":[int]}``: `spent` are billionths
-    by the orders of privacy_accountant.py. `recalled` is the part of it that the participant has told the ledger,
-    which had forgotten it when it was restored from a backup; absent where there is none.
+    ``{"participant","purpose","epsilon":"3","delta":"0.00001","spent":[int],"recalled":[int]}``: `spent` are Rényi
+    divergences in billionths, by the orders of privacy_accountant.py. `recalled` is the part of it that the participant
+    reported after a restore of the ledger; absent if there is none.
     """
 
     PREFIX = "privacy"
@@ -146,5 +146,5 @@ class Budget(Record):
         return privacy_accountant.used(self.delta, self.spent)
 
     def after(self, cost: tuple[int, ...], times: int = 1) -> Self:
-        """Return the budget after so many equal charges."""
+        """Return the budget after `times` charges of `cost`."""
         return replace(self, spent=privacy_accountant.added(self.spent, cost, times))

@@ -1,7 +1,7 @@
-"""The ledger in memory, for tests of the rules and of programs above them: Fabric's state without Fabric.
+"""An in-memory world state with Fabric's MVCC semantics, for tests of the contract and of programs that use it.
 
-It keeps what rules can stumble over: reads see the state before the transaction and never the transaction's own writes,
-and a transaction whose reads are stale when its block is validated has no effect.
+Reads see the state before the transaction and never the transaction's own writes. A transaction whose reads are stale
+when its block is validated has no effect.
 """
 
 import threading
@@ -24,8 +24,8 @@ class MemoryState:
         reads: the version of every key that was read; None where there was no such key.
         ranges: the ranges that were scanned.
         writes: the values that were written; None for a deletion.
-        reread: keys that were read after the transaction wrote them, which answers what stood there before: a rule that
-            does so is most likely wrong.
+        reread: keys that the transaction read after writing them. Such a read returns the old value, so the rule is
+            most likely wrong.
     """
 
     def __init__(
@@ -127,7 +127,7 @@ class MemoryLedger:
         return valid
 
     def submit(self, caller: Caller, function: str, *arguments: str) -> bytes:
-        """Execute a call and commit it in a block of its own.
+        """Execute a call and commit it in a new block.
 
         Raises:
             FLError: where the rules refuse it.

@@ -1,8 +1,8 @@
-"""Reading records as they stand on the ledger: by key, in pages, and their history.
+"""Generic record queries: read by key, list with pagination and filters, and read a key's history.
 
-A page is a stretch of keys. Its bookmark is the key where the next page starts, so that what is written or deleted
-between two pages neither repeats nor hides another record. Fields that begin the key narrow the stretch; all others are
-compared record by record, and a page ends after so many comparisons even if it is not full yet.
+A page is a range of keys. Its bookmark is the first key of the next page, so writes between two pages neither repeat
+nor hide another record. Filters on the key's leading fields narrow the range. Other filters are applied record by
+record, and a page ends after `MAX_COMPARED` records even if it is not full.
 """
 
 import dataclasses
@@ -99,8 +99,8 @@ def page(state: Reader, request: PageRequest) -> RecordPage:
 def history(state: Reader, request: HistoryRequest) -> RecordHistory:
     """Return up to `size` versions of a record, the newest first, and the bookmark of the next page, null at the end.
 
-    The bookmark is the transaction before it, so that newer versions do not move the pages. A version's time is what
-    its client said.
+    The bookmark is the page's last transaction, so newer versions do not shift the pages. A version's timestamp is the
+    client's, and is not verified.
     """
     page: list[RecordVersion] = []
     bookmark, waits = None, request.bookmark is not None

@@ -1,4 +1,4 @@
-"""Every kind of record, by the beginning of its keys."""
+"""The registry of record classes, by key prefix."""
 
 from collections.abc import Mapping
 from types import MappingProxyType

@@ -1,4 +1,4 @@
-"""Every record of the world state, and the exact JSON of each.
+"""The ledger records of rounds, updates, attestations, models and settlements. All other records are re-exported.
 
 All carry ``"schema":1``. Absent values are null; only the later fields that a record's ABSENT names are left out.
 Participants and organisations are MSP ids, hashes 64 hex digits, numbers integers. Lists of participants are sorted
@@ -212,7 +212,7 @@ class Round(Record):
         return self.status in (COMMITTED, ABORTED)
 
     def usable(self, present: Sequence[str]) -> tuple[str, ...]:
-        """Return whose updates can be summed where these are there: in a masked round, those of whole groups."""
+        """Return those of `present` whose updates can be summed: in a masked round, only members of complete groups."""
         return tuple(present) if self.groups is None else whole(self.groups, present)
 
     def effective(self, submitted: tuple[str, ...]) -> Self:
@@ -277,7 +277,7 @@ class Vote(Record):
 
 @dataclass(frozen=True)
 class Attestation(Record):
-    """``attestation/<task>/<round>/<msp>``: what an organisation got when it recomputed the round.
+    """``attestation/<task>/<round>/<msp>``: a validator's result of recomputing the round.
 
     ``{"task","round","organisation","attempt","version","result","included":[msp],"refused":{msp:code},"model","state",
     "fetched":[digest],"proof","score_commitment":hash|null}``
@@ -400,10 +400,10 @@ class Settlement(Record):
 
 @dataclass(frozen=True)
 class Standing(Record):
-    """``standing/<task>/<msp>``: what an organisation's work has been worth so far, in a task that pays by standing.
+    """``standing/<task>/<msp>``: an organisation's cumulative scores in a task with the rule ``standing``.
 
-    ``{"task","participant","credit","mean","doubt"}``, in millionths: the sum of its marks, the sum of the average
-    marks beside them, and how far those who gave them differed. See standing_rule.py.
+    ``{"task","participant","credit","mean","doubt"}``, in millionths: the sum of its scores, the sum of the average
+    scores in the same rounds, and the scorers' disagreement. See standing_rule.py.
     """
 
     PREFIX = "standing"

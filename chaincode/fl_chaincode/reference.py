@@ -1,4 +1,4 @@
-"""The reference page, written from what fl:Describe answers.
+"""Render the contract's reference page in Markdown, from the response of fl:Describe.
 
 ``python -m fl_chaincode.reference`` prints it.
 """

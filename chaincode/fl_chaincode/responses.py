@@ -1,6 +1,6 @@
-"""The answers of queries that are not simply records; fl:Describe makes their schemas from these types.
+"""The response types of queries that return more than a record. fl:Describe derives their schemas from them.
 
-Programs get the data classes and named tuples as they stand here.
+The SDK returns these data classes and named tuples unchanged.
 """
 
 import dataclasses
@@ -33,7 +33,7 @@ class Answer(Value):
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Self:
-        """Read an answer. A field that it lacks has its default; one that is not known here is passed over."""
+        """Parse a response. A missing field gets its default, and an unknown field is ignored."""
         return cls(**fields_of(cls, value))
 
 
@@ -69,7 +69,7 @@ def _reader(hint: Any) -> Callable[[Any], Any]:
 
 
 class SubmittedUpdate(NamedTuple):
-    """A commitment and, once it was opened, what it holds."""
+    """An update's commitment and, once it is revealed, its digest, size and weight."""
 
     update: Update
     reveal: Reveal | None
@@ -92,7 +92,7 @@ class Attested(NamedTuple):
 
 @dataclass(frozen=True)
 class Electorate(Answer):
-    """Who validates a task at present, how often they have changed (term), and their votes for others."""
+    """A task's current validators and quorum, how often they have changed (term), and the votes to replace them."""
 
     task: str
     term: int
@@ -107,7 +107,7 @@ class Revealed(Answer):
 
     Attributes:
         digest: SHA-256 of the blob.
-        size: Bytes of it.
+        size: The blob's size in bytes.
     """
 
     digest: str
@@ -117,7 +117,7 @@ class Revealed(Answer):
 
 @dataclass(frozen=True)
 class Exchanging(Answer):
-    """How far the exchanges of a round are: the newest one's number, and who is missing in it."""
+    """The progress of a round's exchanges: the latest one's number, and the organisations that have not posted it."""
 
     number: int
     missing: tuple[str, ...]
@@ -125,7 +125,7 @@ class Exchanging(Answer):
 
 @dataclass(frozen=True)
 class Renewal(Answer):
-    """What a study of a series waits for: the newest one so far, who has new patients since, and who has none yet."""
+    """The wait of a repeated analysis: the latest task so far, and which organisations have new patients or none."""
 
     last: str
     renewed: tuple[str, ...]
@@ -134,7 +134,7 @@ class Renewal(Answer):
 
 @dataclass(frozen=True)
 class Exchanged(Answer):
-    """One exchange: what was posted, who is missing, and by message whose digests differ or are missing."""
+    """One exchange: the posted records, the missing organisations, and by message the authors at fault."""
 
     records: tuple[Exchange, ...]
     missing: tuple[str, ...]
@@ -150,7 +150,7 @@ class SpentBudget(TypedDict):
 
 @dataclass(frozen=True)
 class Unsettled(Answer):
-    """A committed round that has not been paid, and what has come in for it."""
+    """A committed round that is not yet paid, with its attestations, revealed scores and votes to settle."""
 
     round: Round
     attestations: Mapping[str, Attestation]
@@ -159,14 +159,14 @@ class Unsettled(Answer):
 
 
 class Cancelling(TypedDict):
-    """Who wants a task to end, and whether that decides it."""
+    """The organisations that have asked to cancel a task, and whether they suffice."""
 
     wanted_by: list[str]
     decided: bool
 
 
 class Action(TypedDict):
-    """What an organisation is to do (when: now or patience) or can vote on (choice), with what the function takes."""
+    """A call that is due from an organisation (when: now or patience) or open to it (choice), with its arguments."""
 
     function: str
     when: str
@@ -190,11 +190,11 @@ class Action(TypedDict):
 
 
 class TaskStatus(TypedDict):
-    """Where a task stands: votes by kind and attempt; what was revealed and attested, by organisation.
+    """The current state of a task: its round, votes by kind and attempt, and reveals and attestations by organisation.
 
-    `model` is the newest committed one, as models:Latest tells it. `absent` are the trainers who have not
-    joined yet, of a task that they join. Only a task with `crossing` has `exchange`, and only one with
-    `series` that has not started has `renewal`.
+    `model` is the newest committed one, as models:Latest returns it. `absent` are the trainers that have not joined
+    yet, if the task requires joining. Only a task with `crossing` has `exchange`, and only one with `series` that has
+    not started has `renewal`.
     """
 
     task: Task
@@ -302,7 +302,7 @@ class Volumes(TypedDict):
 
 
 class KeyedRecord(TypedDict):
-    """A record and where it stands."""
+    """A record and its key."""
 
     key: str
     record: Any
@@ -317,7 +317,7 @@ class RecordPage(TypedDict):
 
 
 class RecordVersion(TypedDict):
-    """What a transaction left under a key; null when it deleted it. The time is what its client said."""
+    """The record that a transaction wrote to a key; null for a deletion. The timestamp is the client's."""
 
     transaction: str
     timestamp_ms: int

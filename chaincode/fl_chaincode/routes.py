@@ -1,4 +1,4 @@
-"""Every function that can be called, with its arguments and who may call it. What is not here does not exist."""
+"""The routing table: every contract function, with its argument decoders and access conditions."""
 
 from collections.abc import Mapping
 from types import MappingProxyType

@@ -1,9 +1,8 @@
-"""What a decoder takes, found by asking the decoder itself.
+"""Derive the JSON Schema of an argument by running its decoder on a probe.
 
-A `Probe` is handed to a decoder in place of an argument. Every form that is applied to it (`args.Form`, `args.Fields`)
-writes down its JSON Schema and goes on with an example, so that the description of an argument cannot differ from what
-decodes it. Where a decoder goes on differently after a choice (``{"rule": "median"}`` or ``{"rule": "krum", …}``) it is
-asked once for each choice.
+A `Probe` is passed to the decoder instead of an argument. Each `args.Form` or `args.Fields` that is applied to it
+records its schema and returns an example, so the description cannot differ from the decoder. If the decoder branches on
+a choice (``{"rule": "median"}`` or ``{"rule": "krum", …}``), it is run once for each choice.
 
 References:
     https://json-schema.org/draft/2020-12
@@ -20,10 +19,10 @@ Path = tuple[str, ...]
 
 
 class Probe:
-    """Stand for a value while a decoder is asked what it takes.
+    """A placeholder for a value, which collects the schema of the decoders that are applied to it.
 
     Attributes:
-        schema: what was found out; empty while no form was applied.
+        schema: the schema collected so far; empty until a form is applied.
     """
 
     def __init__(self, asked: "_Asked", path: Path = ()) -> None:
@@ -32,22 +31,22 @@ class Probe:
         self._path = path
 
     def part(self, *path: str) -> "Probe":
-        """Return the probe for a part of this value, which lies in the schema at this place."""
+        """Return the probe for a part of this value, whose schema is at `path` within this one's."""
         return Probe(self._asked, (*self._path, *path))
 
     def choose(self, choices: Sequence[str]) -> str:
-        """Return what this value is among its choices, the first if nothing else was asked for."""
+        """Record this value's choices, and return the one for this run; by default the first."""
         self._asked.choices[self._path] = choices
         return self._asked.chosen.get(self._path, choices[0])
 
     def close(self) -> None:
-        """Say that all fields of this object were taken."""
+        """Record that all fields of this object were taken."""
         self._asked.closed.append(self._path)
 
 
 @dataclass
 class _Asked:
-    """A question to a decoder, and what it answers besides the schema."""
+    """The state of one run of a decoder: the choices to make, the choices seen, and the objects completed."""
 
     chosen: Mapping[Path, str]
     choices: dict[Path, Sequence[str]] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""The shell between Fabric and the rules: a peer's request becomes a call of `dispatch`."""
+"""The adapter between Fabric's chaincode stub and the contract: it turns a peer's request into a `dispatch` call."""
 
 from collections.abc import Sequence
 from functools import lru_cache
@@ -11,13 +11,13 @@ from fl_chaincode.routes import FUNCTIONS
 from fl_chaincode.state import Entries, Modification, Modifications
 from hlf.chaincode import InvalidArgumentError, Response, Stub
 
-# A peer ends a range after ledger.state.totalQueryLimit entries (100,000 unless configured) without a word: what is
-# long is asked for once more, from behind its last key on.
+# A peer silently truncates a range after ledger.state.totalQueryLimit entries (100,000 by default). So a range with at
+# least this many entries is queried again, from after its last key.
 SUSPICIOUS = 100
 USUAL_KEYS, USUAL_LETTERS = 500, 500  # of a query whose keys are remembered
 NEXT = "\x01"  # sorts before every character of a key
 
-_caller = lru_cache(1024)(Caller.from_creator)  # the same bytes are the same caller, and parsing is dear
+_caller = lru_cache(1024)(Caller.from_creator)  # cached, because parsing a certificate is slow
 
 REFUSED = 400  # from 500 on a status means that the chaincode itself is broken
 
@@ -61,15 +61,15 @@ class StubState:
 
 
 class QueryState(StubState):
-    """The world state of a query, which asks at once for the keys that the same call has read last time.
+    """The world state for a query, which prefetches the keys that the same call read last time.
 
-    People and programs ask where a task stands again and again, and each question to the peer costs as much as the
-    rest of the answer. Only where the peer says that nothing else is wanted may more be read than is needed: a
-    transaction depends on all that it has read, and a query may be sent as one.
+    Task status is queried repeatedly, and each request to the peer costs as much as the rest of the response. Extra
+    keys may be read only if the peer says that just the result is wanted: a transaction depends on every key that it
+    has read, and a query can be submitted as a transaction.
 
     Args:
         stub: the transaction.
-        usual: the keys that the call read last time; holds those that it reads now in the end.
+        usual: the keys that the call read last time, which are replaced by those that it reads now.
     """
 
     def __init__(self, stub: Stub, usual: dict[str, None]) -> None:

@@ -1,6 +1,6 @@
-"""A task: the whole specification, written once by tasks:Create and never changed.
+"""The `Task` record and its parts: the specification that tasks:Create writes once and that never changes.
 
-Decimals are text of the form ``0.05``, because no float stands in the world state.
+Decimals are text of the form ``0.05``, because the world state holds no floats.
 """
 
 import dataclasses
@@ -52,7 +52,7 @@ Run `fabric-fl masks rehearse TASK`, which checks each member's masks.
 """
 
 BLAMELESS = (DISTANT, INCOMPLETE)
-"""Refusals that are not the fault of whose update it is."""
+"""The codes of refusals that are not the fault of the update's sender."""
 
 
 class Options(Value):
@@ -74,7 +74,7 @@ class ModelSpec(Value):
 
 
 SETTINGS = ("momentum", "beta_1", "beta_2", "epsilon", "weight_decay")
-"""What a task may say of its clients' optimizer besides the learning rate."""
+"""The optional settings of the trainers' optimiser, besides the learning rate."""
 
 FEDPROX, SCAFFOLD = ALGORITHMS = ("fedprox", "scaffold")
 
@@ -148,10 +148,9 @@ class QuantisationSpec(Value):
 class AggregationSpec(Options):
     """How updates are combined: ``{"rule": "none" | "median"}``, or with what `RULES` names besides.
 
-    Where examples count, ``heaviest`` may be there: nobody weighs more than so many times the median.
-
-    ``norm`` is a decimal, the largest Euclidean norm of an update's mean difference of weights; ``byzantine`` is how
-    many liars among the participants of a round the rule is to withstand.
+    Weighted rules may have ``heaviest``, which caps each weight at that multiple of the median. ``norm`` is a decimal,
+    the largest Euclidean norm of an update's mean difference of weights. ``byzantine`` is the number of dishonest
+    participants in a round that the rule must withstand.
     """
 
     rule: str
@@ -238,9 +237,9 @@ MASKING = 2
 
 @dataclass(frozen=True)
 class MaskingSpec(Value):
-    """How many groups a masked task has: ``{"groups","v":2}``. Only sums of whole groups are ever visible.
+    """Secure aggregation: ``{"groups","v":2}``, the number of masking groups. Only sums of whole groups are visible.
 
-    With ``v`` the same trainers always have the same groups. Without it each task deals them anew.
+    With ``v`` the same trainers always have the same groups. Without it, each task forms new groups.
     """
 
     ABSENT = ("v",)
@@ -251,11 +250,11 @@ class MaskingSpec(Value):
 
 @dataclass(frozen=True)
 class PrivacySpec(Value):
-    """Noise in training: ``{"batches","clip","noise"}``.
+    """Differential privacy in training (DP-SGD): ``{"batches","clip","noise"}``.
 
-    The gradient of a record counts with a length of `clip` at most. A record is in a step with the probability
-    1/batches, and an epoch has so many steps. `noise` is the standard deviation of what is added to the sum, over
-    `clip`.
+    Each record's gradient is clipped to the L2 norm `clip`. A record is in a step with probability 1/batches, and an
+    epoch has `batches` steps. `noise` is the noise multiplier: the standard deviation of the noise on the sum, divided
+    by `clip`.
     """
 
     batches: int
@@ -265,7 +264,7 @@ class PrivacySpec(Value):
 
 @dataclass(frozen=True)
 class CrossingSpec(Value):
-    """Columns of different organisations are analysed together: ``{"v":1}``. Its round has exchanges: exchanges.py."""
+    """A linked analysis (vertical federated learning): ``{"v":1}``. Its round has exchanges of messages."""
 
     v: int
 
@@ -276,7 +275,7 @@ STOP_RULE = 2
 
 @dataclass(frozen=True)
 class StopSpec(Value):
-    """When a task ends before its maximum of rounds, judged by the opened metrics of its models: see stopping.py.
+    """Early stopping: when a task ends before its last round, judged by the published metrics of its models.
 
     ``{"metric", "direction": "min" | "max", "target": int | null, "patience": int | null, "min_delta": int, "v": 2}``
     """
@@ -286,8 +285,8 @@ class StopSpec(Value):
     metric: str  # the name under which validators open it, such as "loss"
     direction: str  # whether less of it is better, or more
     target: int | None  # stop when a model is at least as good
-    patience: int | None  # stop when so many models in a row have not been better than the best one before
-    min_delta: int  # by less than this a model is not better
+    patience: int | None  # stop after this many models in a row without improvement
+    min_delta: int  # the smallest gain that counts as an improvement
     v: int | None = None  # without it, only millionths are compared
 
 
@@ -352,14 +351,14 @@ class Task(Record):
     sponsor: str
     purpose: str | None = None  # trainers must have declared data for it
     stop: StopSpec | None = None
-    data: str | None = None  # what the columns of everybody's tables mean: JSON text that no rule reads
+    data: str | None = None  # the meaning of the tables' columns: JSON text that no rule reads
     start: str | None = None  # "joined": the first round opens when all trainers have joined; unset: at once
-    masking: MaskingSpec | None = None  # nobody reads an update: trainers join with keys, whatever `start` says
+    masking: MaskingSpec | None = None  # secure aggregation: trainers join with keys, whatever `start` says
     metrics: tuple[str, ...] | None = None  # what validators measure beside the loss; no rule reads it
     worst: int | None = None  # a model with more than so many times its base's loss is not attested; no rule reads it
-    privacy: PrivacySpec | None = None  # noise in training, which the trainers' budgets for the purpose pay
-    crossing: CrossingSpec | None = None  # each trainer brings columns of its own, or none
-    worth: str | None = None  # "none": its models are not judged in a task of their own at the end; no rule reads it
+    privacy: PrivacySpec | None = None  # DP-SGD, charged to the trainers' privacy budgets for the purpose
+    crossing: CrossingSpec | None = None  # a linked analysis: each trainer brings different columns, or none
+    worth: str | None = None  # "none": no benefit task evaluates its models at the end; no rule reads it
     series: str | None = None  # the first analysis, which this one repeats: see repeated_analyses.py
     seed: int | None = None  # replaces the id in the selection of trainers and in the order of their examples
     own: tuple[str, ...] | None = None  # patterns of the weights that stay with each trainer; no rule reads them
@@ -377,7 +376,7 @@ class Task(Record):
 
     @property
     def adds_up(self) -> bool:
-        """Whether its rounds only add up, over all trainers, and nobody reads a single sum: it is a study."""
+        """Whether the task is an analysis: it adds up the totals of all trainers, masked in one group."""
         return self.masking is not None and self.masking.groups == 1 and self.max_examples == 1
 
     @property
@@ -390,7 +389,7 @@ class Task(Record):
 
     @property
     def groups(self) -> Groups:
-        """Whose masks cancel each other, from the first round to the last; nobody's where updates are plain."""
+        """The masking groups, which are the same in every round; empty if the task is not masked."""
         if self.masking is None:
             return ()
         if self.masking.v is None:

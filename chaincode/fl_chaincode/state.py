@@ -1,10 +1,10 @@
-"""All that a rule may see of the ledger.
+"""The contract's access to the world state: the `State` protocol, and typed readers and writers of records.
 
 `State` is the boundary: the chaincode's shell implements it over the peer, `memory.MemoryState` in memory. Rules never
 hold one. A query gets a `Reader` (records by key, ranges and histories), a writing function a `Writer` (records by key,
 and writes, but no ranges: a range in a writing transaction would conflict with everything written into it).
 
-Nobody reads his own writes: Fabric answers every read from the state before the transaction.
+A transaction cannot read its own writes: Fabric answers every read from the state before the transaction.
 """
 
 from collections.abc import Generator, Iterable, Iterator, Sequence
@@ -19,9 +19,9 @@ class Modification(NamedTuple):
     """One committed write to a key.
 
     Attributes:
-        transaction: its id.
+        transaction: the transaction's ID.
         value: what was written; None for a deletion.
-        timestamp_ms: when its client said that it was proposed; nothing is ever decided by it.
+        timestamp_ms: the client's unverified timestamp, on which no decision depends.
     """
 
     transaction: str
@@ -29,7 +29,7 @@ class Modification(NamedTuple):
     timestamp_ms: int
 
 
-Entries = Generator[tuple[str, bytes], None, None]  # to be closed by who stops early
+Entries = Generator[tuple[str, bytes], None, None]  # a caller that stops early must close it
 Modifications = Generator[Modification, None, None]
 
 
@@ -63,9 +63,9 @@ class KeyReader:
         self._read: dict[str, bytes | None] = {}
 
     def prefetch(self, keys: Iterable[str]) -> None:
-        """Ask the peer once for what will be read, instead of once for each record.
+        """Fetch several keys in one request to the peer, and cache them for later reads.
 
-        A transaction depends on all that it has read: a writing function names only what it is going to read anyhow.
+        A transaction depends on every key that it reads, so a writing function must name only keys that it needs.
         """
         names = [name for name in dict.fromkeys(keys) if name not in self._read]
         if names:
@@ -84,7 +84,7 @@ class KeyReader:
 
 
 class Reader(KeyReader):
-    """What a query sees."""
+    """The read-only state of a query: records by key, range scans and key histories."""
 
     def scan(self, kind: type[R], *beginning: str | int) -> Iterator[R]:
         """Yield the records whose keys begin with these parts, in the order of their keys."""
@@ -111,7 +111,7 @@ def span(kind: type[Record], *beginning: str | int) -> tuple[str, str]:
 
 
 class Writer(KeyReader):
-    """What a writing function sees."""
+    """The state of a writing function: records by key, puts and deletes, but no range scans."""
 
     def __init__(self, state: State) -> None:
         super().__init__(state)

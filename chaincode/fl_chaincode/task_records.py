@@ -1,4 +1,4 @@
-"""Records about a task beside its rounds: where it stands, who has joined, who wants its end, who is to validate."""
+"""The ledger records of a task beside its rounds: head, joins, cancellations, elections and validations."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -10,12 +10,12 @@ RUNNING, FINISHED, CANCELLED = "running", "finished", "cancelled"
 
 @dataclass(frozen=True)
 class Head(Record):
-    """``head/<task>``: where a task stands.
+    """``head/<task>``: a task's current status, round and model.
 
     ``{"task","status","round","j","model","state","unsettled":[round],"counted","best":int|null,"best_j":int|null,
     "stopped":"target|patience|privacy"|null}``
 
-    The last four belong to the task's stop rule: see stopping.py.
+    The last four belong to the task's stop rule: see early_stopping.py.
     """
 
     PREFIX = "head"
@@ -52,9 +52,9 @@ class Cancellation(Record):
 
 @dataclass(frozen=True)
 class Join(Record):
-    """``join/<task>/<msp>``: ``{"task","participant","approval"}``: a trainer is there, in a task that waits for all.
+    """``join/<task>/<msp>``: ``{"task","participant","approval"}``: a trainer has joined a task that waits for it.
 
-    `approval` is the keyed digest of what somebody of the organisation has approved; absent where it is not told.
+    `approval` is the keyed digest of the organisation's approval; absent if none was given.
     """
 
     PREFIX = "join"
@@ -105,7 +105,7 @@ class Masking(Record):
 
 @dataclass(frozen=True)
 class Series(Record):
-    """``series/<first task>``: a living study that was repeated.
+    """``series/<first task>``: the state of an analysis that has been repeated.
 
     ``{"series","task","tables":{msp:int}}``: its newest task, and the highest number of each organisation's tables.
     """
@@ -179,9 +179,9 @@ class Validation(Record):
 
     ``{"task","participant","number","j","model":hash,"records","cases","pairs","said":int|null,"seen":int|null}``
 
-    Counts are told in two digits. Of 100 pairs of a record with the answer and one without, the model ranks `pairs`
-    rightly. Of 100 records it expected `said` to have the answer, and `seen` had it; both are null of a model that
-    only ranks.
+    Counts are rounded to two significant digits. `pairs` is the concordance in percent: how many of 100 pairs of a case
+    and a non-case the model ranks correctly. `said` is the predicted and `seen` the observed rate of the outcome, in
+    percent; both are null for a model that only ranks.
     """
 
     PREFIX = "validation"

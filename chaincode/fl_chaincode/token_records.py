@@ -1,4 +1,4 @@
-"""The records of tokens: what is held, what is locked, and the answers that are kept for repetitions."""
+"""The ledger records of tokens: unspent entries, escrows, locks, allowances, and receipts for repeated requests."""
 
 from dataclasses import dataclass
 

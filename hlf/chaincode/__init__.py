@@ -1,4 +1,4 @@
-"""Chaincode as a service for Python: Fabric's chaincode protocol, and nothing of any application.
+"""A Python shim for Fabric's chaincode as a service (CCaaS), independent of any application.
 
 ::
 

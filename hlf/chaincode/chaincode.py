@@ -1,4 +1,4 @@
-"""What a chaincode is, and how one transaction of it is run to its end."""
+"""The `Chaincode` interface, and the execution of one transaction, including its error handling."""
 
 import logging
 import traceback
@@ -13,11 +13,11 @@ from hlf.chaincode.transaction import Transaction
 
 logger = logging.getLogger(__name__)
 
-_SECRET_BYTES = 4  # shorter arguments are numbers and names, which occur in any sentence
+_SECRET_BYTES = 4  # shorter arguments are not redacted: they occur in any sentence
 
 
 class Chaincode(Protocol):
-    """The rules of a chaincode."""
+    """The interface that a chaincode implements."""
 
     def invoke(self, stub: Stub) -> Response:
         """Run the function that `stub.args` names.
@@ -53,11 +53,11 @@ def _serialize(response: Response) -> bytes:
 
 
 def _failure(error: BaseException, transaction: Transaction, message: Message, given: tuple[bytes, ...]) -> Response:
-    """Log where an exception came from and say to the client what it may know.
+    """Log an exception with its origin, and return the error response for the client.
 
-    The client gets the words of this package's errors, `RefusedError` among them. Any other exception may quote what
-    is not the client's business: its words are for the operator's log, without what the client had `given`, which may
-    be a secret. A peer's words go to the client alone.
+    The client gets the message of this package's errors, including `RefusedError`. The message of any other exception
+    may be confidential, so it goes only to the operator's log, with the client's inputs (`given`) redacted. A peer's
+    error message goes only to the client.
     """
     if isinstance(error, PeerError):
         why = f"the peer refused {error.request}"
@@ -70,7 +70,7 @@ def _failure(error: BaseException, transaction: Transaction, message: Message, g
 
 
 def _without(given: tuple[bytes, ...], text: str) -> str:
-    """Return an exception's words without the client's arguments and transient data, however they are quoted."""
+    """Redact the client's arguments and transient data from an exception's text, in plain or `repr` form."""
     values = [value.decode(errors="replace") for value in given if len(value) >= _SECRET_BYTES]
     for value in sorted({*values, *(repr(value)[1:-1] for value in values)}, key=len, reverse=True):
         text = text.replace(value, "…")

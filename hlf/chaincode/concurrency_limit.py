@@ -1,4 +1,4 @@
-"""How many transactions a process takes on, and when it takes no more."""
+"""Admission control: limit the transactions in flight, and drain them at shutdown."""
 
 import asyncio
 

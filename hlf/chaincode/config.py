@@ -1,4 +1,4 @@
-"""Where a chaincode listens, under which name, and how much it takes on."""
+"""The configuration of a chaincode server: package ID, address, TLS, concurrency limits and timeouts."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -13,13 +13,13 @@ SERVER_ADDRESS = ("CHAINCODE_SERVER_ADDRESS",)
 
 @dataclass(frozen=True)
 class ServerConfig:
-    """What a chaincode server needs to know.
+    """The settings of a chaincode server.
 
     Attributes:
         chaincode_id: The package id under which peers installed it, ``label:hash``.
         address: ``host:port`` to listen on; port 0 takes a free one.
-        tls: None serves without TLS.
-        workers: How many rules run at the same time.
+        tls: The TLS settings; None to serve without TLS.
+        workers: The number of threads that run transactions.
         max_in_flight: How many transactions may run or wait for a worker; the next is refused with status 503.
         reply_timeout: How long a rule waits for one answer of its peer, in seconds. A peer's own time limit for a
             transaction is 30 s by default and it answers much sooner, so this only frees what a dead peer holds.

@@ -1,4 +1,4 @@
-"""A setting in the environment, under any of the names that Fabric's documents give it."""
+"""Read settings from environment variables, under any of the names that Fabric's documentation gives them."""
 
 from collections.abc import Mapping, Sequence
 

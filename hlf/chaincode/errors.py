@@ -1,4 +1,4 @@
-"""What can go wrong between a rule, its peer and its operator.
+"""The exceptions of the chaincode shim.
 
 ::
 
@@ -29,7 +29,7 @@ class RefusedError(CcaasError):
 
     Args:
         message: What the client reads.
-        status: From 400 on.
+        status: The response's status code, 400 or above.
     """
 
     def __init__(self, message: str, status: int = 400) -> None:

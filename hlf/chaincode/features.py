@@ -1,4 +1,4 @@
-"""What a peer offers beyond the requests that every Fabric 2 knows."""
+"""Optional peer features, announced in the READY message: batched writes and reads of several keys."""
 
 from dataclasses import dataclass
 
@@ -6,7 +6,7 @@ from fabric_protos.peer import chaincode_pb2
 from google.protobuf.message import DecodeError
 
 UNSTATED = 100  # records a batch, when a peer offers batches and names no size
-ASKS = "asks"  # the decoration of a call by which devnet says that only its answer is wanted
+ASKS = "asks"  # the decoration by which devnet marks a call whose result only is wanted
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""A gRPC server that no request can end.
+"""An asyncio gRPC server that survives requests with a malformed method path.
 
 grpcio's asyncio server decodes the path of every call for which no method is registered, in its main loop: one path
 that is not UTF-8 ends the loop, and with it the port, for everybody and for good (seen in 1.85.1). Here such calls are
@@ -15,7 +15,7 @@ import grpc.aio
 from grpc._cython import cygrpc
 
 _KNOWS_REGISTERED_METHODS = hasattr(cygrpc.AioServer, "_request_registered_call")
-"""Older versions know generic handlers alone: their servers stay as they are."""
+"""Whether grpcio has registered methods. Older versions have only generic handlers, and get an unchanged server."""
 
 
 def new_server(
@@ -26,7 +26,7 @@ def new_server(
     Args:
         interceptors: As for `grpc.aio.server`.
         options: As for `grpc.aio.server`.
-        unknown: What callers of a method that is not there are told.
+        unknown: The error message for calls of an unknown method.
     """
     if not _KNOWS_REGISTERED_METHODS:
         return grpc.aio.server(interceptors=interceptors, options=options)
@@ -63,7 +63,7 @@ class _Server(cygrpc.AioServer):  # type: ignore[misc] # untyped
         while True:
             call = await super()._request_call()
             task = asyncio.get_running_loop().create_task(_refuse(call, self.refusal))
-            self._refusing.add(task)  # the loop alone would not keep it
+            self._refusing.add(task)  # the event loop keeps only a weak reference
             task.add_done_callback(self._refusing.discard)
 
 

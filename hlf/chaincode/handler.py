@@ -1,4 +1,4 @@
-"""The chaincode's side of one peer's stream."""
+"""The handler of one peer's gRPC stream: registration handshake, message routing and transaction threads."""
 
 import asyncio
 import logging
@@ -21,7 +21,7 @@ logger = logging.getLogger(__name__)
 
 BUSY = 503
 _LAST_WRITE_SECONDS = 1.0
-"""How long a peer may still take what is being sent when its stream ends."""
+"""Seconds to wait for the last message to be written when a stream ends."""
 
 
 class Handler:

@@ -1,7 +1,6 @@
-"""The standard health service, ``grpc.health.v1``, for probes and for whoever starts a network.
+"""The standard gRPC health service, ``grpc.health.v1``, for readiness probes and network start-up.
 
-Its two messages are declared here, in a descriptor pool of their own, because the package that ships them is
-no dependency worth having for two fields.
+Its two messages are declared here, in a separate descriptor pool, to avoid a dependency for two fields.
 """
 
 import asyncio
@@ -49,7 +48,7 @@ HealthCheckRequest, HealthCheckResponse = _messages()
 
 
 class Health:
-    """Answer for the server as a whole ("") and for the services by name, until it is told to stop."""
+    """Report the health of the whole server ("") and of its named services: SERVING until `stop` is called."""
 
     def __init__(self, *services: str) -> None:
         self._services = {"", *services}

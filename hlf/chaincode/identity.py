@@ -1,4 +1,4 @@
-"""Who proposed a transaction."""
+"""The client identity of a transaction: its MSP ID, X.509 certificate and Fabric CA attributes."""
 
 import json
 from dataclasses import dataclass, field

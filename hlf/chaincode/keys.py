@@ -1,4 +1,4 @@
-r"""Keys of the world state, and what keeps one from being taken for another.
+r"""Validate simple keys, and build and split composite keys of the world state.
 
 A simple key is a non-empty string without U+0000. A composite key is an object type and attributes between
 U+0000 separators, as every Fabric shim writes it, so that keys of one kind lie together and a query by the
@@ -76,7 +76,7 @@ def composite_range(object_type: str, attributes: Sequence[str]) -> tuple[str, s
 
 
 def check_bookmark(bookmark: str, start: str, end: str) -> str:
-    """Return a bookmark that lies in its range.
+    """Return a bookmark after checking that it is within its range.
 
     Fabric starts a page at whatever key the bookmark names, and bookmarks come from clients.
 

@@ -1,4 +1,4 @@
-"""The one message of the chaincode protocol, and how large it may be."""
+"""The `ChaincodeMessage` protobuf type, and the size limits of the chaincode protocol."""
 
 from typing import Any
 
@@ -12,7 +12,7 @@ MAX_PAYLOAD_BYTES = MAX_MESSAGE_BYTES - 64 * 1024  # leaves room for what surrou
 
 
 def type_name(message_type: int) -> str:
-    """Return a kind's name, or the number of one that a later Fabric may know."""
+    """Return the name of a message type, or its number if it is unknown."""
     known = message_type in ChaincodeMessage.Type.values()
     name: str = ChaincodeMessage.Type.Name(message_type) if known else str(message_type)
     return name

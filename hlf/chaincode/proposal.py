@@ -1,4 +1,4 @@
-"""What a client signed: the parts of a proposal that a rule may see."""
+"""Parse a signed proposal for the parts that chaincode may see: creator, timestamp and transient data."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,4 +1,4 @@
-"""What queries return: results that come in batches, and pages."""
+"""The results of range, rich and history queries: batched iterators and pages."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -66,7 +66,7 @@ class Page:
 class Results(Iterator[T], Generic[T]):
     """The results of a query, fetched batch by batch as they are read. Close it, or leave its `with`, to stop early.
 
-    Who has read more than one batch will read on: from then on the peer is asked for the next one ahead.
+    From the second batch on, the next batch is prefetched from the peer.
     """
 
     _batch: Iterator[Any]  # protos.QueryResultBytes
@@ -99,7 +99,7 @@ class Results(Iterator[T], Generic[T]):
         self.close()
 
     def close(self) -> None:
-        """Tell the peer that the rest is not wanted. A transaction's end does the same."""
+        """Close the query on the peer, discarding unread results. The end of the transaction does the same."""
         if self._ahead is not None and not self._transaction.is_over:
             answer, self._ahead = self._ahead, None
             self._load(answer())

@@ -1,4 +1,4 @@
-"""What a chaincode answers."""
+"""The chaincode's response to a transaction: status, message and payload."""
 
 from dataclasses import dataclass
 

@@ -125,7 +125,7 @@ async def _serve(chaincode: Chaincode, config: ServerConfig) -> bool:
 
 
 def _check_address(address: str) -> None:
-    """Try an address with the operating system, which says why not; gRPC fails without a reason and log at length."""
+    """Bind the address once to get the operating system's reason for a failure, which gRPC does not report."""
     host, _, port = address.rpartition(":")
     try:
         family, kind, *_, where = socket.getaddrinfo(host.strip("[]"), int(port), type=socket.SOCK_STREAM)[0]

@@ -1,4 +1,4 @@
-"""All that a rule sees of its transaction and of the ledger."""
+"""The chaincode stub: a transaction's arguments and client identity, and its reads and writes of the ledger."""
 
 from collections.abc import Mapping, Sequence
 from functools import cached_property
@@ -29,8 +29,8 @@ class Stub(Unsupported):
         channel_id: The channel.
         tx_id: The transaction's id.
         args: The arguments as the client sent them, the function's name first.
-        asks: Whether the peer says that only the answer is wanted. Then nobody sees what the call has read. Fabric's
-            peers do not say it: whatever they run may become a transaction, whose reads all endorsers must have alike.
+        asks: Whether the peer says that only the result is wanted, so that the read set is discarded. Fabric's peers
+            never do: any call may become a transaction, whose read set must be the same at all endorsers.
         is_init: Whether Fabric marks this as the first call of a definition with ``--init-required``.
     """
 
@@ -87,7 +87,7 @@ class Stub(Unsupported):
 
     @property
     def transient(self) -> Mapping[str, bytes]:
-        """What the client passed for the rule's eyes only."""
+        """The transient data that the client passed to the chaincode, which never reaches the ledger."""
         return self._proposal.transient
 
     def get_state(self, key: str) -> bytes | None:
@@ -104,7 +104,7 @@ class Stub(Unsupported):
         """Read several keys, in as few requests as the peer allows.
 
         Returns:
-            A value a key, in their order; None where nothing is committed.
+            One value per key, in the same order; None if nothing is committed under a key.
         """
         names = [keys.check_key(name) for name in names]
         size = self._features.get_multiple

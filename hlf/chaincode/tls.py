@@ -1,4 +1,4 @@
-"""The server's own certificate, and whose clients it takes."""
+"""The TLS configuration of a chaincode server: its key and certificate, and the authorities for mutual TLS."""
 
 import codecs
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""One transaction's conversation with its peer: a request, its answer, the next request."""
+"""One transaction's request and response messages with its peer, one request at a time."""
 
 import functools
 import queue
@@ -10,7 +10,7 @@ from hlf.chaincode.message import MAX_PAYLOAD_BYTES, ChaincodeMessage, Message, 
 
 
 class _Answer:
-    """What the peer says to a request, once it has; None when its stream has ended."""
+    """The pending reply to a request. `reply` stays None if the stream ends or the peer does not respond in time."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -50,9 +50,9 @@ class Transaction:
         return self.begin(message_type, payload)()
 
     def begin(self, message_type: int, payload: bytes) -> Callable[[], bytes]:
-        """Ask the peer, and return what waits for its answer; any other request will wait for that, too.
+        """Send a request, and return a function that waits for its reply. A later request first waits for it, too.
 
-        Raises, and the answer raises: as `request`.
+        This call and the returned function raise the same errors as `request`.
         """
         name = type_name(message_type)
         if len(payload) > MAX_PAYLOAD_BYTES:

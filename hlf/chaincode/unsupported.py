@@ -1,6 +1,6 @@
-"""The parts of Fabric's chaincode interface that this adapter leaves out, each with a sentence.
+"""The methods of Fabric's chaincode stub that this shim does not support. Each raises `NotSupportedError`.
 
-They fail where they are called. A stub that returned nothing would have a rule decide on nothing.
+They fail instead of returning nothing, because chaincode would otherwise decide on missing data.
 """
 
 from collections.abc import Callable

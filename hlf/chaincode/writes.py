@@ -1,4 +1,4 @@
-"""What a transaction writes, kept until its rule has succeeded."""
+"""The buffer for a transaction's writes, which are sent to the peer only after the chaincode has succeeded."""
 
 from collections.abc import Iterator
 
@@ -15,8 +15,8 @@ MAX_BATCH_BYTES = 16 * 1024 * 1024  # far below a message's limit: a peer holds 
 class WriteBuffer:
     """The last write to each key.
 
-    Fabric never lets a transaction read what it wrote, so nobody can tell that writes leave at the end; and a
-    refused transaction leaves nothing behind at its peer.
+    Fabric never lets a transaction read its own writes, so delaying them changes no result. A rejected transaction
+    leaves nothing behind at its peer.
     """
 
     def __init__(self) -> None:

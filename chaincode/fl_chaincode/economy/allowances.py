@@ -1,8 +1,8 @@
-"""Allowances, in ERC-20's sense: an owner lets another organisation spend so much from its entries.
+"""ERC-20 allowances: an owner lets another organisation spend a limited amount of its tokens.
 
-ERC-20's approve has a race: a spender who sees that his allowance is about to change from 10 to 5 spends the 10 first
-and then the 5. Here the owner also states which allowance it replaces; where the spender was faster, the approval is
-refused.
+ERC-20's approve has a race: a spender that sees its allowance about to change from 10 to 5 can spend the 10 first and
+then the 5. Here the owner also states the allowance that it expects to replace. If the spender was faster, the approval
+is rejected.
 
 References:
     https://eips.ethereum.org/EIPS/eip-20
@@ -63,7 +63,7 @@ def spending_order(what: str, text: str) -> SpendingOrder:
 
 
 def approve(state: Writer, caller: Caller, order: ApprovalOrder) -> Approval:
-    """Let another organisation spend so much of the caller's tokens, instead of what it was allowed before."""
+    """Set the amount of the caller's tokens that another organisation may spend, replacing its current allowance."""
     stored = state.get(Approval, caller.msp_id, order.request_id)
     if stored is not None:
         idempotency.check_same(stored, order)
@@ -84,7 +84,7 @@ def transfer_from(state: Writer, caller: Caller, order: SpendingOrder) -> Spendi
     if stored is not None:
         idempotency.check_same(stored, order)
         return stored
-    access.check_owner(state, order.owner)  # nor may others for an owner that is suspended
+    access.check_owner(state, order.owner)  # a suspended owner's tokens cannot be spent by others either
     allowed = _allowance(state, order.owner, caller.msp_id)
     if allowed.amount < order.amount:
         raise FLError("FL-TOKEN-ALLOWANCE", f"{order.owner} lets {caller.msp_id} spend {allowed.amount}")

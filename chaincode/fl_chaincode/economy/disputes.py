@@ -1,7 +1,7 @@
-"""What the consortium decides where a buyer and a seller do not agree.
+"""Market disputes: the consortium's majority vote on an order or offer whose buyer and seller disagree.
 
-A vote is a record of its own, so that votes never conflict; who has agreed to one outcome may come to agree to another.
-The first outcome that a majority agrees to and that somebody has carried out is final.
+Each vote is a separate record, so votes never conflict, and a member may vote for more than one outcome. The first
+outcome that has a majority and is carried out is final.
 """
 
 from fl_chaincode import access
@@ -24,7 +24,7 @@ def was_cast(state: KeyReader, ballot: Ballot) -> bool:
 
 
 def check_majority(state: KeyReader, kind: str, owner: str, request_id: str, outcome: str) -> None:
-    """Refuse where no majority of the consortium, as it is now, has voted for the outcome."""
+    """Reject an outcome for which a majority of the current consortium has not voted."""
     members = access.consortium(state)
     keys = [(kind, owner, request_id, outcome, organisation) for organisation in members.organisations]
     votes = sum(1 for ballot in state.get_many(Ballot, keys) if ballot is not None)

@@ -1,6 +1,6 @@
-"""Locks: tokens that an order or an offer holds, from the moment that it is made until it ends.
+"""Token locks: the tokens that an order or an offer holds in escrow until it ends.
 
-A lock is a record of its own, written once and deleted once, so that no tokens can be released twice or forgotten.
+A lock is a separate record, written once and deleted once, so tokens cannot be released twice or forgotten.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""What was traded: volumes and prices over all offers and orders that have been settled."""
+"""Market statistics: the volumes and prices of all settled offers and orders."""
 
 from fl_chaincode.market_records import OFFER, ORDER, SETTLED
 from fl_chaincode.records import Lock, Offer, Order

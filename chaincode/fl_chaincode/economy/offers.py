@@ -74,14 +74,14 @@ def take(state: Writer, caller: Caller, seller: str, request_id: str, reference:
     if caller.msp_id == seller:
         raise FLError("FL-MARKET-SELF", f"{seller} is the seller itself")
     _check_status(offer, OPEN)
-    access.check_owner(state, seller)  # who is suspended cannot confirm
+    access.check_owner(state, seller)  # a suspended seller could not confirm the payment
     taken = replace(offer, status=TAKEN, buyer=caller.msp_id, reference=reference)
     state.put(taken)
     return taken
 
 
 def withdraw(state: Writer, caller: Caller, request_id: str) -> Offer:
-    """Take the caller's own offer back while nobody has taken it."""
+    """Withdraw the caller's offer, if no buyer has taken it yet."""
     offer = _offer(state, caller.msp_id, request_id)
     if offer.status == WITHDRAWN:
         return offer

@@ -76,7 +76,7 @@ def confirm(state: Writer, caller: Caller, request_id: str) -> Order:
 
 
 def refund(state: Writer, caller: Caller, buyer: str, request_id: str) -> Order:
-    """Give an order back, as its provider: the buyer gets what is locked."""
+    """Refund an order as its provider: the locked tokens return to the buyer."""
     order = _order(state, buyer, request_id)
     if caller.msp_id != order.provider:
         raise FLError("FL-MARKET-PARTY", f"{order.provider} is the provider of this order")

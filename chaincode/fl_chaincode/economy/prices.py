@@ -1,4 +1,4 @@
-"""Price lists: what an organisation that offers compute takes for one unit of each service, in tokens."""
+"""Price lists: the tokens that a provider of compute charges for one unit of each service."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

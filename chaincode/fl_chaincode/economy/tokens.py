@@ -1,8 +1,8 @@
-"""Tokens: unspent entries, after the idea of Fabric's token-utxo sample.
+"""Tokens in the UTXO model (unspent entries), after Fabric's token-utxo sample.
 
-Who pays names entries that he holds; they are read and deleted, and new ones written. So payments to a busy account
-touch no common key and never conflict. Tokens arise by `issue` alone and are never destroyed: the unspent entries, what
-tasks hold in escrow and what orders and offers have locked always sum to the supply.
+A payer names entries that it holds. They are deleted, and new entries are written. So payments to a busy account share
+no key and never conflict. Only `issue` creates tokens, and none are ever destroyed: the unspent entries, the tasks'
+escrows and the locks of orders and offers always sum to the supply.
 """
 
 from collections.abc import Sequence
@@ -63,7 +63,7 @@ def entries_to_spend(what: str, text: str) -> tuple[str, ...]:
 
 
 def issue(state: Writer, caller: Caller, order: IssueOrder) -> Issue:
-    """Vote for an issue; the vote that completes the majority of the consortium makes the tokens."""
+    """Vote to issue tokens; the vote that completes the consortium's majority creates them."""
     members = access.consortium(state)
     access.check_member(members, caller.msp_id)
     stored = state.get(Issue, order.request_id)
@@ -151,7 +151,7 @@ def entries(state: Reader, owner: str) -> list[Entry]:
 
 
 def total_supply(state: Reader) -> TotalSupply:
-    """Return how many tokens were ever issued: as many as there are."""
+    """Return the total supply: all tokens ever issued, because none are destroyed."""
     return {"supply": _supply(state)}
 
 

@@ -1,4 +1,4 @@
-"""The consortium: which organisations decide together."""
+"""The consortium: initialise and read the list of organisations that vote on joint decisions."""
 
 from collections.abc import Sequence
 
@@ -24,7 +24,7 @@ def init(state: Writer, caller: Caller, configured: Sequence[str]) -> Consortium
     if stored is None:
         state.put(wanted)
         return wanted
-    if stored.changes == 0 and stored != wanted:  # once a majority has changed it, the operators' lists are history
+    if stored.changes == 0 and stored != wanted:  # after a change, the configured lists no longer apply
         raise FLError("FL-CONFLICT", "the consortium was written from another list")
     return stored
 

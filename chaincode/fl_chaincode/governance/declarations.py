@@ -1,8 +1,8 @@
-"""Declarations: commitments to the data that a participant trains on, for a purpose, up to a round number.
+"""Data declarations: a participant's commitment to its training data for a purpose, valid up to a round number.
 
-A task that names a purpose takes trainers with a valid declaration for it alone, and each of its rounds records which
-declaration every selected one trained under. A revoked declaration is refused from then on. Nothing else is written
-when it is revoked: whoever reads a model is shown the revoked declarations that went into it or into its ancestors.
+A task that names a purpose accepts only trainers with a valid declaration for it, and each round records the
+declaration of every selected trainer. A revoked declaration is rejected from then on. Revoking writes nothing else: a
+model's query lists the revoked declarations that went into it or into its ancestors.
 """
 
 from collections.abc import Mapping, Sequence
@@ -59,7 +59,7 @@ def submit(state: Writer, caller: Caller, claim: DeclarationClaim) -> Declaratio
 
 
 def revoke(state: Writer, caller: Caller, purpose: str, number: int) -> Declaration:
-    """Revoke one of the caller's declarations for good; who is suspended or has withdrawn may do so, too."""
+    """Revoke one of the caller's declarations for good. A suspended or withdrawn organisation may do so, too."""
     stored = read(state, caller.msp_id, purpose, number)
     revoked = replace(stored, revoked=True)
     if revoked != stored:
@@ -68,7 +68,7 @@ def revoke(state: Writer, caller: Caller, purpose: str, number: int) -> Declarat
 
 
 def covering(state: KeyReader, purpose: str, round_number: int, participants: Sequence[str]) -> dict[str, int]:
-    """Return whose newest declaration for a purpose covers a round, and its number."""
+    """Return the number of each participant's newest declaration for a purpose, if it covers the round."""
     newest = _newest(state, purpose, participants)
     return {
         participant: declaration.number

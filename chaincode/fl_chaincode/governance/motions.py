@@ -1,11 +1,11 @@
-"""Motions: what a majority of the consortium decides about its members, about participants, and about a dead task.
+"""Motions: the consortium's majority votes on its members, on participants, and on cancelling a stuck task.
 
-A motion has a request_id, so that a vote is for exactly one thing, which is carried out once, by the vote that
-completes the majority. Votes count while their organisation is in the consortium, and can be taken back until then.
-Who says no is not asked again; only a majority that says yes decides anything.
+A motion's request_id ties each vote to exactly one decision, which is carried out once, by the vote that completes the
+majority. A vote counts while its organisation is in the consortium, and can be retracted until the motion is carried.
+An organisation that opposes a motion is not asked again, but only a majority in favour decides anything.
 
-Who belongs to the channel is decided by the channel's own rules. A motion to admit or to dismiss collects what they ask
-for: the signatures of administrators under the change of the channel's configuration.
+The channel's own policies decide its membership. A motion to admit or to dismiss collects what they require: the
+administrators' signatures on the channel's configuration update.
 """
 
 from collections.abc import Mapping
@@ -31,7 +31,7 @@ from fl_chaincode.records import (
 from fl_chaincode.state import Reader, Writer
 from fl_chaincode.training import cancellation
 
-LEAST = 2  # members; one alone would decide everything
+LEAST = 2  # members; a single one would decide everything
 _LONGEST = 4096  # characters of an attachment, and of a signature with its certificate
 
 
@@ -71,7 +71,7 @@ def motion_order(what: str, text: str) -> MotionOrder:
 def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
     """Vote for a motion; the vote that completes the majority of the consortium carries it out.
 
-    A signature is taken also after that, because the channel may ask for more of them than the ledger asks for votes.
+    Signatures are still accepted afterwards, because the channel may require more of them than there were votes.
     """
     members = access.consortium(state)
     access.check_member(members, caller.msp_id)
@@ -94,7 +94,7 @@ def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
 
 
 def oppose(state: Writer, caller: Caller, request_id: str) -> Motion:
-    """Say no to a motion that is not carried yet; it takes the place of the caller's vote for it."""
+    """Vote against a motion that is not yet carried; this replaces the caller's vote for it."""
     access.check_member(access.consortium(state), caller.msp_id)
     stored = _undecided(state, request_id)
     against = tuple(sorted((*_others(stored.against or (), caller.msp_id), caller.msp_id)))
@@ -102,14 +102,14 @@ def oppose(state: Writer, caller: Caller, request_id: str) -> Motion:
 
 
 def retract(state: Writer, caller: Caller, request_id: str) -> Motion:
-    """Take back the caller's vote for or against a motion that is not carried yet."""
+    """Retract the caller's vote for or against a motion that is not yet carried."""
     stored = _undecided(state, request_id)
     against = _without(stored.against, caller.msp_id)
     return _changed(state, stored, _unsigned(stored, caller.msp_id, against))
 
 
 def _signed(stored: Motion | None, organisation: str, signature: str | None) -> Mapping[str, str] | None:
-    """Return the signatures with an organisation's newest one: a change that others have overtaken is signed anew."""
+    """Return the signatures with this organisation's replaced: an outdated configuration update is signed again."""
     signatures = stored.signatures if stored else None
     return signatures if signature is None else {**(signatures or {}), organisation: signature}
 
@@ -138,12 +138,12 @@ def _others(voters: tuple[str, ...], organisation: str) -> tuple[str, ...]:
 
 
 def _without(against: tuple[str, ...] | None, organisation: str) -> tuple[str, ...] | None:
-    """Return who else says no; None where nobody does, which the record leaves out."""
+    """Return the other opponents of a motion; None if there are none, so that the record omits the field."""
     return _others(against or (), organisation) or None
 
 
 def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
-    """Do what a majority wants; who is admitted becomes a member by registering, see participants.register."""
+    """Apply a carried motion. An admitted organisation becomes a member later, in `participants.register`."""
     if motion.kind == ADD:
         if motion.subject in members.organisations:
             raise FLError("FL-MOTION-VOID", f"{motion.subject} is in the consortium already")
@@ -171,7 +171,7 @@ def _remove(state: Writer, members: Consortium, organisation: str) -> None:
 
 
 def _change(state: Writer, members: Consortium, organisations: tuple[str, ...]) -> None:
-    """Write another consortium. Tasks that run keep their validators: these change by the validators' own votes."""
+    """Write the consortium's new members. Running tasks keep their validators, which change by their own votes."""
     state.put(members.changed(organisations))
 
 

@@ -1,4 +1,4 @@
-"""Participants: one an organisation, whose id is the caller's MSP id and never an argument."""
+"""Participant registry: register, update, suspend and withdraw an organisation, identified by the caller's MSP ID."""
 
 from dataclasses import dataclass, replace
 
@@ -54,10 +54,10 @@ def profile_change(what: str, text: str) -> ProfileChange:
 
 
 def register(state: Writer, caller: Caller, profile: Profile) -> Participant:
-    """Register the caller's organisation, or replace its profile; its status stays what it is.
+    """Register the caller's organisation, or replace its profile without changing its status.
 
-    Whom to call stays, too, where nothing is said: programs register at each start, and know only the name.
-    Who registers for the first time, admitted by a majority, decides with the others from then on.
+    An omitted contact is kept, because programs register at every start and know only the name. An organisation that
+    registers for the first time with a carried admission becomes a member of the consortium.
     """
     stored = state.get(Participant, caller.msp_id)
     if stored is None and profile.admission is not None:
@@ -98,14 +98,14 @@ def update(state: Writer, caller: Caller, change: ProfileChange) -> Participant:
 
 
 def _contact(said: str | None, stored: Participant | None) -> str | None:
-    """Return whom to call: an empty text takes back what was said before."""
+    """Return the new contact: None keeps the stored one, and an empty text removes it."""
     if said is None:
         return stored.contact if stored else None
     return said or None
 
 
 def suspend(state: Writer, caller: Caller) -> Participant:
-    """Suspend the caller's own organisation, for example while a key of it is lost; it ends its own suspension."""
+    """Suspend the caller's own organisation, for example after it has lost a key. It can reinstate itself."""
     stored = _living(state, caller.msp_id)
     if stored.status == SUSPENDED:
         return stored

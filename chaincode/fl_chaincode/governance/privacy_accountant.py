@@ -1,15 +1,15 @@
-"""What noisy training costs of a privacy budget, in exact decimal arithmetic.
+"""The Rényi differential privacy (RDP) accountant for DP-SGD, in exact decimal arithmetic.
 
-A step of training adds up the gradients of some records, each no longer than 1, and noise with the standard deviation
-z. A record is in it with the probability 1/m. How much such a step can tell of one record is its Rényi divergence, one
-number for each order. Divergences of steps add up, so a budget keeps their sum by order, in whole billionths.
+A training step sums the gradients of a Poisson sample of records, each clipped to L2 norm 1, and adds Gaussian noise
+with standard deviation z. Each record is sampled with probability 1/m. The step's privacy loss is its Rényi divergence,
+one number for each order. Divergences add up over steps, so a budget stores their sum by order, in whole billionths.
 
-Whether a budget covers the sum is judged at one order, which is chosen before anything is spent, and stays. So it holds
-although tasks are chosen after earlier results are known. What people are told is the epsilon of the sum itself, which
-does not change with the budget. The first rounds add more to it than later ones.
+Whether a budget covers the sum is decided at one order, which follows from the budget and not from the spending. So the
+guarantee holds even if tasks are chosen after earlier results are known. The epsilon that is shown to users is that of
+the sum itself, and does not depend on the budget's epsilon. Early rounds add more to it than later ones.
 
-All of it is computed with `decimal` and with what that rounds correctly everywhere, so that every organisation gets the
-same integers. They never change: `audit verify` executes old transactions again.
+Only correctly rounded `decimal` operations are used, so that every organisation gets the same integers. These must
+never change, because `audit verify` executes old transactions again.
 
 References:
     Mironov 2017, Rényi Differential Privacy (arXiv 1702.07476).
@@ -36,12 +36,12 @@ _MOST_EPSILON, _PLACES, _MOST_DELTA = Decimal(100), 6, Decimal("0.001")
 
 @lru_cache(256)
 def cost(noise: str, batches: int, steps: int) -> tuple[int, ...]:
-    """Return what so many steps cost at each order.
+    """Return the Rényi divergence of `steps` steps of DP-SGD at each order, in billionths.
 
     Args:
-        noise: Standard deviation of the noise over the longest gradient, decimal text.
-        batches: A record is in a step with the probability 1/batches.
-        steps: How many.
+        noise: The noise multiplier (standard deviation divided by the clipping norm), as decimal text.
+        batches: The inverse of the sampling rate: a record is in a step with probability 1/batches.
+        steps: The number of steps.
     """
     return tuple(min(MAX_INTEGER, _cost(order, Decimal(noise), batches, steps)) for order in ORDERS)
 
@@ -63,7 +63,7 @@ def _cost(order: int, noise: Decimal, batches: int, steps: int) -> int:
 
 @lru_cache(256)
 def limit(epsilon: str, delta: str) -> tuple[int, int]:
-    """Return by which order a budget is judged, as its place in `ORDERS`, and how much it covers there."""
+    """Return the index in `ORDERS` of the order at which a budget is checked, and the divergence it allows there."""
     most = _whole(_EXACT.multiply(Decimal(UNIT), Decimal(epsilon)), ROUND_FLOOR)
     limits = [most + gap for gap in _gaps(delta)]
     best = 0
@@ -93,7 +93,7 @@ def sensible(epsilon: str, delta: str) -> bool:
 
 
 def added(spent: Sequence[int], more: Sequence[int], times: int = 1) -> tuple[int, ...]:
-    """Return what is spent after so many equal charges."""
+    """Return `spent` plus `times` charges of `more`, by order."""
     return tuple(min(MAX_INTEGER, before + times * other) for before, other in zip(spent, more, strict=True))
 
 
@@ -104,7 +104,7 @@ def fits(epsilon: str, delta: str, spent: Sequence[int]) -> bool:
 
 
 def used(delta: str, spent: Sequence[int]) -> int:
-    """Return the epsilon of what is spent, in millionths. It is the same whatever the budget is, and never falls."""
+    """Return the epsilon of the spent divergences, in millionths. It is independent of the budget's epsilon."""
     if not any(spent):
         return 0
     epsilon = min(divergence - gap for divergence, gap in zip(spent, _gaps(delta), strict=True))

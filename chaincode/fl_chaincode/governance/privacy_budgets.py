@@ -1,11 +1,11 @@
-"""Privacy budgets: what training for a purpose may tell of a single record, and what it has told so far.
+"""Differential privacy budgets: each organisation's limit for a purpose, and the charges of tasks against it.
 
-An organisation sets its own budget. A task with noise in its training charges it once for each model, in the
-transaction that first writes an update for it; who cannot pay is not selected. A run that is repeated for the same
-model costs nothing, because the same noisy update is sent again.
+An organisation sets its own budget. A task with noise charges it once for each model, in the transaction that first
+writes an update for that model. A trainer whose budget cannot cover the charge is not selected. A repeated round for
+the same model costs nothing, because the same noisy update is sent again.
 
-A ledger that was restored from a backup has forgotten what was spent since. Each organisation keeps it outside of the
-ledger, too, and tells it again.
+A ledger that is restored from a backup loses the spending since that backup. So each organisation also records its
+spending outside the ledger, and reports it with privacy:Recall.
 """
 
 from collections.abc import Sequence
@@ -23,7 +23,7 @@ from fl_chaincode.responses import SpentBudget
 from fl_chaincode.schema_probe import Probe
 from fl_chaincode.state import KeyReader, Reader, Writer
 
-SPENT = "privacy"  # why a task ends for which too little is left: `head.stopped`
+SPENT = "privacy"  # the value of `head.stopped` if a task ends for lack of privacy budget
 
 _NOTHING = (0,) * len(privacy_accountant.ORDERS)
 
@@ -83,7 +83,7 @@ def _by_order(what: str, value: Any) -> tuple[int, ...]:
 
 
 def recall(state: Writer, caller: Caller, claim: SpentClaim) -> Budget:
-    """Tell a restored ledger what the caller has spent for a purpose; it never takes back what it knows itself."""
+    """Raise the caller's spent amount for a purpose after a restore of the ledger; it is never lowered."""
     stored = state.get(Budget, caller.msp_id, claim.purpose)
     if stored is None:
         raise _unknown(caller.msp_id, claim.purpose)
@@ -97,9 +97,9 @@ def recall(state: Writer, caller: Caller, claim: SpentClaim) -> Budget:
 
 
 def pay_again(state: Writer, caller: Caller, task_id: str, number: int) -> Charge:
-    """Pay once more for the model that a round is to make: who has lost its noisy update for it trains anew.
+    """Charge the caller's privacy budget again for a round's model, because it lost its noisy update and retrains.
 
-    The first update for a model pays by itself; this is for a later one, and one call counts for a round.
+    The first update for a model is charged automatically. Repeated calls for one round charge only once.
     """
     round_, task = lookup.started(state, task_id, number), lookup.task(state, task_id)
     if task.privacy is None:
@@ -129,7 +129,7 @@ def list_participant(state: Reader, participant: str) -> list[SpentBudget]:
 
 
 def check_task(state: KeyReader, task: Task) -> None:
-    """Refuse a task of which a trainer cannot pay for all rounds."""
+    """Reject a task if a trainer's privacy budget does not cover all its rounds."""
     if task.privacy is None:
         return
     state.prefetch(Budget.key_of(trainer, task.purpose or "") for trainer in task.trainers)
@@ -142,7 +142,7 @@ def check_task(state: KeyReader, task: Task) -> None:
 
 
 def payers(state: KeyReader, task: Task, trainers: Sequence[str], j: int) -> tuple[str, ...]:
-    """Return who has paid for an update for the j-th model, or still can."""
+    """Return the trainers whose privacy budget has been charged for model `j`, or can still cover it."""
     if task.privacy is None:
         return tuple(trainers)
     budgets = state.get_many(Budget, [(trainer, task.purpose or "") for trainer in trainers])

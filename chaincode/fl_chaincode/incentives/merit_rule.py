@@ -36,14 +36,14 @@ SMALL_DIVISOR = 4
 
 @dataclass(frozen=True)
 class Tally:
-    """One kind of scores that an update got in one round, in millionths of the loss.
+    """The summary of one kind of scores that an update got in one round, in millionths of the loss.
 
     Attributes:
-        score: the middle one of the others' scores.
-        counted: the score, but harm only beyond the typical update's harm.
-        disagreement: how far the others' scores lie apart.
-        typical: the middle one of all updates' scores.
-        typical_disagreement: the middle one of all updates' disagreements.
+        score: the upper median of the other organisations' scores.
+        counted: the score, except that harm counts only beyond the typical update's harm.
+        disagreement: the spread of the other organisations' scores.
+        typical: the upper median of all updates' scores.
+        typical_disagreement: the upper median of all updates' disagreements.
     """
 
     score: int
@@ -55,7 +55,7 @@ class Tally:
 
 @dataclass(frozen=True)
 class Assessment:
-    """What a round's scores come to.
+    """The result of a round's scores under the rule ``merit``.
 
     Attributes:
         helped: how much each update helped; only updates that at least two others scored.
@@ -76,8 +76,8 @@ def assess(units: Units, openings: Mapping[str, Opening], before: Mapping[str, M
     """Add a round's scores to the accounts.
 
     Args:
-        units: what was scored.
-        openings: by scorer; only those with both scores of every unit.
+        units: the scored updates or masked groups, with their members.
+        openings: the revealed scores by scorer; only those with both scores of every unit.
         before: every unit's accounts before this round.
     """
     small = _small(openings)
@@ -103,7 +103,7 @@ def ratio(account: Account) -> int:
 
 
 def result(merit: Merit) -> int:
-    """Return what an organisation's two accounts come to together."""
+    """Return an organisation's unscaled contribution: the ratio for helping, capped by that for new work."""
     return min(ratio(merit.helped), NEW_WEIGHT * ratio(merit.new))
 
 
@@ -121,7 +121,7 @@ def _small(openings: Mapping[str, Opening]) -> frozenset[str]:
 
 
 def _tally(units: Units, given: Marks, small: frozenset[str]) -> dict[str, Tally]:
-    """Return what one kind of scores comes to, for each update that at least two others scored."""
+    """Summarise one kind of scores, for each update that at least two other organisations scored."""
     others = {
         unit: {scorer: limited(scores[unit], MAX_SCORE) for scorer, scores in given.items() if scorer not in members}
         for unit, members in units.items()

@@ -1,4 +1,4 @@
-"""The arithmetic of docs/protocol.md, in integers, exact to the last unit."""
+"""Reward arithmetic (docs/protocol.md): divide a reward budget among rounds and participants, in exact integers."""
 
 from collections.abc import Mapping, Sequence
 
@@ -16,13 +16,13 @@ def lower_median(values: Sequence[int]) -> int:
 def payments(share: int, scores: Mapping[str, int], cap_percent: int) -> dict[str, int]:
     """Divide a share in proportion to the positive scores.
 
-    The largest remainders get the units that division leaves over, ties by participant id. Then nobody gets more than
-    cap_percent of the equal share of all scored participants, rounded down; what a cap cuts off is nobody's.
+    Left-over units go to the largest remainders, with ties broken by participant ID. Each payment is then capped at
+    cap_percent of an equal share among all scored participants, rounded down. The excess is not redistributed.
 
     Args:
-        share: what there is to divide.
-        scores: of every included participant.
-        cap_percent: of the equal share.
+        share: the number of tokens to divide.
+        scores: the score of every included participant.
+        cap_percent: the largest payment, as a percentage of an equal share.
 
     Returns:
         The payments above 0.

@@ -1,4 +1,4 @@
-"""Scores: committed to with the attestation, opened after the commit, so that no scorer sees another's first."""
+"""Commit-reveal of scores: committed with the attestation and opened after the commit, so that none can be copied."""
 
 from collections import Counter
 from collections.abc import Mapping

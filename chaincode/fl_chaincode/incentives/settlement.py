@@ -36,11 +36,11 @@ from fl_chaincode.training.quorum import current_attestations, proven
 
 @dataclass(frozen=True)
 class Evidence:
-    """What a committed round's validators have said about its contributions."""
+    """The attestations and revealed scores from which a committed round is settled."""
 
     model: Model
-    openings: Mapping[str, Opening]  # of those who agree with the model
-    unopened: tuple[str, ...]  # who agree, have committed to scores, and have not opened them
+    openings: Mapping[str, Opening]  # of the validators that agree with the model
+    unopened: tuple[str, ...]  # agreeing validators whose committed scores are not revealed yet
     everybody: bool  # whether all validators have attested
 
 
@@ -96,7 +96,7 @@ def gather(state: KeyReader, round_: Round) -> Evidence:
 
 
 def agrees(attestation: Attestation, model: Model) -> bool:
-    """Whether the organisation attested the committed result, and had summed."""
+    """Return whether an attestation has the committed result and a valid proof that its author aggregated."""
     return attestation.result == model.result and proven(attestation, model.aggregate)
 
 
@@ -106,8 +106,8 @@ def conclude(task: Task, round_: Round, evidence: Evidence, standings: Standings
     Args:
         task: the task.
         round_: the committed round.
-        evidence: what its validators have opened.
-        standings: the task's; if its scores add up, this changes them. Without them all begin at 0.
+        evidence: the scores that its validators have revealed.
+        standings: the task's cumulative scores, which this call updates. Without them, all start at 0.
     """
     votes = evidence.openings
     names = sorted(frozenset(name for vote in votes.values() for name in vote.metrics))
@@ -213,7 +213,7 @@ def standing_keys(task: Task, round_: Round) -> list[str]:
 def scored_units(included: Sequence[str], groups: Groups | None) -> Units:
     """Return what is scored of a model: each included participant's update by itself, or in a masked round each group.
 
-    A group has the name of its first member. One alone has nothing to be compared with: nothing is scored then.
+    A group is named after its first member. A single group has nothing to be compared with, so it is not scored.
     """
     if groups is None:
         return {participant: (participant,) for participant in included}
@@ -233,9 +233,9 @@ def pay(
     Args:
         state: the ledger.
         task: the task.
-        head: as the same transaction leaves it, without these settlements' rounds among the unsettled.
-        settlements: of this transaction, which has written none of this before.
-        standings: as the settlements leave them.
+        head: the head after this transaction, whose unsettled rounds exclude these settlements'.
+        settlements: the settlements of this transaction, none of which is written yet.
+        standings: the cumulative scores after these settlements.
     """
     for standing in standings.changed.values() if standings else ():
         state.put(standing)

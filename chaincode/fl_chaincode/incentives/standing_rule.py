@@ -1,10 +1,10 @@
-"""Pay by standing: what an organisation's work has been worth over the whole task decides about each round's money.
+"""The rule ``standing``: each round's payments follow an organisation's cumulative scores over the whole task.
 
-A single round's marks are noise once a model has learnt most of what there is. So they add up, and count in proportion
-to how far the markers agree. Everything is an integer; 1,000,000 is an average grade.
+A single round's scores are mostly noise once the model has nearly converged. So they add up, and count in proportion to
+how far the scorers agree. Everything is an integer; 1,000,000 is an average contribution (grade).
 
-Why the upper median of the others' marks: no minority of markers can push an outsider below the lowest honest mark, or
-lift a member above the highest honest one.
+The upper median of the other organisations' scores is used, so no minority of scorers can push an outsider below the
+lowest honest score, or lift an ally above the highest honest one.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -19,7 +19,7 @@ from fl_chaincode.state import KeyReader
 
 AVERAGE = 10**6
 MAX_SCORE = 10**12  # a larger one counts as this; else one liar could make a settlement that no record can hold
-SCORERS = 2  # besides its sender, so many must score an update: one alone decides nothing
+SCORERS = 2  # the fewest scorers of an update besides its sender, so that no single one decides
 
 Kept = TypeVar("Kept", Standing, Merit)
 
@@ -32,12 +32,12 @@ Marks = Mapping[str, Mapping[str, int]]
 
 @dataclass(frozen=True)
 class Assessment:
-    """What a round's marks come to.
+    """The result of a round's scores under the rule ``standing``.
 
     Attributes:
         gain: what the round gained, as the scorers see it.
-        scores: the mark that counted, of everything that was scored.
-        standings: as the round leaves them.
+        scores: the score that counted, for each scored update or group.
+        standings: the standings after the round.
     """
 
     gain: int
@@ -46,7 +46,7 @@ class Assessment:
 
 
 class Standings:
-    """A task's standings or merits while they change: a transaction does not read its own writes.
+    """A cache of a task's `Standing` or `Merit` records, because a transaction cannot read its own writes.
 
     Args:
         task: the task's id.
@@ -68,19 +68,19 @@ class Standings:
         return {name: cast("Kept", self._held[name]) for name in names}
 
     def keep(self, records: Mapping[str, Standing | Merit]) -> None:
-        """Store what a settlement has made of them."""
+        """Record the values that a settlement has computed, and note which of them have changed."""
         changed = {name: record for name, record in records.items() if record != self._held[name]}
         self._held |= changed
         self.changed |= changed
 
 
 def assess(units: Units, marks: Marks, standings: Mapping[str, Standing]) -> Assessment:
-    """Turn a round's marks into standings.
+    """Add a round's scores to the standings.
 
     Args:
-        units: what was scored.
-        marks: of all who scored every unit.
-        standings: of every unit, before this round.
+        units: the scored updates or masked groups, with their members.
+        marks: the scores by scorer; only of those that scored every unit.
+        standings: every unit's standing before this round.
     """
     bounded = {scorer: {unit: limited(given[unit], MAX_SCORE) for unit in units} for scorer, given in marks.items()}
     gain = lower_median([sum(given.values()) for given in bounded.values()])
@@ -93,7 +93,7 @@ def assess(units: Units, marks: Marks, standings: Mapping[str, Standing]) -> Ass
 
 
 def _add(before: Standing, marks: Sequence[int], gain: int, average: int) -> tuple[int, Standing]:
-    """Return the mark that counts, and the standing with it."""
+    """Return the score that counts, and the record with that score added."""
     half = len(marks) // 2
     if len(marks) < SCORERS:
         return 0, before
@@ -116,7 +116,7 @@ def _add(before: Standing, marks: Sequence[int], gain: int, average: int) -> tup
 
 
 def grade(standing: Standing) -> int:
-    """Return an organisation's grade, from 0 to twice the average one; who was never marked has the average."""
+    """Return an organisation's contribution, from 0 to twice the average; the average if it was never scored."""
     neutral = 2 * standing.doubt  # as many points for everybody, so that marks in doubt move little
     if neutral + standing.mean == 0:
         return AVERAGE

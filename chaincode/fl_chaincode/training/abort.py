@@ -1,4 +1,4 @@
-"""Aborts: the run ends, and the next round makes the same model from the same base."""
+"""Abort a round (rounds:Abort), so that the next round computes the same model from the same base."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -35,10 +35,10 @@ def abort(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
 
 
 def awaited(state: Reader, task_id: str, number: int) -> list[str]:
-    """Return for whom a round has to wait, because too few are there and another run would only ask the same again.
+    """Return the trainers that a round must wait for, because it has too few updates and a repeat would be the same.
 
-    Nobody where enough have submitted, or another run would differ: in who is selected, with which declaration, or in
-    who validates. Then votes to close and to abort help.
+    The list is empty if enough have submitted, or if a repeated round would differ in its trainers, declarations or
+    validators. Votes to close and to abort can help then.
     """
     stored = lookup.round_record(state, task_id, number)
     head, submitted = lookup.head(state, task_id), lookup.submitted(state, stored)
@@ -62,7 +62,7 @@ def _asked(round_: Round) -> tuple[int, frozenset[str], dict[str, int]]:
 def rerun(
     state: Writer, round_: Round, missed: tuple[str, ...], refused: Mapping[str, str] = MappingProxyType({})
 ) -> Round:
-    """Write the end of this run and what follows; those who failed move to the end of the order."""
+    """Write the aborted round and its successor. Trainers that failed move to the end of the selection order."""
     invalid = {participant: code for participant, code in refused.items() if participant not in missed}
     aborted = replace(round_, status=ABORTED, missed=missed, refused=invalid)
     state.put(aborted)
@@ -76,9 +76,9 @@ def rerun(
 
 
 def blamed(round_: Round, votes: Sequence[Vote]) -> dict[str, str]:
-    """Return whose updates q of the votes to abort call invalid, each with the same code.
+    """Return the participants whose updates q votes to abort call invalid with the same code, and that code.
 
-    With too few valid updates nothing can be attested, so the votes say why. Fewer than q liars blame nobody.
+    With too few valid updates nothing can be attested, so the votes give the reason. Fewer than q cannot blame anyone.
     """
     said = [(participant, code) for vote in votes for participant, code in vote.refused.items()]
     revealed_by = round_.set or ()

@@ -1,4 +1,4 @@
-"""Attestations: what each validator got when it recomputed the round.
+"""Attestations: each validator's signed result of recomputing a round.
 
 An attestation is corrected by its version, so a delayed repetition cannot bring an old one back. After the commit only
 an organisation's first one of the committed attempt is taken, as evidence of agreement or dissent.
@@ -53,7 +53,7 @@ def attestation_claim(what: str, text: str) -> AttestationClaim:
 
 
 def submit_keys(caller: Caller, task_id: str, number: int, claim: AttestationClaim) -> list[str]:
-    """Return what submit reads in any case."""
+    """Return the keys that `submit` always reads, for prefetching."""
     keys = [Round.key_of(task_id, number), Attestation.key_of(task_id, number, caller.msp_id)]
     for earlier, _ in claim.openings:
         keys.append(Round.key_of(task_id, earlier))
@@ -62,7 +62,7 @@ def submit_keys(caller: Caller, task_id: str, number: int, claim: AttestationCla
 
 
 def submit(state: Writer, caller: Caller, task_id: str, number: int, claim: AttestationClaim) -> Attestation:
-    """Attest a SEALED round; openings of earlier rounds ride along."""
+    """Attest a sealed round. The same call can reveal the caller's scores of earlier rounds."""
     round_ = lookup.effective(state, lookup.started(state, task_id, number))
     if caller.msp_id not in round_.validators:
         raise FLError("FL-VALIDATOR-OUTSIDE", f"{caller.msp_id} is not a validator of round {number}")

@@ -1,7 +1,7 @@
-"""Cancelling a task: its sponsor wants it, or q of its validators do.
+"""Cancel a task, at the request of its creator or of q of its validators.
 
 It takes effect when the round that runs ends, by commit or by abort; a round to which nobody has submitted may then be
-aborted at once. Committed rounds are settled as ever, and with the last of them the rest of the budget returns. Where
+aborted at once. Committed rounds are settled as ever, and with the last of them the rest of the budget returns. If
 the validators are gone for good, a majority of the consortium ends the task without them, so that no budget is lost.
 """
 
@@ -18,7 +18,7 @@ from fl_chaincode.training import early_stopping
 
 
 def cancel(state: Writer, caller: Caller, task_id: str, reason: str | None = None) -> Cancellation:
-    """Ask for the end of a task: as its sponsor, which decides alone, or as one of q validators.
+    """Ask to cancel a task: as its creator, whose request suffices, or as one of q validators.
 
     With a reason, the sponsor also withdraws the task's results. It can do so after the end, but only once.
     """
@@ -55,7 +55,7 @@ def _withdraw(state: Writer, caller: Caller, task: Task, reason: str) -> Cancell
 
 
 def keys(task: Task, round_: Round) -> list[str]:
-    """Return the keys of what sponsor and validators may have asked for."""
+    """Return the keys of the possible cancellation requests of the creator and the round's validators."""
     return [Cancellation.key_of(task.id, organisation) for organisation in _asked(task, round_)]
 
 

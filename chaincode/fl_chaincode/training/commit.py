@@ -1,4 +1,4 @@
-"""Commit: the decision about a round, whose guard is ledger data alone, so that anyone may call it."""
+"""Commit a round once a quorum attests one result. The decision needs only ledger data, so anyone may call it."""
 
 from dataclasses import replace
 

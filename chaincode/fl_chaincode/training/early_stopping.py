@@ -1,4 +1,4 @@
-"""The stop rule: when a task has learnt enough, decided from what its validators have opened.
+"""Early stopping: decide from the validators' published metrics when a task has trained enough.
 
 A model's metric is the lower median of the opened integers, as its round's settlement has it. Models are judged in the
 order of their numbers, each as soon as it and all before it are settled:
@@ -27,13 +27,13 @@ TARGET, PATIENCE = "target", "patience"
 
 
 def advance(state: KeyReader, task: Task, head: Head, settlements: Sequence[Settlement]) -> Head:
-    """Return the head with every model judged that can be.
+    """Apply the stop rule to every newly settled model, in order, and return the updated head.
 
     Args:
         state: the ledger before this transaction.
         task: the task.
-        head: as this transaction leaves it, without the settled rounds among the unsettled.
-        settlements: of this transaction.
+        head: the head after this transaction, whose unsettled rounds exclude those that it settles.
+        settlements: the settlements of this transaction.
     """
     if task.stop is None:
         return head

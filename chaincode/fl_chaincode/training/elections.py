@@ -1,4 +1,4 @@
-"""Who validates: V and q of a task change by the votes of q of its validators, when the next round opens.
+"""Validator elections: q votes replace a task's validators (V) and quorum (q) when the next round opens.
 
 A round keeps the V and q that it was opened with. Votes carry the term, the number of changes so far, so that an old
 vote cannot meet a later V. Leaving the consortium changes nothing in tasks that run: their validators vote.
@@ -42,7 +42,7 @@ def election_claim(what: str, text: str) -> ElectionClaim:
 
 
 def vote(state: Writer, caller: Caller, task_id: str, claim: ElectionClaim) -> Election:
-    """Vote for the next rounds' validators, in place of an earlier vote; for the present ones, to take it back."""
+    """Vote for the next rounds' validators, replacing an earlier vote. Naming the current ones retracts it."""
     round_ = _newest(state, task_id)
     if caller.msp_id not in round_.validators:
         raise FLError("FL-VALIDATOR-OUTSIDE", f"{caller.msp_id} is not a validator of round {round_.number}")

@@ -1,8 +1,8 @@
-"""The start of a task that waits for its trainers: `start: joined` in its specification.
+"""Join, decline and start a task that waits for its trainers (`start: joined` in its specification).
 
-Its first round is written as waiting, and opens when the last trainer has joined. If some do not come, the creator
-starts the task without them. Who has not joined is not selected; who joins later can be selected from the next round
-on. Until the start nobody can submit, so nobody has anybody to wait for.
+Its first round is written as waiting, and opens when the last trainer has joined. The creator can start the task
+without missing trainers. Only trainers that have joined are selected, and one that joins late can be selected from the
+next round on. No update can be submitted before the start.
 """
 
 from fl_chaincode import lookup
@@ -18,9 +18,9 @@ FIRST = 1  # the number of the round that waits
 
 
 def join(state: Writer, caller: Caller, task_id: str, approval: str | None = None) -> Join:
-    """Say that the caller's organisation is ready to train; the task starts when all its trainers have said so.
+    """Join a task as one of its trainers; the task starts when all its trainers have joined.
 
-    The second argument is the keyed digest of what somebody of the organisation has approved.
+    The second argument is the keyed digest of the organisation's approval.
     """
     task = lookup.task(state, task_id)
     if task.masking is not None:
@@ -36,7 +36,7 @@ def join(state: Writer, caller: Caller, task_id: str, approval: str | None = Non
 
 
 def decline(state: Writer, caller: Caller, task_id: str) -> Decline:
-    """Say that the caller's organisation does not take part, so that nobody waits for it; it can still join later."""
+    """Decline a task as one of its trainers, so that the others know not to wait. The caller can still join later."""
     task = lookup.task(state, task_id)
     declined = Decline(task_id, caller.msp_id)
     if state.get(Decline, task_id, caller.msp_id) is not None:

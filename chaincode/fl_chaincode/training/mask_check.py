@@ -1,7 +1,8 @@
-"""Rehearsals of masking: each member masks zeros, which must add up to zeros again, and a wrong sum names who is wrong.
+"""Rehearsals of secure aggregation: each member publishes masked zeros, whose sum must be zero.
 
-The secrets of a rehearsal protect nothing else. Where its sum is not zero, the members publish them: what does not
-follow from the secrets that a member names was masked wrongly, and where two name different ones, one of the two lies.
+The secrets of a rehearsal protect nothing else, so the members publish them if the sum is not zero. A member whose
+values do not follow from its secrets has masked incorrectly. If two members publish different secrets for their pair,
+one of them is wrong.
 """
 
 from collections.abc import Mapping
@@ -36,7 +37,7 @@ def rehearsal_claim(what: str, text: str) -> RehearsalClaim:
 
 
 def rehearse(state: Writer, caller: Caller, task_id: str, number: int, claim: RehearsalClaim) -> Rehearsal:
-    """Write the caller's part of a rehearsal, and with a second call the secrets that it was made with."""
+    """Publish the caller's masked zeros for a rehearsal, or in a second call the pairwise secrets that it used."""
     masked_task(state, task_id)
     if state.get(Masking, task_id, caller.msp_id) is None:
         raise FLError("FL-TRAINER-OUTSIDE", f"{caller.msp_id} has not joined task {task_id}")

@@ -1,11 +1,11 @@
-"""The groups of a masked task: whose masks cancel each other, from the first round to the last."""
+"""Divide a masked task's trainers into groups for secure aggregation. Masks cancel within each group."""
 
 from collections.abc import Iterable, Sequence
 
 from fl_chaincode.hashes import group_rank, trainers_digest
 
 LEAST = 3
-"""Members of a group: of a sum of two, each knows the other's part."""
+"""The fewest members of a group: in a sum of two, each could subtract its own update and read the other's."""
 
 Groups = tuple[tuple[str, ...], ...]
 
@@ -13,7 +13,7 @@ Groups = tuple[tuple[str, ...], ...]
 def deal(task: str, trainers: Iterable[str], count: int) -> Groups:
     """Return the groups of a task, each sorted, in the order of their first members.
 
-    The trainers are ordered by a hash and dealt in turn, so that nobody chooses whom it is with.
+    The trainers are ordered by a hash and dealt in turn, so that none can choose its partners.
     """
     ranked = sorted(trainers, key=lambda trainer: group_rank(task, trainer))
     return tuple(sorted(tuple(sorted(ranked[first::count])) for first in range(count)))
@@ -22,12 +22,12 @@ def deal(task: str, trainers: Iterable[str], count: int) -> Groups:
 def deal_alike(trainers: Iterable[str], count: int) -> Groups:
     """Return the groups that these trainers always have, whatever the task.
 
-    Where each task dealt anew, the sums of two tasks on the same data would show single updates.
+    If each task formed new groups, the sums of two tasks on the same data could expose single updates.
     """
     everybody = sorted(trainers)
     return deal(trainers_digest(everybody), everybody, count)
 
 
 def whole(groups: Groups, present: Sequence[str]) -> tuple[str, ...]:
-    """Return the members of those groups of which nobody is missing: a group is summed whole or not at all."""
+    """Return the members of the groups that are completely present: a group is summed whole or not at all."""
     return tuple(member for group in groups if all(participant in present for participant in group) for member in group)

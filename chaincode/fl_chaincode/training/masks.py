@@ -1,4 +1,4 @@
-"""Masked tasks: trainers join with a key, and publish updates that only the sum of a whole group gives away.
+"""Secure aggregation on the ledger: trainers join a masked task with a public key and a fixed weight.
 
 mask_groups.py decides the groups of a round, and single_step_updates.py takes the updates. No function unmasks
 anything.
@@ -18,7 +18,7 @@ from fl_chaincode.training import joining, updates
 _FIELD = 2**255 - 19
 _ORDER_8 = 325606250916557431795983626356110631294008115727848805560023387167927233504
 _LOW_ORDER = (0, 1, _ORDER_8, 39382357235489614581723060781553021112529911719440698176882885853963445705823, _FIELD - 1)
-"""Points of Curve25519 with which everybody shares the same secret (https://cr.yp.to/ecdh.html)."""
+"""Low-order points of Curve25519, which give every partner the same shared secret (https://cr.yp.to/ecdh.html)."""
 
 
 @dataclass(frozen=True)
@@ -38,9 +38,9 @@ def masking_claim(what: str, text: str) -> MaskingClaim:
 
 
 def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table: int = 1) -> Masking:
-    """Join a masked task with a key and a weight that stay the same; it starts when all its trainers have.
+    """Join a masked task with a fixed public key and weight; it starts when all its trainers have joined.
 
-    A study of a series also waits for new patients. Until it starts, its trainers may join again with another table.
+    A repeated analysis also waits for new patients. Until it starts, its trainers may rejoin with another table.
     """
     task = masked_task(state, task_id)
     number = None if table == 1 else table
@@ -72,7 +72,7 @@ def masked_task(state: KeyReader, task_id: str) -> Task:
 
 
 def _check_key(public: str) -> None:
-    """Refuse what is not a point that a private key leads to, and second spellings of one that is."""
+    """Reject an X25519 public key that has low order or a non-canonical encoding."""
     point = int.from_bytes(bytes.fromhex(public), "little")
     if point >= _FIELD or point in _LOW_ORDER:
         raise FLError("FL-MASK-KEY", "this is not a public key of X25519")

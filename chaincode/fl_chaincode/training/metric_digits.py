@@ -1,4 +1,4 @@
-"""Metrics that millionths cannot express: a loss of 2.8e10, or of 3e-8.
+"""An order-preserving integer encoding of metrics that millionths cannot express, such as a loss of 2.8e10 or 3e-8.
 
 In millionths, the first is capped and the second is 0. So a validator opens a second whole number beside such a metric,
 under its name and `SUFFIX`. That number holds a decimal exponent and seven digits, and is ordered as the values are, so

@@ -1,7 +1,7 @@
-"""Validations: how well a committed model did on an organisation's own records, as it has signed it.
+"""Model validations: an organisation's signed report of a committed model's performance on its own records.
 
-Everything is told roughly, so that no record can be found in it: counts in two digits, shares in steps. Nobody can
-take a validation away, not even a bad one.
+Values are rounded to limit what they reveal about one record: counts to two significant digits, concordance to steps of
+2%, and predicted and observed rates to steps of 5%. A validation cannot be removed, not even a bad one.
 """
 
 from dataclasses import dataclass
@@ -14,9 +14,9 @@ from fl_chaincode.records import Validation
 from fl_chaincode.state import Reader, Writer
 
 FEWEST = 10
-"""Records of each answer: of fewer nothing is told."""
+"""The fewest records with each outcome. The contract checks only this many cases, and twice as many records."""
 PAIRS, SHARES = 2, 5
-"""The steps in which pairs, and what was said and seen, are told."""
+"""The rounding steps, in percent, of the concordance and of the predicted and observed rates."""
 
 
 @dataclass(frozen=True)
@@ -51,7 +51,7 @@ def validation_claim(what: str, text: str) -> ValidationClaim:
 
 
 def submit(state: Writer, caller: Caller, task_id: str, claim: ValidationClaim) -> Validation:
-    """Sign how well a committed model did on the caller's own records.
+    """Publish a committed model's performance on the caller's own records.
 
     The caller numbers its validations in a task, so that a repeated call writes nothing.
     """

@@ -1,4 +1,4 @@
-"""Models: the committed ones of a task, from the initial model 0 on."""
+"""Queries for a task's committed models, starting with the initial model 0."""
 
 from fl_chaincode import lookup
 from fl_chaincode.governance import declarations

@@ -1,7 +1,8 @@
-"""Exchanges: what four organisations send each other while a round is open, in a task with `crossing`.
+"""Message digests of the four-party computation (MPC) in a linked analysis, posted in numbered exchanges.
 
-A message has one or more authors, whose seats, 0 to 3, stand at the end of its name. Blobs hold the messages; here are
-their digests. If the authors of a message differ, the exchanges stop. See docs/crossing-protocol.md.
+A message has one or more authors, whose party numbers (seats), 0 to 3, end its name. The messages are blobs, and the
+ledger holds their digests. If the authors of a message post different digests, the exchanges stop. See
+docs/crossing-protocol.md.
 """
 
 import re
@@ -42,7 +43,7 @@ def messages(what: str, text: str) -> Messages:
 
 
 def post_keys(caller: Caller, task_id: str, number: int, exchange: int, _messages: Messages) -> list[str]:
-    """Return what post reads in any case."""
+    """Return the keys that `post` always reads, for prefetching."""
     own = Exchange.key_of(task_id, number, exchange, caller.msp_id)
     return [Task.key_of(task_id), Round.key_of(task_id, number), own]
 
@@ -93,14 +94,14 @@ def _check_before(state: KeyReader, round_: Round, exchange: int) -> None:
 
 
 def seats(round_: Round) -> list[str]:
-    """Return who sits where in a round: seats 0 to 3."""
+    """Return a round's trainers in the order of their party numbers (seats), 0 to 3."""
     return sorted(round_.selected, key=lambda trainer: seat_rank(round_.task, round_.number, trainer))
 
 
 def differing(round_: Round, records: Sequence[Exchange]) -> dict[str, tuple[str, ...]]:
-    """Return by message whose fault it can be that it has not one digest: who lacks it, or else all its authors.
+    """Return the possible culprits for each inconsistent message: the authors that omit it, or else all its authors.
 
-    Those who have not posted yet are not counted.
+    Authors that have not posted yet are ignored.
     """
     seated = seats(round_)
     posted = {record.organisation: record for record in records}

@@ -1,4 +1,4 @@
-"""What follows a round that has ended: the next one, or the end of the task."""
+"""Open the next round after a commit or an abort, or end the task."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -18,7 +18,7 @@ def proceed(state: Writer, task: Task, head: Head, ended: Round, moved: Sequence
         task: the task.
         head: with what this transaction has changed: models, settlements, the stop rule's judgement.
         ended: the round that this transaction commits or aborts.
-        moved: who comes last in the order of the next round's selection.
+        moved: the trainers that come last in the next round's selection order.
     """
     following = upcoming(state, task, head, ended, moved)
     if isinstance(following, Head):

@@ -1,7 +1,7 @@
-"""Votes that others have begun and that an organisation has not given yet.
+"""List the votes that others have started and in which an organisation has not voted yet, for tasks:Todo.
 
-Choices are actions like those of pending_actions.py, but nothing waits for them and nobody is to agree: their *when* is
-``"choice"``, and the other fields are what the function is to be called with; `absent` says whom a task waits for.
+They are actions like those of pending_actions.py, but optional. Their *when* is ``"choice"``, and the other fields are
+the function's arguments, except `absent`, which lists the trainers that a task is waiting for.
 """
 
 from collections.abc import Iterator
@@ -18,7 +18,7 @@ CHOICE = "choice"
 
 
 def in_task(state: Reader, task: Task, head: Head, round_: Round, me: str) -> Iterator[Action]:
-    """Yield what is to be decided in a task: to start it without the absent, other validators, its end."""
+    """Yield a task's open choices: to start without absent trainers, to replace its validators, or to cancel it."""
     if head.status != RUNNING or me not in (task.sponsor, *round_.validators):
         return
     if round_.status == WAITING and me == task.sponsor and task.masking is None:

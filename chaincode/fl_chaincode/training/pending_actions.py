@@ -1,8 +1,8 @@
-"""What an organisation is to do now, from what tasks:Status has read.
+"""Derive the contract calls that are due from an organisation in a task, for tasks:Status and tasks:Todo.
 
-An action is ``{"task","round","function","when":"now|patience"}``, with ``"kind"`` and ``"attempt"`` of a vote. Those
-of *now* help the task on at once; those of *patience* are for whoever has waited the task's patience_s for the others:
-no rule of the ledger looks at a clock. tasks:Todo adds those of *choice*, see open_votes.py.
+An action is ``{"task","round","function","when":"now|patience"}``, and a vote adds ``"kind"`` and ``"attempt"``. A
+*now* action advances the task at once. A *patience* action is due after the caller has waited the task's patience_s,
+because the contract uses no clock. tasks:Todo adds *choice* actions; see open_votes.py.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -30,14 +30,14 @@ NOW, PATIENCE = "now", "patience"
 
 @dataclass(frozen=True)
 class TaskSnapshot:
-    """A task at one moment.
+    """A task's head, round, votes and attestations, as read together in one query.
 
     Attributes:
-        agreeing: by the number of an unsettled round, who has attested the committed result and proven it.
+        agreeing: by unsettled round, the validators that attested the committed result with a valid proof.
         ending: whether the task ends with the present round.
-        absent: the trainers who have not joined, of a task that they join.
-        barred: the selected whose declaration was revoked since, or whose privacy budget is spent.
-        behind: who is missing in the newest exchange, of a round that has exchanges.
+        absent: the trainers that have not joined, if the task requires joining.
+        barred: the selected trainers whose declaration has been revoked, or whose privacy budget is spent.
+        behind: the organisations that have not posted the latest exchange, if the round has exchanges.
     """
 
     task: Task
@@ -55,7 +55,7 @@ class TaskSnapshot:
     behind: tuple[str, ...] = ()
 
     def voted(self, kind: str) -> Sequence[str]:
-        """Return who has voted so in the round's present attempt."""
+        """Return the validators that have cast this kind of vote in the round's current attempt."""
         return self.votes.get(kind, {}).get(self.round.attempt, ())
 
 

@@ -1,4 +1,4 @@
-"""What the attestations of a round amount to: a pure function, which auditors use as well."""
+"""The quorum decision on a round's attestations: commit, fix, dispute or wait. Auditors use the same function."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -12,11 +12,11 @@ COMMIT, FIX, DISPUTE, WAIT = "commit", "fix", "dispute", "wait"
 
 @dataclass(frozen=True)
 class Decision:
-    """What Commit does.
+    """The action that rounds:Commit takes.
 
     commit: `winners`, at least q, agree on one result and have proven that they summed.
-    fix: nothing can reach q, because validators could fetch different updates: what is included gets fixed, once
-        everybody has listed what he could fetch or is declared silent.
+    fix: no result can reach q, because validators fetched different updates. The included updates are fixed once every
+    validator has listed what it could fetch or is declared silent.
     dispute: nothing can reach q.
     wait: undecided.
     """
@@ -31,9 +31,9 @@ def decide(
     """Decide a SEALED round.
 
     Args:
-        round_: as `Round.effective` returns it.
-        attestations: of the round's validators, by organisation.
-        silence_counts: whether q close votes declare those who have not attested this attempt to be silent for good.
+        round_: the round, as `Round.effective` returns it.
+        attestations: the attestations of the round's validators, by organisation.
+        silence_counts: whether q votes to close mean that validators without an attestation are no longer awaited.
         aggregate: the aggregate digest A that the caller names. Attestations whose proof does not open with it are not
             counted for a commit; but they still count as possible, so that nobody can force a dispute by a false A.
     """
@@ -75,7 +75,7 @@ def proven(attestation: Attestation, aggregate: str | None) -> bool:
 def fetched_by_quorum(
     round_: Round, digests: Mapping[str, str], attestations: Sequence[Attestation]
 ) -> tuple[str, ...]:
-    """Return the participants whose revealed digest stands in at least q of the attestations' fetched lists."""
+    """Return the participants whose revealed digest is in at least q of the attestations' fetched lists."""
     return tuple(
         participant
         for participant in round_.set or ()

@@ -1,11 +1,11 @@
-"""A living study: the same one again, once three organisations have enough new patients.
+"""Repeated analyses (a series): an analysis runs again only once three organisations have enough new patients.
 
-Each organisation numbers its tables, and the number grows with ten patients whom no earlier table had. A task that
-names the first study in `series` opens when three of those who took part before have a higher number than ever before
-in this series. So whatever anybody adds and subtracts, the newest study in it tells of ten new patients at each of
-three. Others may join, stay away or bring the same patients.
+Each organisation numbers its tables, and the number grows with ten patients that no earlier table had. A task that
+names the first analysis in `series` opens when three earlier participants have a higher number than ever before in this
+series. So any difference that involves the newest analysis mixes ten new patients from each of three organisations.
+Others may join, stay away or bring the same patients.
 
-Whether a number is right rests on its member's word: a wrong one lessens what hides its own patients, too.
+The ledger cannot verify a number. A member that overstates it also weakens the protection of its own patients.
 """
 
 import re
@@ -18,12 +18,12 @@ from fl_chaincode.responses import Renewal
 from fl_chaincode.state import KeyReader, Writer
 
 RENEWED = 3
-"""So many organisations need new patients: of a sum over two, each would know the other's part."""
+"""The fewest organisations with new patients: in a sum over two, each could work out the other's totals."""
 _ORGANISATIONS = re.compile(r'"organisations":[0-9]+')
 
 
 def check(state: KeyReader, task: Task) -> None:
-    """Refuse a task that is not the study again which it names as the first of its series."""
+    """Reject a task with `series` unless it repeats that first analysis, with at least three earlier participants."""
     if task.series is None:
         return
     first = lookup.task(state, task.series)
@@ -42,13 +42,13 @@ def check(state: KeyReader, task: Task) -> None:
 
 
 def _plan(task: Task) -> tuple[object, ...]:
-    """Return what has to stay the same: all that decides what is added up, but for how many take part."""
+    """Return what a repetition must keep: all that defines its totals, except the number of members."""
     model = (task.model.kind, task.model.loss, _ORGANISATIONS.sub("", task.model.architecture))
     return task.data, task.purpose, model, task.crossing
 
 
 def standing(state: KeyReader, task: Task, joined: Sequence[Masking]) -> Renewal:
-    """Return which study of the series is the newest, and who of those that took part before has new patients since."""
+    """Return the latest analysis of the series, and which earlier participants have new patients since then."""
     before = _before(state, task)
     known = [record for record in joined if record.participant in before.tables]
     renewed = [record.participant for record in known if record.number > before.tables[record.participant]]
@@ -56,7 +56,7 @@ def standing(state: KeyReader, task: Task, joined: Sequence[Masking]) -> Renewal
 
 
 def renew(state: Writer, task: Task, joined: Sequence[Masking]) -> bool:
-    """Return whether a task of a series may open now, and then write down with which tables."""
+    """Return whether a task of a series may open now, and if so record its table versions."""
     if len(standing(state, task, joined).renewed) < RENEWED:
         return False
     before = _before(state, task)
@@ -68,7 +68,7 @@ def renew(state: Writer, task: Task, joined: Sequence[Masking]) -> bool:
 
 
 def _before(state: KeyReader, task: Task) -> Series:
-    """Return everybody's highest number so far: after the first study those with which its trainers joined it."""
+    """Return the stored series, or for the first repetition one made from the first analysis's join records."""
     first = task.series or task.id
     stored = state.get(Series, first)
     if stored is not None:

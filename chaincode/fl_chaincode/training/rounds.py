@@ -1,4 +1,4 @@
-"""Rounds: votes, sealing and reading; commit.py, abort.py and settlement.py hold their ends."""
+"""Vote on, seal and read rounds. Their other transitions are in commit.py, abort.py and settlement.py."""
 
 from collections.abc import Mapping
 from types import MappingProxyType

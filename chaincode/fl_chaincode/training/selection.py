@@ -1,12 +1,12 @@
-"""Which participants a round asks for updates, and the opening of rounds.
+"""Client selection: choose the trainers of a round, and build the new round's record.
 
-Under the rules ``merit`` and ``standing`` the least often selected come first, because otherwise the draw decides more
-than the work. Among them, and in every other task, a hash decides.
+Under the rules ``merit`` and ``standing`` the least often selected come first, because otherwise chance would decide
+payments more than the work does. Ties, and the order in every other task, are decided by a hash that includes the base
+model, which was unknown until it was committed. The remaining bias is documented.
 
-The order is a hash of the base model, which nobody knew before it was committed; what bias remains is documented.
-Two kinds of participants come last in it: those who failed earlier runs for the same model, and those whose update for
-the model before a quorum found invalid, so that nobody holds a task up by invalid updates. To be last for one model is
-all: a bad disk excludes nobody for ever.
+Two kinds of trainers come last: those that failed in earlier rounds for the same model, and those whose update for the
+previous model a quorum found invalid. So invalid updates cannot hold up a task. The penalty lasts for one model only,
+so a broken disk excludes no trainer for good.
 """
 
 from collections.abc import Mapping, Sequence
@@ -39,12 +39,12 @@ def open_round(
     Args:
         state: where the trainers' status and declarations are read.
         task: the task.
-        number: of the new round.
+        number: the new round's number.
         j: the model that the round is to make.
         base: digest of the model before it.
-        electorate: who validates it.
-        moved: who comes last in the order.
-        joined: who has joined a task that only they train in; None to read it.
+        electorate: the round's validators, quorum and term.
+        moved: the trainers that come last in the selection order.
+        joined: the trainers that have joined, if the task requires joining; None to read them from the ledger.
         before: the round that has just ended; None for the first.
     """
     if number > MAX_NUMBER:

@@ -1,4 +1,4 @@
-"""Updates that take one transaction, because no other trainer can make use of them while the round is open.
+"""Single-transaction updates (updates:Publish), for rounds in which copying another trainer's update is useless.
 
 A masked update is noise to all others, and a copy would spoil the sum of the copier's own group. With
 `sending: sealed` a trainer publishes only the digest, and keeps the file until the round is sealed. The file names its
@@ -39,7 +39,7 @@ def publish_claim(what: str, text: str) -> PublishClaim:
 
 
 def publish_keys(caller: Caller, task_id: str, number: int, _claim: PublishClaim) -> list[str]:
-    """Return what publish reads in any case."""
+    """Return the keys that `publish` always reads, for prefetching."""
     own = [kind.key_of(task_id, number, caller.msp_id) for kind in (Update, Reveal)]
     return [Round.key_of(task_id, number), *own]
 

@@ -1,4 +1,4 @@
-"""Decoding of a task's specification: validated once, as a whole, before anything is written."""
+"""Parse and validate a task's specification, the argument of tasks:Create, before anything is written."""
 
 from typing import Any
 
@@ -41,7 +41,7 @@ MAX_DATA = 256 * 1024  # characters
 MAX_BOUND = 2**31 - 1  # a plain blob holds int32
 MAX_NOISE_DIGITS = 6
 SEATS = 4
-"""How many organisations compute together where each brings columns of its own."""
+"""The number of parties in a linked analysis."""
 SUM_LIMIT = 2**63  # the aggregate is a signed int64
 _INTEGER = args.between(-MAX_INTEGER, MAX_INTEGER)
 _PATIENCE = args.between(1, 1_000_000)
@@ -132,7 +132,7 @@ def _check_training(training: TrainingSpec) -> None:
 
 
 def _check_privacy(task: Task, noise: str) -> None:
-    """Refuse noise that no budget pays, or that is beyond the arithmetic of its cost."""
+    """Reject noise without a purpose whose privacy budgets it is charged to, or outside the supported range."""
     if task.purpose is None:
         raise FLError("FL-TASK-PRIVACY", "a task with noise names its purpose, whose budgets pay for it")
     whole, _, places = noise.partition(".")
@@ -143,7 +143,7 @@ def _check_privacy(task: Task, noise: str) -> None:
 
 
 def _check_masking(task: Task, groups: int) -> None:
-    """Refuse what would show a single update, or what nobody can compute of sums."""
+    """Reject masking that could expose a single update, or rules that cannot work on groups' sums."""
     smallest = len(task.trainers) // groups
     if smallest < LEAST:
         raise _unmaskable(f"{groups} groups of {len(task.trainers)} trainers: each needs {LEAST} members")
@@ -161,7 +161,7 @@ def _check_masking(task: Task, groups: int) -> None:
 
 
 def _check_crossing(task: Task) -> None:
-    """Refuse what does not fit four seats that compute one result together."""
+    """Reject a linked analysis whose settings do not fit a four-party computation of one result."""
     wrong = {
         f"there are {len(task.trainers)} trainers; exactly {SEATS} compute together": len(task.trainers) != SEATS,
         "k and min_updates must be 4: nobody can be left out": task.min_updates != SEATS,

@@ -1,4 +1,4 @@
-"""Where a task stands, and what the caller is to do: one query, for a participant and whoever watches."""
+"""The queries tasks:Status and tasks:Todo: a task's current state, and the calls that are due from the caller."""
 
 from collections.abc import Iterator
 
@@ -29,7 +29,7 @@ CREATED = "created"
 
 
 def status(state: Reader, caller: Caller, task_id: str) -> TaskStatus:
-    """Return where a task stands, and what the caller's organisation is to do in it now."""
+    """Return a task's current state, and the calls that are due from the caller's organisation."""
     state.prefetch([Task.key_of(task_id), Head.key_of(task_id), Participant.key_of(caller.msp_id)])
     task = lookup.task(state, task_id)
     head = lookup.head(state, task_id)

@@ -1,4 +1,4 @@
-"""Tasks: created once with everything that decides about them, then read."""
+"""Create a task with its escrow, initial model and first round, and read tasks."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""Updates: a commitment first, its opening only when the round is SEALED.
+"""Commit-reveal of updates: a trainer submits a commitment, and reveals its update once the round is sealed.
 
 Commitments are never compared with each other: a thief whose copy is ordered first must not lock out the owner. A copy
 cannot be opened, because the commitment names its participant.
@@ -38,18 +38,18 @@ def reveal_claim(what: str, text: str) -> RevealClaim:
 
 
 def submit_keys(caller: Caller, task_id: str, number: int, _commitment: str) -> list[str]:
-    """Return what submit reads in any case."""
+    """Return the keys that `submit` always reads, for prefetching."""
     return [Round.key_of(task_id, number), Update.key_of(task_id, number, caller.msp_id)]
 
 
 def reveal_keys(caller: Caller, task_id: str, number: int, _claim: RevealClaim) -> list[str]:
-    """Return what reveal reads in any case."""
+    """Return the keys that `reveal` always reads, for prefetching."""
     own = [kind.key_of(task_id, number, caller.msp_id) for kind in (Update, Reveal)]
     return [Task.key_of(task_id), Round.key_of(task_id, number), *own]
 
 
 def submit(state: Writer, caller: Caller, task_id: str, number: int, commitment: str) -> Update:
-    """Commit to an update; one a participant and round."""
+    """Submit the caller's commitment to an update; one per participant and round."""
     round_ = lookup.started(state, task_id, number)
     _refuse_published(round_)
     update = Update(task_id, number, caller.msp_id, commitment)
@@ -71,7 +71,7 @@ def submit(state: Writer, caller: Caller, task_id: str, number: int, commitment:
 
 
 def reveal(state: Writer, caller: Caller, task_id: str, number: int, claim: RevealClaim) -> Reveal:
-    """Open the caller's commitment; only now does anybody learn the digest."""
+    """Reveal the caller's update by opening its commitment, which makes the digest known for the first time."""
     round_ = lookup.effective(state, lookup.started(state, task_id, number))
     _refuse_published(round_)
     opened = Reveal(task_id, number, caller.msp_id, claim.digest, claim.size, claim.num_examples, claim.nonce)

@@ -106,16 +106,16 @@ class SpentFile:
             self.path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             with self._alone():
                 known = self.read()
-                kept = known | {purpose: _elementwise_max(known.get(purpose), told) for purpose, told in spent.items()}
+                kept = known | {purpose: _elementwise_max(known.get(purpose), new) for purpose, new in spent.items()}
                 if kept != known:
                     record = {"schema": _SCHEMA, "spent": kept}
                     write_whole(self.path, json.dumps(record, sort_keys=True), mode=PRIVATE, durable=True)
         except OSError as error:
-            told = f"{self.path} cannot be written: {error.strerror}"
+            problem = f"{self.path} cannot be written: {error.strerror}"
             remedy = "Set `spent` in participant.json to a file that can be written."
             if self.named:
-                raise SpentError(told, remedy=remedy) from error
-            logger.warning("only the ledger knows what is spent of privacy budgets. %s. %s", told, remedy)
+                raise SpentError(problem, remedy=remedy) from error
+            logger.warning("only the ledger knows what is spent of privacy budgets. %s. %s", problem, remedy)
             return
         self._remember(kept)
 
@@ -195,9 +195,9 @@ class Spending:
 
     def answer(self, budget: Budget, epsilon: float) -> Budget:
         """Raise a budget's spent amount to the epsilon that the user states, if that is higher. Return the budget."""
-        told = as_told(budget, epsilon)
-        if told != budget.spent:
-            budget = self._ledger.recall_spent(budget.purpose, told)
+        stated = as_told(budget, epsilon)
+        if stated != budget.spent:
+            budget = self._ledger.recall_spent(budget.purpose, stated)
         if self._file is not None:
             self._file.keep({budget.purpose: budget.spent})
         return budget
@@ -212,13 +212,13 @@ class Spending:
 
     def _asks(self, budgets: Sequence[Budget]) -> SpentError:
         assert self._file is not None
-        told = ", ".join(f"{spent_of(budget)} of {budget.epsilon} for {budget.purpose}" for budget in budgets)
+        on_ledger = ", ".join(f"{spent_of(budget)} of {budget.epsilon} for {budget.purpose}" for budget in budgets)
         answers = " and ".join(
             f"`fabric-fl participant privacy {budget.purpose} --spent {spent_of(budget)}`" for budget in budgets
         )
         return SpentError(
             f"how much has {self._msp_id} spent? {self._file.path}, which records it, is missing. "
-            f"The ledger says {told}, which is too little if it was restored from a backup",
+            f"The ledger says {on_ledger}, which is too little if it was restored from a backup",
             remedy=(
                 f"Restore the file. If it is lost, state what was spent: {answers}; more if the ledger was restored."
             ),

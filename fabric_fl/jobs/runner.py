@@ -33,7 +33,7 @@ from hlf.gateway import GatewayError
 
 logger = logging.getLogger(__name__)
 
-_SOON_S = 0.5  # after a step of its own, whose event wakes it too, unless the step was found done already
+_SOON_S = 0.5  # the pause after the job has acted; a step that was already done causes no event to wake it
 _REFUSALS = 5  # the same refusal so often in a row is not a race that reading again resolves
 
 
@@ -168,8 +168,8 @@ class Job:
 def _cancelled(status: TaskStatus) -> str:
     """Return what a program that continues with the newest model should know."""
     models = status.head.j
-    worth = f"the newest is model {models}" if models else "there is only the initial one, which has learnt nothing"
-    return f"{name_of(status.task)} was cancelled after {models} of {status.task.rounds} models: {worth}"
+    newest = f"the newest is model {models}" if models else "there is only the initial one, which has learnt nothing"
+    return f"{name_of(status.task)} was cancelled after {models} of {status.task.rounds} models: {newest}"
 
 
 class _Refusals:

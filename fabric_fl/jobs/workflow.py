@@ -100,10 +100,10 @@ def await_task(member: OrganisationContext, task: str, counts: Task, stop: threa
     waiting, dismissal = stop or threading.Event(), member.dismissal()
     find = partial(member.outage.call_with_retry, partial(member.ledger.find_task, task), stop)
     create = partial(member.outage.call_with_retry, partial(member.create_if_counted, task), stop)
-    require_asked = partial(member.outage.call_with_retry, partial(require_not_ended, member.ledger, counts), stop)
+    require_open = partial(member.outage.call_with_retry, partial(require_not_ended, member.ledger, counts), stop)
     create()
     if not member.has_left and find() is None:
-        require_asked()
+        require_open()
         member.notify(awaits_creation(task, counts.sponsor, member.ledger))
     while not member.has_left and find() is None:
         if dismissal.on_ledger():
@@ -111,7 +111,7 @@ def await_task(member: OrganisationContext, task: str, counts: Task, stop: threa
         elif waiting.wait(POLL_S):
             return False
         else:
-            require_asked()  # The creator may withdraw the question after reading the counts.
+            require_open()  # The creator may withdraw the question after reading the counts.
             create()
     return not member.has_left
 

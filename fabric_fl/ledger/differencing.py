@@ -98,16 +98,16 @@ def shown_beside(
     if task.crossing is not None:  # a linked analysis reveals no sum of updates
         return ()
     known = same or {}
-    task, *beside = (
+    task, *masked = (
         replace(each, purpose=known.get(each.purpose or "", each.purpose))
         for each in (task, *(other for other in others if other.id != task.id and other.masking is not None))
     )
-    purposes: set[str | None] = {other.purpose for other in beside} - {None}
+    purposes: set[str | None] = {other.purpose for other in masked} - {None}
     if task.purpose is not None or not purposes:
         purposes = {task.purpose}
     cases: dict[str, ExposedUpdate] = {}
     for purpose in sorted(purposes, key=str):
-        together = [other for other in beside if other.purpose in (None, purpose)]
+        together = [other for other in masked if other.purpose in (None, purpose)]
         for case in _exposed_updates(task, together, weights or {}):
             if case.member not in cases or case.to is None:
                 cases[case.member] = case
@@ -160,12 +160,12 @@ def readable_by_two(task: Task, others: Sequence[Task], weights: Weights) -> Ite
     """Yield each triple in which two colluding members can read the third one's update only by combining tasks."""
     groups = [group for each in _reduced_sums((task, *others), weights) for group in each]
     members = sorted({member for group in groups for member, _ in group})
-    told = {tuple(sorted(member for member, _ in group)) for group in groups}
+    seen = {tuple(sorted(member for member, _ in group)) for group in groups}
     for helper in members:
         for member, to, _ in _Elimination(members, [*groups, ((helper, 1),)]).single():
             three = tuple(sorted({member, helper, to or helper}))
-            if len(three) == _THREE and three not in told:
-                told.add(three)
+            if len(three) == _THREE and three not in seen:
+                seen.add(three)
                 yield three
 
 

@@ -55,8 +55,8 @@ class MemberCalls(ContractCalls):
             signature: the signature of the voter's administrator on the channel's configuration update.
         """
         order = {"request_id": request_id, "kind": kind, "subject": subject}
-        beside = {"attachment": attachment, "signature": signature}
-        order |= {name: text for name, text in beside.items() if text is not None}
+        optional = {"attachment": attachment, "signature": signature}
+        order |= {name: text for name, text in optional.items() if text is not None}
         return self._write(Motion, "consortium:Vote", order)
 
     def request_for(self, kind: str, subject: str) -> str:

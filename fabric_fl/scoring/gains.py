@@ -93,15 +93,15 @@ def score_gains(
     held = held or Held()
     base = held.model(inputs.model)
     rows = inputs.rows([update for update in inputs.updates if update.participant in result.included])
-    alone = bool(inputs.groups) and len(rows) < 2
+    has_one_group = bool(inputs.groups) and len(rows) < 2
     bound = inputs.bound if inputs.groups else None
     known, origins = _with_aborted(rows, earlier, aborted)
     # Only reading goes on beside the trainer: the limit on linear algebra's threads would change its last bits.
     with ThreadPoolExecutor(1) as reader:
-        reading = reader.submit(held.updates, [] if alone else [*rows, *known], base.layout.size, bound)
+        reading = reader.submit(held.updates, [] if has_one_group else [*rows, *known], base.layout.size, bound)
         after = held.next_model(result.model)
         metrics = opened_metrics(evaluate(after))
-    if alone:
+    if has_one_group:
         return Scores({}, metrics)
     movements = Movements(reading.result(), len(rows), inputs.f, base, model_is_known=merit, origins=origins)
     measured = movements.scores(lambda model: evaluate(model)["loss"], gradient)

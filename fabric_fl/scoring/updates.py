@@ -20,7 +20,7 @@ from fabric_fl.aggregation.masking.sums import Group
 Float64 = npt.NDArray[np.float64]
 Float32 = npt.NDArray[np.float32]
 Block = tuple[int, Float32]
-"""Where the block starts, and its elements of every update, `[updates, elements]`."""
+"""A block's first column index, and its columns of every update, `[updates, elements]`."""
 
 Row = tuple[UpdateInput, ...]
 """One unmasked update, or all masked updates of a group."""

@@ -64,8 +64,8 @@ def rehearse(ledger: FLLedger, journal: Journal, task_id: str, me: str, wait: Ca
     total = sum(np.frombuffer(bytes.fromhex(part.masked), "<u4").astype(np.uint64) for part in parts.values())
     if not np.any(total % 2**32):
         return Rehearsed(number, group, {})
-    told = {other: secret.hex() for other, secret in secrets.items()}
-    ledger.rehearse(task_id, number, masked, told)
+    hex_secrets = {other: secret.hex() for other, secret in secrets.items()}
+    ledger.rehearse(task_id, number, masked, hex_secrets)
     parts = _await_records(ledger, task_id, number, group, lambda part: part.secrets is not None, wait)
     return Rehearsed(number, group, dict(culprits(parts)))
 
@@ -91,13 +91,13 @@ def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
 
 def _rehearsal_number(ledger: FLLedger, task: str, group: tuple[str, ...], me: str) -> int:
     """Return the number of the newest rehearsal, if it waits for this organisation, or of the next one."""
-    told = [
+    published = [
         (record.number, record.participant)
         for record in ledger.records(Rehearsal, {"task": task})
         if record.participant in group
     ]
-    newest = max((number for number, _ in told), default=0)
-    return newest if newest and (newest, me) not in told else newest + 1
+    newest = max((number for number, _ in published), default=0)
+    return newest if newest and (newest, me) not in published else newest + 1
 
 
 def _pair_secrets(

@@ -255,9 +255,11 @@ class TrainerRole:
             return
         if task.stop is not None and task.stop.patience is not None and not kind_of(task.model.kind).adapter:
             self._warn_unmeasured(task.stop.metric, model)
-        alone = task.masking is not None and task.masking.groups == 1  # one sum has nothing to be compared with
+        has_one_group = task.masking is not None and task.masking.groups == 1  # one sum has nothing to be compared with
         by_losses = (
-            scores and not alone and (abilities(trainer).holdout_gradient is None or not task.scoring.is_cumulative)
+            scores
+            and not has_one_group
+            and (abilities(trainer).holdout_gradient is None or not task.scoring.is_cumulative)
         )
         check_trainer_outputs(trainer, self._part.training, model, compares=by_losses or task.worst is not None)
 

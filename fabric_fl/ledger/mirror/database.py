@@ -210,10 +210,10 @@ def _apply(connection: sqlite3.Connection, block: int, position: int, call: Call
 
 def _index_metrics(connection: sqlite3.Connection, record: dict[str, Any]) -> None:
     """Copy a record's metrics into an index. Without it, a long task's curves would take seconds to read."""
-    whose = record.get("organisation", MEDIAN)
+    msp_id = record.get("organisation", MEDIAN)
     connection.executemany(
         "INSERT OR REPLACE INTO metric VALUES (?, ?, ?, ?, ?)",
-        [(record["task"], name, whose, record["round"], value) for name, value in record["metrics"].items()],
+        [(record["task"], name, msp_id, record["round"], value) for name, value in record["metrics"].items()],
     )
 
 

@@ -177,13 +177,13 @@ def held_out(trainer: Trainer, answers: Any) -> tuple[Array, Array]:
     Raises:
         TrainerError: These are not answers and labels of as many examples.
     """
-    told = f"{_method(trainer, 'holdout_answers')} returned"
+    prefix = f"{_method(trainer, 'holdout_answers')} returned"
     wanted = "it must return the model's prediction for each held-out example, and the labels"
     if not isinstance(answers, tuple | list) or len(answers) != 2:
-        raise TrainerError(f"{told} {_short_repr(answers)}; {wanted}")
+        raise TrainerError(f"{prefix} {_short_repr(answers)}; {wanted}")
     predictions, labels = map(np.asarray, answers)
     if not predictions.ndim or not labels.ndim or len(predictions) != len(labels):
-        raise TrainerError(f"{told} arrays of the shapes {predictions.shape} and {labels.shape}; {wanted}")
+        raise TrainerError(f"{prefix} arrays of the shapes {predictions.shape} and {labels.shape}; {wanted}")
     return predictions, labels
 
 

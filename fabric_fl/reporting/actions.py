@@ -144,10 +144,10 @@ def _choice(function: str, task: str, about: Mapping[str, Any]) -> tuple[str, st
         return f"agree to {amount} new tokens for " + called(to), command, (agree,)
     if function in ("orders:Vote", "offers:Vote"):
         orders = function == "orders:Vote"
-        whose, kind = ("buyer", "order") if orders else ("seller", "offer")
-        owner, deal, outcome = about[whose], about[kind], about["outcome"]
+        owner_field, kind = ("buyer", "order") if orders else ("seller", "offer")
+        owner, deal, outcome = about[owner_field], about[kind], about["outcome"]
         command = command_line("orders" if orders else "market", "vote", owner, deal, outcome)
-        agree = Button("Agree", f"vote_on_{kind}", {whose: owner, kind: deal, "outcome": outcome})
+        agree = Button("Agree", f"vote_on_{kind}", {owner_field: owner, kind: deal, "outcome": outcome})
         return f"vote to {outcome} {deal} of " + called(owner), command, (agree,)
     return f"call {function}", command_line("participant", "todo"), ()  # of a newer contract
 

@@ -48,8 +48,8 @@ def readers_apart(task: Task, member: str) -> tuple[str, str]:
         return before_joining(task), ""
     group = next((group for group in task.groups if member in group), None)
     if group is None:
-        alone = "the validators " + organisations(task.validators) + " read each of your updates; your data stays here"
-        return alone, ""
+        clause = "the validators " + organisations(task.validators) + " read each of your updates; your data stays here"
+        return clause, ""
     notice = "your updates are masked: members read only the sum of those of " + organisations(group)
     return notice, "any two of these together can read what the third one sends" if len(group) == LEAST else ""
 
@@ -98,12 +98,12 @@ def difference(before: Task, after: Task) -> str:
             f"{after.id} begins once three organisations that took part before have enough new patients; others may "
             "join, stay away, or use the same patients"
         )
-    apart = sorted(set(before.trainers) ^ set(after.trainers))
-    if before.masking is None or not apart:
+    differing = sorted(set(before.trainers) ^ set(after.trainers))
+    if before.masking is None or not differing:
         return f"{after.id} continues from the model of {before.id} with the same trainers"
-    if len(apart) == 1:
-        who = called(apart[0])
-        alone = f"{before.id} and {after.id} differ by " + who + " only: if the others use the same data, "
-        return alone + "the sums of both together reveal the update of " + who
-    differ = f"{before.id} and {after.id} differ by " + organisations(apart)
+    if len(differing) == 1:
+        who = called(differing[0])
+        clause = f"{before.id} and {after.id} differ by " + who + " only: if the others use the same data, "
+        return clause + "the sums of both together reveal the update of " + who
+    differ = f"{before.id} and {after.id} differ by " + organisations(differing)
     return differ + ": together their sums reveal the total of these updates"

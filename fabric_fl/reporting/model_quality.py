@@ -156,12 +156,12 @@ def _sentence(metric: str, value: float, guess: float | None, terms: DataSpec | 
         unit = f" {target.unit}" if target.unit else ""
         off = math.sqrt(value) if metric == "loss" else value
         usually = "on average" if metric == "mae" else "typically"
-        beside = f"; always giving the average would be off by {_short(guess * scale)}{unit}" if guess else ""
-        return f"The common model is {usually} off by {_short(off * scale)}{unit}{beside}."
+        comparison = f"; always giving the average would be off by {_short(guess * scale)}{unit}" if guess else ""
+        return f"The common model is {usually} off by {_short(off * scale)}{unit}{comparison}."
     digits = decimals(examples)
-    beside = f"; the simplest guess has {guess:.{digits}f}" if guess is not None else ""
+    comparison = f"; the simplest guess has {guess:.{digits}f}" if guess is not None else ""
     written = f"{value:.{digits}f}" if value == 0 or 10**-digits <= abs(value) < 1e5 else f"{value:.3g}"
-    return f"The common model's {metric} is {written}{beside}."
+    return f"The common model's {metric} is {written}{comparison}."
 
 
 def _short(value: float) -> str:
@@ -178,7 +178,7 @@ def _accuracy_sentence(value: float, guess: float | None, terms: DataSpec | None
     if guess is None or usual is None:
         return f"{own}."
     always = f"always answering “{usual}”"
-    beside = f"{own}; {always} is right for {100 * guess:.{digits}f}."
+    comparison = f"{own}; {always} is right for {100 * guess:.{digits}f}."
     if examples and abs(value - guess) <= 2 * math.sqrt(max(value * (1 - value), 0.01) / examples):
-        return f"{beside} {examples} records are too few to detect a difference."
-    return beside
+        return f"{comparison} {examples} records are too few to detect a difference."
+    return comparison

@@ -167,8 +167,8 @@ def _by_standing(
     if own is None:
         return pay
     as_first = assess(units, marks, {unit: Standing.empty(pay.settlement.task, unit) for unit in units})
-    apart = as_first.standings[own].doubt
-    return replace(pay, mark=assessed.scores[own], apart=apart, before=before[own], standing=assessed.standings[own])
+    doubt = as_first.standings[own].doubt
+    return replace(pay, mark=assessed.scores[own], apart=doubt, before=before[own], standing=assessed.standings[own])
 
 
 def _by_medians(

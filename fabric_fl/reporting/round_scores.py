@@ -21,14 +21,14 @@ def worth(task: Task, settlement: Settlement) -> dict[str, RoundScore]:
     """Return the score and grade of each organisation whose update was scored in a round, by MSP ID."""
     if settlement.grades is None:  # only rules whose scores add up have grades
         return {msp_id: RoundScore(score) for msp_id, score in settlement.scores.items()}
-    worths: dict[str, RoundScore] = {}
+    scores: dict[str, RoundScore] = {}
     for group in graded_together(task):
         first = group[0]  # the ledger names a group's mark and grade after it
         if first in settlement.scores:
             heard = len(set(settlement.scorers) - set(group)) >= SCORERS
             earned = RoundScore(settlement.scores[first] if heard else None, settlement.grades.get(first))
-            worths |= dict.fromkeys(group, earned)
-    return worths
+            scores |= dict.fromkeys(group, earned)
+    return scores
 
 
 Worth = RoundScore

@@ -187,9 +187,9 @@ def _idle_rounds(kinds: Counter[str]) -> IdleRounds | None:
 
 
 def _idle_note(members: Sequence[str], rounds: IdleRounds) -> str:
-    whose = "The updates of " if len(members) == 1 else "The combined updates of "
+    subject = "The updates of " if len(members) == 1 else "The combined updates of "
     doubt = " Updates can also look harmful if a member's records differ from the others'." if rounds.harmful else ""
-    return whose + all_of(members) + f" were {rounds}.{doubt}"
+    return subject + all_of(members) + f" were {rounds}.{doubt}"
 
 
 def _indistinct(accounts: Sequence[Merit]) -> str | None:

@@ -37,8 +37,8 @@ def who_learns(task: Task, member: str | None, known: MaskedTasks | None = None)
 def _clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Iterator[tuple[str, str]]:
     counts = task.model.kind == COUNTS
     if task.masking is None or task.crossing is not None or not (counts or kind_of(task.model.kind).results):
-        alone, two = (privacy(task), "") if member is None else readers_apart(task, member)
-        yield ALONE, alone
+        single, two = (privacy(task), "") if member is None else readers_apart(task, member)
+        yield ALONE, single
         if two:
             yield TWO, two
     else:

@@ -176,13 +176,13 @@ def _require_same_training(
 def _take_metrics(brought: Unwrapped, described: ModelDescription, fields: dict[str, Any]) -> list[str]:
     """Put the names of metrics into `fields`; return a note if the model has metrics that a task cannot express."""
     given = fields.pop("metrics", ())
-    asked, unknown = metric_names(given if isinstance(given, list | tuple) else [given])
+    requested, unknown = metric_names(given if isinstance(given, list | tuple) else [given])
     if unknown:
         raise _error(f"metrics: a task cannot express {', '.join(unknown)}")
     own, unknown = metric_names(brought.metrics)
     unknown += [name for name in own if not is_known(described.loss, name)]
     # Validators measure the accuracy unasked.
-    if names := list(dict.fromkeys([*asked, *(name for name in own if name not in (*unknown, "accuracy"))])):
+    if names := list(dict.fromkeys([*requested, *(name for name in own if name not in (*unknown, "accuracy"))])):
         fields["metrics"] = names
     return [f"A task cannot express these metrics, so nobody measures them: {', '.join(unknown)}."] if unknown else []
 

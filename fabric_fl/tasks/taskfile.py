@@ -236,17 +236,17 @@ def _read_task(
             completed = inherited(earlier, given, turned_off)
             given, taken = completed, completed.keys() - given.keys()
     usual = _MODEL if terms is None or terms.crossing is None else _CROSSED
-    asked = fields.get("model") or loads(usual, str(path), TaskFileError)
+    model_field = fields.get("model") or loads(usual, str(path), TaskFileError)
     if "plan" in fields:
-        terms = _with_plan(fields["plan"], terms, asked)
+        terms = _with_plan(fields["plan"], terms, model_field)
     if terms is not None:
         given["data"] = terms.to_text()
     if described is None:
-        model, initial, request, follows = _model(asked, path, terms, trainers, private="privacy" in fields)
+        model, initial, request, follows = _model(model_field, path, terms, trainers, private="privacy" in fields)
     else:
         (model, initial), request, follows = described.encoded(), None, described.task
     if terms is not None and (review := kind_of(model["kind"]).review):
-        notes = (*notes, *imported(review)(model, terms, fields.get("plan", asked)))
+        notes = (*notes, *imported(review)(model, terms, fields.get("plan", model_field)))
     if terms is not None and terms.plan is not None and terms.plan.impossible and model["kind"] not in STUDIES:
         raise fields["plan"].error(f"a task of the kind {model['kind']} cannot exclude people: leave out `impossible`")
     if terms is not None and terms.policy is not None:

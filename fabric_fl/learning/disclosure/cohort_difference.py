@@ -56,8 +56,8 @@ class Difference:
         here, there = now.patients, before.patients
         if not names:  # A missing and a new record may be one patient, several of whose values were corrected.
             gone = int(np.count_nonzero(lost))
-            apart = max(int(np.count_nonzero(~paired)), gone)
-            return cls(here, ~paired, paired, apart, gone, changed, names, pairs)
+            differing = max(int(np.count_nonzero(~paired)), gone)
+            return cls(here, ~paired, paired, differing, gone, changed, names, pairs)
         others = np.union1d(here[~paired], there[lost])
         new = ~np.isin(here, there)
         both = ~new & ~np.isin(here, others)

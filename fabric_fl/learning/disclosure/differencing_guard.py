@@ -73,9 +73,9 @@ class DifferencingGuard(Notes):
         """Return whom to exclude because of the newest analysis that is too similar; None if there is none."""
         for earlier in self.others(study):
             if self._patients.can_be_subtracted(read, earlier):
-                apart, needed = Difference.of(read, earlier.read), max(least, earlier.least)
-                if apart.few(needed) and not self._patients.are_strangers(read, earlier):
-                    return exclusion(apart, earlier.task, needed, draws)
+                difference, needed = Difference.of(read, earlier.read), max(least, earlier.least)
+                if difference.few(needed) and not self._patients.are_strangers(read, earlier):
+                    return exclusion(difference, earlier.task, needed, draws)
         return None
 
     def begin(
@@ -132,17 +132,21 @@ class DifferencingGuard(Notes):
             is_repeated = read.columns.keys() == earlier.read.columns.keys()
             if not (is_repeated or patients.shares_properties(read, earlier)):
                 continue
-            apart = Difference.of(read, earlier.read)
-            if is_repeated or apart.names or patients.verdict(read, earlier) in (Verdict.SAME, Verdict.SAME_NUMBERS):
+            difference = Difference.of(read, earlier.read)
+            if (
+                is_repeated
+                or difference.names
+                or patients.verdict(read, earlier) in (Verdict.SAME, Verdict.SAME_NUMBERS)
+            ):
                 for name in new:
-                    new[name] &= (apart.pairs < 0) | apart.changed.get(name, np.False_)
+                    new[name] &= (difference.pairs < 0) | difference.changed.get(name, np.False_)
                 if any(len(np.unique(read.patients[records])) < least for records in new.values()):
                     return number
             elif patients.are_strangers(read, earlier):
                 continue
-            elif apart.apart < least:  # The columns do not show who is new, but it may be the same table.
+            elif difference.apart < least:  # The columns do not show who is new, but it may be the same table.
                 return number
-            elif apart.count(apart.new) < least:
+            elif difference.count(difference.new) < least:
                 continue
             lowest = number + 1
         return lowest

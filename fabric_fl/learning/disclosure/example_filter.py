@@ -92,10 +92,10 @@ class Selection:
             patients.require_answers()
             patients.remember(self._studies.private)
             choice = self._studies.choose(name, read, self._least)
-            again, told = choice.taken, f"{choice.taken.sum():,} of {len(read):,} records take part. {choice.why}"
-            if choice.why and told != self._told:
-                logger.warning("%s", told)
-                self._told = told
+            again, notice = choice.taken, f"{choice.taken.sum():,} of {len(read):,} records take part. {choice.why}"
+            if choice.why and notice != self._told:
+                logger.warning("%s", notice)
+                self._told = notice
         self._name, self._read = name, read.take(again)
         return again
 

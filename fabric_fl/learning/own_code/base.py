@@ -86,17 +86,17 @@ class OwnCodeTrainer(ABC):
         with seeded(seed):
             seed_tensorflow(seed)
             first, last, count = self._train(task, model, seed)
-        whose = f"`fit` of {self.site.name}"
+        caller = f"`fit` of {self.site.name}"
         if difference := shape_difference([array.shape for array in last], model.layout):
-            raise TrainerError(f"after {whose}, the model has {difference}")
+            raise TrainerError(f"after {caller}, the model has {difference}")
         names = model.tensors.names
         if unfit := [name for name, array in zip(names, last, strict=True) if not np.isfinite(array).all()]:
             raise TrainingError(
-                f"after {whose} in round {task.round}, the weight {plain(unfit[0])} holds NaN or infinity",
+                f"after {caller} in round {task.round}, the weight {plain(unfit[0])} holds NaN or infinity",
                 remedy="Check the data for missing values, scale them, or lower the learning rate. Nothing was sent.",
             )
         delta = [before - after for before, after in zip(first, last, strict=True)]
-        self._require_change(task, delta, whose)
+        self._require_change(task, delta, caller)
         return TrainResult(Tensors(dict(zip(names, delta, strict=True))), count)
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:

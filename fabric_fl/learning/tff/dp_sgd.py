@@ -197,8 +197,8 @@ def kernel_layers(keras_model: Any) -> list[Any]:
     They are dense layers and convolutions, each is called once, and nothing is added to the loss.
     """
     layers = [layer for layer in keras_model.layers if layer.trainable_variables]
-    apart = all(type(layer).__name__ in APART for layer in keras_model.layers)
-    return layers if apart and not keras_model.losses and all(map(_has_kernel, layers)) else []
+    is_per_record = all(type(layer).__name__ in APART for layer in keras_model.layers)
+    return layers if is_per_record and not keras_model.losses and all(map(_has_kernel, layers)) else []
 
 
 def _has_kernel(layer: Any) -> bool:

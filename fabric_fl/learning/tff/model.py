@@ -91,11 +91,11 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
         raise ModelError(message, code="FL-MODEL-SHAPE", remedy=error.remedy) from error
     if built is not None:
         built.set_weights(initial.tensors.arrays())
-        apart = distance_between(architecture, model, built)
-        if apart > APART:
+        distance = distance_between(architecture, model, built)
+        if distance > APART:
             logger.warning(
                 "in a task, this model's outputs differ by %.2g%%, because `hard_sigmoid` and masks follow Keras 2.14",
-                100 * apart,
+                100 * distance,
             )
         architecture = with_answers(architecture, built)
         warn_of_logits(loss, answers_in(architecture))

@@ -61,8 +61,8 @@ class Team:
 
     def follow(self, train: Callable[[TrainingTask, ModelBlob, int], object]) -> None:
         """Train whatever rank 0 asks for, until it releases this rank."""
-        while asked := self._broadcast():
-            facts, seed = json.loads(asked)
+        while request := self._broadcast():
+            facts, seed = json.loads(request)
             facts |= {"metrics": tuple(facts["metrics"]), "settings": tuple(map(tuple, facts["settings"]))}
             model, correction = decode_model(self._broadcast()), self._broadcast()
             task = replace(TrainingTask(**facts), correction=decode_model(correction).tensors if correction else None)

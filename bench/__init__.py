@@ -1,1 +1,1 @@
-"""Speed and memory, measured: `python -m bench` writes `bench/results.json`, `--table` prints it as Markdown."""
+"""Benchmarks of speed and memory: `python -m bench` writes `bench/results.json`, and `--table` prints it."""

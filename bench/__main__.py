@@ -1,7 +1,7 @@
-"""`python -m bench` measures the main parts, and writes each to `bench/results.json` when it ends.
+"""`python -m bench`: run the main benchmarks, and save each one's results to `bench/results.json`.
 
-`python -m bench PART…` measures these instead, and `--all` every part. What is not measured stays
-as it was. `python -m bench --table` prints all results as Markdown.
+`python -m bench PART…` runs only these parts, and `--all` runs every part. The results of other parts are kept. `python
+-m bench --table` prints all results as Markdown.
 """
 
 from __future__ import annotations
@@ -49,22 +49,22 @@ def main() -> None:
     given = parser.parse_args()
     if unknown := set(given.parts) - set(PARTS):
         parser.error(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(PARTS)}")
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # what was started is ended, as by Ctrl-C
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Clean up as after Ctrl-C.
     if not given.table:
         for part in given.parts or [part for part in possible() if given.all or part in results.MAIN]:
-            _tell(part)
+            _announce(part)
             results.save(part, PARTS[part]())
     print(results.table())
 
 
 def possible() -> list[str]:
-    """Return the parts whose programs are here, and say in a line which are left out."""
+    """Return the benchmarks whose programs are installed, and print a line for each that is skipped."""
     needed = {"flower": (masking.FLOWER in os.environ, f"{masking.FLOWER} names no Python with flwr")}
     for part in ("rounds on Fabric", "organisations on Fabric"):
         needed[part] = (growth.has_fabric(), "Fabric's peer is not on PATH or in FABRIC_BIN")
     for part, (is_there, reason) in needed.items():
         if not is_there:
-            _tell(f"no {part}: {reason}")
+            _announce(f"no {part}: {reason}")
     return [part for part in PARTS if needed.get(part, (True, ""))[0]]
 
 
@@ -98,7 +98,7 @@ def rounds_without_sha() -> list[Result]:
 
 
 def _rounds(number: int, size: Size, reference: Child, running: Organisations, folder: Path) -> list[Result]:
-    _tell(f"rounds at {size.label}")
+    _announce(f"rounds at {size.label}")
     blob = folder / f"initial-{number}.safetensors"
     model = reference.ask(size=size.label, path=str(blob))
     in_memory = reference.ask(size=size.label, rounds=size.rounds)
@@ -115,7 +115,7 @@ def _rounds(number: int, size: Size, reference: Child, running: Organisations, f
 
 
 def scoring() -> list[Result]:
-    """Measure what scoring by merit takes of a round of eight organisations at 1 MB."""
+    """Measure the share of a round that scoring by merit takes, with eight organisations and a model of 1 MB."""
     (size,) = (size for size in SIZES if size.label == "1 MB")
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
         folder = Path(temporary)
@@ -130,7 +130,7 @@ def scoring() -> list[Result]:
 
 
 def quality() -> list[Result]:
-    """Measure how good trees are; what they are compared with loads slowly."""
+    """Measure the quality of the trees. The import is deferred, because the reference libraries load slowly."""
     from bench.quality import measure
 
     return measure()
@@ -143,7 +143,7 @@ def _ratio(name: str, timing: Timing, in_memory: list[float], target: float | No
 
 
 def _latency(ledger: FLLedger) -> Result:
-    _tell("submit to commit")
+    _announce("submit to commit")
     note = f"one transaction from submit to commit, median of {TRANSACTIONS}"
     return Result("submit to commit", 1000 * median(fabric.latencies(ledger, TRANSACTIONS)), unit="ms", note=note)
 
@@ -171,7 +171,7 @@ PARTS: Mapping[str, Callable[[], list[Result]]] = {
 }
 
 
-def _tell(what: str) -> None:
+def _announce(what: str) -> None:
     print(f"measuring {what} …", file=sys.stderr, flush=True)
 
 

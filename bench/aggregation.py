@@ -1,7 +1,7 @@
-"""How fast updates are verified, summed and quantised, and in how much memory.
+"""Benchmark the speed and memory of verifying, summing and quantising updates.
 
-Each measurement runs in a process of its own, `python -m bench.aggregation`, that may use one core or two and reads
-from standard input which updates there are, as an organisation's worker does.
+Each measurement runs in a separate process, `python -m bench.aggregation`, on one or two cores. Like an organisation's
+worker, it reads the list of updates from standard input.
 """
 
 from __future__ import annotations
@@ -48,8 +48,8 @@ MEMORY = (2, 5, 20)  # updates
 MODEL = 100  # MB, beside which an interpreter with numpy is small
 BASE = "0" * 64
 F, BOUND, EXAMPLES = 24, 2**30, 100
-REPEATED = 100  # times a megabyte; at least 7 times
-PROCESSES = 3  # that sum, because where a process's memory lies makes a difference, and stays
+REPEATED = 100  # repetitions for 1 MB; fewer for larger sizes, but at least 7
+PROCESSES = 3  # Timings depend on a process's memory layout, so take the median of several.
 
 
 def measure() -> list[Result]:
@@ -108,7 +108,7 @@ def _medians(runs: Sequence[dict[str, float]]) -> dict[str, float]:
 
 def _child(what: str, size: int, round_: RoundInputs | None, *, cores: int) -> dict[str, float]:
     command = [sys.executable, "-m", "bench.aggregation", what, str(size), str(cores)]
-    environment = {**os.environ, **worker.ENVIRONMENT}  # rounds are aggregated there
+    environment = {**os.environ, **worker.ENVIRONMENT}  # as in the aggregation worker
     given = json.dumps(None if round_ is None else messages.inputs_to_json(round_))
     answer = subprocess.run(command, input=given, stdout=subprocess.PIPE, check=True, text=True, env=environment)
     figures: dict[str, float] = json.loads(answer.stdout)
@@ -116,13 +116,13 @@ def _child(what: str, size: int, round_: RoundInputs | None, *, cores: int) -> d
 
 
 def inputs(folder: Path, size: int, count: int) -> RoundInputs:
-    """A round of updates of so many megabytes."""
+    """Write `count` updates of `size` MB each, and return them as the inputs of a round."""
     elements = size * 250_000
     generator = np.random.default_rng(0)
     layout = Tensors.in_order([("kernel", np.zeros(elements, np.float32))])
     name = layout.names[0]
     model = write(ModelBlob(layout), folder / f"base-{size}")
-    model = replace(model, verified=fingerprint(model.path.stat()))  # it came out of the last round's sum
+    model = replace(model, verified=fingerprint(model.path.stat()))  # as if the previous round had written it
     q = generator.integers(-(2**20), 2**20, elements).astype(np.int32)
     updates = []
     for number in range(count):
@@ -150,7 +150,7 @@ def _fetch_and_sum(round_: RoundInputs, folder: Path) -> None:
 
 
 def _aggregate(round_: RoundInputs, folder: Path) -> None:
-    """In a folder that is empty, as a round's is: replacing a file makes the file system write it at once."""
+    """Aggregate into an empty folder, as a round does: replacing a file would force an immediate write to disk."""
     with tempfile.TemporaryDirectory(dir=folder) as own:
         aggregate(round_, Path(own))
 
@@ -162,7 +162,7 @@ def _sha(paths: list[Path]) -> None:
 
 
 def _sha_on_all(paths: list[Path], cores: int, others: ThreadPoolExecutor) -> None:
-    """The same bytes, a share for each core."""
+    """Hash the files in parallel, with an equal share for each core."""
     shares = [others.submit(_sha, paths[index::cores]) for index in range(1, cores)]
     _sha(paths[::cores])
     for share in shares:
@@ -170,7 +170,7 @@ def _sha_on_all(paths: list[Path], cores: int, others: ThreadPoolExecutor) -> No
 
 
 def _alternating(size: int, *works: Callable[[], None]) -> list[float]:
-    """Return the median seconds of each, measured in turns: other work on the machine then slows all alike."""
+    """Return each function's median time in seconds. They take turns, so that other load slows them equally."""
     lengths: list[list[float]] = [[] for _ in works]
     for _ in range(max(7, REPEATED // size)):
         for seconds, work in zip(lengths, works, strict=True):
@@ -181,7 +181,7 @@ def _alternating(size: int, *works: Callable[[], None]) -> list[float]:
 
 
 def sums(round_: RoundInputs, size: int, cores: int) -> dict[str, float]:
-    """Measure what only reads, before anything writes: the kernel stays busy for a while after a write."""
+    """Time the read-only steps, before any write: the kernel stays busy for a while after writing."""
     paths = _paths(round_)
     verify_and_sum(round_)
     even = paths[: len(paths) // cores * cores]

@@ -1,13 +1,13 @@
-"""Does masking cost accuracy? Masked rounds beside Flower's average and beside training on pooled images.
+"""Benchmark the accuracy of masked rounds (secure aggregation) against Flower's FedAvg and pooled training.
 
     PYTHON -m bench.average [SEEDS]
 
-PYTHON is that of an environment with fabric-fl, torch, scikit-learn, scipy and flwr. Three hospitals hold unequal
-shares of scikit-learn's digits and train a small convolutional network for twelve rounds. Each seed has its own split,
-weights and order of images, and all ways begin from the same. The masked way is that of a task: quantised, weighted and
-masked updates, summed and averaged as every validator does it. `last bits` is Flower's average to which each round adds
-differences as small as those of quantisation: it shows what such differences do by themselves. All networks of a way
-are computed at once, on one thread. Prints Markdown.
+PYTHON is the interpreter of an environment with fabric-fl, torch, scikit-learn, scipy and flwr. Three hospitals hold
+unequal shares of scikit-learn's digits and train a small convolutional network for twelve rounds. Each seed has its own
+split, weights and order of images, and all methods start from the same weights. The masked method is that of a task:
+quantised, weighted and masked updates, aggregated as every validator does it. `last bits` is Flower's average plus
+noise as small as the quantisation error in each round, which shows the effect of such errors alone. All networks of a
+method are computed in one batch, on one thread. It prints Markdown.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ ROUNDS, BATCH, HELD_OUT = 12, 16, 497
 WAYS = (("GroupNorm", 0.05), ("GroupNorm", 0.2), ("GroupNorm", 0.5), ("BatchNorm", 0.2))
 """Normalisations and learning rates."""
 SHAPES = ((8, 9), (8,), (8,), (8,), (10, 288), (10,), (8,), (8,))
-"""Of convolution, normalisation, last layer, then running mean and variance."""
+"""Shapes of the convolution, the normalisation, the last layer, and the running mean and variance."""
 LEARNT = 6
 LAST_BITS = 2e-7
 
@@ -61,11 +61,11 @@ Average = Callable[[int, Weights, list[tuple[Weights, int]]], Weights]
 
 
 class Trials:
-    """What the seeds fix: whose images are whose, and where everybody begins. Networks are stacked, `[networks, …]`."""
+    """One trial per seed, with its split of the images and initial weights. Networks are stacked, `[networks, …]`."""
 
     def __init__(self, seeds: int, normalisation: str, rate: float) -> None:
         x, self.y = (torch.from_numpy(array) for array in load_digits(return_X_y=True))
-        # the 3 x 3 pixels around each place, [images, 36, 9]: a convolution multiplies them by its kernel
+        # The 3 x 3 patch at each position, [images, 36, 9]. A convolution multiplies it by its kernel.
         self.x = functional.unfold((x / 16).float().reshape(-1, 1, 8, 8), 3).transpose(1, 2).contiguous()
         self.normalisation, self.rate = normalisation, rate
         self.held_out, self.shares = [], []
@@ -87,7 +87,7 @@ class Trials:
         ]
 
     def trained(self, networks: list[Weights], images: Sequence[Array], number: int) -> list[Weights]:
-        """Train each network for an epoch on images of its own, in whole batches."""
+        """Train each network for one epoch on its own images, in full batches only."""
         batches = [
             np.random.default_rng((number, place)).permutation(own)[: len(own) // BATCH * BATCH].reshape(-1, BATCH)
             for place, own in enumerate(images)
@@ -99,9 +99,11 @@ class Trials:
             learnt = [array.requires_grad_() for array in state[:LEARNT]]
             answers, statistics = self._answers(learnt, state[LEARNT:], self.x[rows], learning=True)
             losses = functional.cross_entropy(answers.flatten(0, 1), self.y[rows].flatten(), reduction="sum") / BATCH
-            slopes = torch.autograd.grad(losses, learnt)  # no network's loss depends on another's weights
+            gradients = torch.autograd.grad(losses, learnt)  # no network's loss depends on another's weights
             with torch.no_grad():
-                after = [array - self.rate * slope for array, slope in zip(learnt, slopes, strict=True)] + statistics
+                after = [
+                    array - self.rate * gradient for array, gradient in zip(learnt, gradients, strict=True)
+                ] + statistics
                 state = [
                     torch.where(learns.reshape(-1, *[1] * (new.ndim - 1)), new, old)
                     for new, old in zip(after, state, strict=True)
@@ -109,7 +111,7 @@ class Trials:
         return [[array[place].numpy().copy() for array in state] for place in range(len(networks))]
 
     def right(self, networks: list[Weights]) -> Array:
-        """Return the share of held-out images that each network recognises, in percent."""
+        """Return each network's accuracy on the held-out images, in percent."""
         repeats = len(networks) // len(self.held_out)
         rows = torch.from_numpy(np.repeat(self.held_out, repeats, axis=0))
         state = [torch.from_numpy(np.stack(arrays)) for arrays in zip(*networks, strict=True)]
@@ -127,7 +129,7 @@ class Trials:
         return self.right(common)
 
     def apart(self, images: Sequence[Array]) -> Array:
-        """Return what networks reach that each learn from images of their own; on average by seed."""
+        """Train one network on each set of images without federation, and return the mean accuracy for each seed."""
         repeats = len(images) // len(self.shares)
         networks = [self.initial(place // repeats) for place in range(len(images))]
         for number in range(1, ROUNDS + 1):
@@ -135,7 +137,7 @@ class Trials:
         return self.right(networks).reshape(-1, repeats).mean(axis=1)
 
     def _answers(self, weights: Any, statistics: Any, x: Any, *, learning: bool) -> Any:
-        """Return what each network answers, `[networks, images, 10]`, and the running statistics after it."""
+        """Return each network's logits, `[networks, images, 10]`, and the updated running statistics."""
         kernel, bias, scale, shift, last, last_bias = weights
         features = torch.einsum("nipk,nck->nicp", x, kernel) + bias[:, None, :, None]
         if self.normalisation == "GroupNorm":
@@ -168,7 +170,7 @@ def with_last_bits(number: int, base: Weights, updates: list[tuple[Weights, int]
 
 
 def masked(number: int, base: Weights, updates: list[tuple[Weights, int]]) -> Weights:
-    """Do what a masked round does: nobody sees an update, and the sum is exact."""
+    """Aggregate the updates as a masked round does: quantise, mask, and sum them exactly."""
     keys = {name: sample_key(name) for name in MEMBERS}
     weights = {name: count for name, (_, count) in zip(MEMBERS, updates, strict=True)}
     with tempfile.TemporaryDirectory(dir="/dev/shm" if Path("/dev/shm").is_dir() else None) as temporary:
@@ -212,16 +214,16 @@ def main(seeds: int) -> None:
     print(f"| {' | '.join(heads)} |\n{'|--:' * len(heads)}|")
     for normalisation, rate in WAYS:
         trials = Trials(seeds, normalisation, rate)
-        alone = trials.apart([own for shares in trials.shares for own in shares])
+        local = trials.apart([own for shares in trials.shares for own in shares])
         pooled = trials.apart([np.concatenate(shares) for shares in trials.shares])
-        flower, hidden, shaken = (trials.together(average) for average in (by_flower, masked, with_last_bits))
-        means = " | ".join(f"{reached.mean():.1f} %" for reached in (alone, pooled, flower, hidden))
-        apart = f"{_interval(hidden - flower)} | {_interval(shaken - flower)}"
-        print(f"| {normalisation} | {rate} | {means} | {apart} |", flush=True)
+        flower, with_masks, perturbed = (trials.together(average) for average in (by_flower, masked, with_last_bits))
+        means = " | ".join(f"{reached.mean():.1f} %" for reached in (local, pooled, flower, with_masks))
+        intervals = f"{_interval(with_masks - flower)} | {_interval(perturbed - flower)}"
+        print(f"| {normalisation} | {rate} | {means} | {intervals} |", flush=True)
 
 
 def _interval(differences: Array) -> str:
-    """Return the mean difference with its 95 % interval, in points."""
+    """Return the mean difference with its 95% confidence interval, in percentage points."""
     count = len(differences)
     reach = student.ppf(0.975, count - 1) * differences.std(ddof=1) / count**0.5
     return f"{differences.mean():+.2f} ± {reach:.2f}"

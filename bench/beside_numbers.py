@@ -1,4 +1,4 @@
-"""The numbers of our results and papers, under the names that `beside_r.R` gives them."""
+"""Extract the numbers from fabric-fl's results and papers, under the names that `beside_r.R` uses."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def of_table_1(paper: Paper, columns: Sequence[str]) -> Numbers:
 
 
 def times_of(report: Report) -> dict[str, Any] | None:
-    """Return what R has to know of a result's curves: their times, and of how many people they are."""
+    """Return the times and the number of people of a result's survival curves, which R needs to reproduce them."""
     findings = _findings(report)
     if findings.curves is None or findings.comparison is None or findings.horizon is None:
         return None

@@ -1,4 +1,4 @@
-"""Public data sets on a network of five organisations, beside R on their pooled records.
+"""Validate the federated analyses against R: five organisations analyse public data, and R the pooled records.
 
     python -m bench.beside_r [--each] [--papers FOLDER] [NAME]
 
@@ -164,13 +164,13 @@ def analysed(members: Sequence[Participant], home: Path, case: Case) -> tuple[Pa
         model = members[0].latest(task)
         return study_results(TrainingTask.from_spec(model.task), model.weights)
 
-    def asked(name: str, model: dict[str, Any], **more: Any) -> Report:
+    def run_analysis(name: str, model: dict[str, Any], **more: Any) -> Report:
         ask(members, case, frame, name, model=model, data=str(home / "schema.yaml"), plan=plan | more)
         return result(name)
 
-    asked(f"{case.id}-table", {"kind": "summary", "by": "t", "columns": described})
+    run_analysis(f"{case.id}-table", {"kind": "summary", "by": "t", "columns": described})
     curves = {"curves": {"by": "t", **time}} if time else {}
-    report = asked(case.id, {"kind": case.kind, "columns": ["t", *others], **time}, **curves)
+    report = run_analysis(case.id, {"kind": case.kind, "columns": ["t", *others], **time}, **curves)
     with open_session(home / ".network" / "org2") as session:
         paper = paper_of(session.ledger, case.id, lambda task: CommittedModels(session.ledger, session.reader, task))
     ours = dict(of_regression(paper, report)) | dict(of_table_1(paper, described))
@@ -180,7 +180,9 @@ def analysed(members: Sequence[Participant], home: Path, case: Case) -> tuple[Pa
         survival = result(curves_id(case.id))
         ours, for_r["survival"] = ours | dict(of_curves(survival)), times_of(survival)
     if case.within:
-        within = asked(f"{case.id}-within", {"kind": case.kind, "columns": ["t", "w", "t:w"], "within": "w", **time})
+        within = run_analysis(
+            f"{case.id}-within", {"kind": case.kind, "columns": ["t", "w", "t:w"], "within": "w", **time}
+        )
         ours, for_r["within"] = ours | dict(of_subgroups(within)), times_of(within)
     return paper, ours, in_r(frame, home / "pooled.csv", for_r)
 
@@ -204,8 +206,8 @@ def side_by_side(ours: dict[str, Any], r: dict[str, Any]) -> Iterator[tuple[str,
         for value, theirs, unit in zip(shown, r[name].tolist(), np.broadcast_to(units, len(shown)), strict=True):
             if value is not None:
                 pair = _comparable(value, theirs)
-                apart = _z(pair[0]) - _z(pair[1]) if column.endswith(", z") else (pair[0] - pair[1]) / unit
-                yield column, name, *pair, math.inf if math.isnan(apart) else abs(apart)
+                difference = _z(pair[0]) - _z(pair[1]) if column.endswith(", z") else (pair[0] - pair[1]) / unit
+                yield column, name, *pair, math.inf if math.isnan(difference) else abs(difference)
 
 
 def _comparable(ours: Any, theirs: float) -> tuple[float, float]:
@@ -252,8 +254,8 @@ def main() -> None:
             cells = (cell(column, [number[-1] for number in numbers if number[0] == column]) for column in columns)
             size = f"{len(frame):,}, {frame.site.nunique()}"
             print(f"| {case.name} ({size}) | {len(numbers)} | {' | '.join(cells)} |", flush=True)
-            for _, name, value, theirs, apart in numbers if given.each else ():
-                print(f"    {name:28} {value:<20.12g} {theirs:<20.12g} {apart:.2g}")
+            for _, name, value, theirs, difference in numbers if given.each else ():
+                print(f"    {name:28} {value:<20.12g} {theirs:<20.12g} {difference:.2g}")
             if given.papers:
                 given.papers.mkdir(parents=True, exist_ok=True)
                 (given.papers / f"{case.id}.html").write_text(paper.contents()["paper.html"], encoding="utf-8")

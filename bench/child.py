@@ -1,4 +1,4 @@
-"""A child process that is told what to do by JSON lines and answers with one each."""
+"""A benchmark's child process, which reads requests and writes answers as JSON lines."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any, Self
 
 
 class Child:
-    """`python -m MODULE ARGUMENTS…`, ended by its own id when the block ends."""
+    """Run `python -m MODULE ARGUMENTS…` as a context manager, which stops the process on exit."""
 
     def __init__(self, module: str, *arguments: str) -> None:
         command = [sys.executable, "-m", module, *arguments]

@@ -1,4 +1,4 @@
-"""How often a result claims a difference that is not there, and how often its interval holds the true one.
+"""Simulate the analyses' type I error rate, and the coverage of their confidence intervals.
 
     python -m bench.claims [--runs 1000] [QUESTION…]
 
@@ -65,7 +65,7 @@ class Model:
         target: The outcome.
         options: The model's options.
         mean: The expected outcome at a linear predictor, up to a time.
-        about: The column that the question is about; "" for all. It has the true effect, or else the therapy has.
+        about: The column that the question is about, which has the true effect. With "" for all, the therapy has it.
     """
 
     kind: str
@@ -122,7 +122,7 @@ class Asked:
     """A kind of question.
 
     Attributes:
-        model: What answers it.
+        model: The analysis that answers the question.
         interval: Returns the estimate whose interval is tested, and its true value.
         predicts: Whether it asks how likely the outcome is for a new person.
     """
@@ -159,9 +159,9 @@ def main() -> None:
     print("| question | claims without a true difference | intervals that hold the true one | seconds |")
     print("|---|--:|--:|--:|")
     for name in given.questions or QUESTIONS:
-        asked, start = QUESTIONS[name], time.process_time()
-        claims = f"{false_claims(asked, given.runs):,} of {given.runs:,}"
-        held = "{:,} of {:,}".format(*coverage(asked, given.runs))
+        question, start = QUESTIONS[name], time.process_time()
+        claims = f"{false_claims(question, given.runs):,} of {given.runs:,}"
+        held = "{:,} of {:,}".format(*coverage(question, given.runs))
         print(f"| {name} | {claims} | {held} | {time.process_time() - start:.0f} |", flush=True)
 
 
@@ -230,7 +230,7 @@ def _table(model: Model, random: np.random.Generator, intercept: float, treated:
         "days": np.ceil(np.minimum(death, end)),
         "died": death <= end,
         "ill": random.random(PEOPLE) < _risk(predictor),
-        "visits": random.poisson(_visits(predictor) * random.gamma(2, 1 / 2, PEOPLE)),  # they vary more than Poisson's
+        "visits": random.poisson(_visits(predictor) * random.gamma(2, 1 / 2, PEOPLE)),  # overdispersed
         "weight": random.normal(_weight(predictor), 10).round(),
     }
     schema = _schema(model.target, (*model.options.get("columns", ["therapy"]), model.options.get("time", "")))

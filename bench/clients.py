@@ -1,4 +1,4 @@
-"""Clients that write to a ledger as fast as it commits: one alone, or many at once."""
+"""Load generators for a ledger: the latency of one client, and the throughput of many."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _PATIENCE = 60.0
 
 @dataclass(frozen=True)
 class Throughput:
-    """What many clients achieved: transactions that were committed, and the seconds that it took."""
+    """The number of transactions that the clients committed, and the seconds that this took."""
 
     transactions: int
     seconds: float
@@ -41,7 +41,7 @@ def latency(profile: Path, chaincode: str, calls: int) -> float:
 def throughput(
     profile: Path, chaincode: str, clients: int, *, transactions: int = 10**9, seconds: float = 600
 ) -> Throughput:
-    """Let clients, each on a connection of its own, write until so much is committed or so long has passed."""
+    """Let clients write on separate connections until `transactions` are committed or `seconds` have passed."""
     counted = threading.Lock()
     ready = threading.Barrier(clients + 1)
     committed = 0
@@ -52,7 +52,7 @@ def throughput(
         nonlocal committed
         with connect(profile) as gateway:
             contract = gateway.network(CHANNEL).contract(chaincode)
-            _first(contract)  # connections are made before the clock runs
+            _first(contract)  # Connect before the timing starts.
             ready.wait(_PATIENCE)
             while committed < transactions and time.perf_counter() < deadline:
                 _put(contract)
@@ -74,7 +74,7 @@ def throughput(
         begun = time.perf_counter()
         deadline = begun + seconds
     except threading.BrokenBarrierError:
-        pass  # a client failed: which one says why, below
+        pass  # A client failed; its error is raised below.
     for thread in threads:
         thread.join()
     if failures:

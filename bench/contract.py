@@ -1,4 +1,4 @@
-"""What the contract's rules cost: each writing function beside one that does nothing, on the same devnet.
+"""Benchmark each writing function of the contract against a no-op function, on the same devnet.
 
 Transactions per second are those of one client that waits for each commit; CPU is that of devnet and of the three
 organisations' chaincode processes together.
@@ -31,8 +31,8 @@ from hlf.gateway import Contract
 PROGRAM = (sys.executable, str(Path(__file__).with_name("contract_process.py")))
 ROLES = {"fl.roles": "trainer,validator,coordinator,auditor,admin"}
 TIMES = 30
-LEFT_OUT = ("consortium:Init", "participants:Withdraw", "exchanges:Post")  # possible once only, or among four
-QUESTION = "tasks:Status"  # what participants ask again and again
+LEFT_OUT = ("consortium:Init", "participants:Withdraw", "exchanges:Post")  # They work only once, or need four members.
+QUESTION = "tasks:Status"  # the query that participants poll
 ROUND_SIZES = (3, 10, 30)
 BALANCES = (1, 1_000, 100_000)
 FILLED_AT_ONCE = 5_000
@@ -51,7 +51,7 @@ def measure(times: int = TIMES, balances: tuple[int, ...] = BALANCES) -> list[Re
 
 
 class Measured:
-    """A running network, and what each function has cost on it: seconds and CPU seconds of each call."""
+    """A running network that records the wall-clock and CPU seconds of each call, by function."""
 
     def __init__(self, network: Network, contracts: dict[str, Contract]) -> None:
         self._contracts = contracts
@@ -123,7 +123,7 @@ class Measured:
 
 
 def round_sizes() -> Iterator[Result]:
-    """Read/write-set bytes of a good round in which all organisations train and validate, as Fabric encodes them."""
+    """Yield the size of a round's read/write sets, as Fabric encodes them, when all members train and validate."""
     for size in ROUND_SIZES:
         people = [f"Org{number}MSP" for number in range(1, size + 1)]
         with _in_memory(people) as (call, sets):

@@ -1,4 +1,4 @@
-"""Calls of every writing function, each of which writes: what organisations do in and around a task, step by step."""
+"""The contract benchmark's workload: a valid call of every writing function, in the order that a task needs."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def specification(task: str, trainers: Sequence[str], validators: Sequence[str],
 
 
 class Round:
-    """What organisations say in one round of a task, without tensors: digests are hashes of names."""
+    """The transactions of one round of a task, without tensors: each digest is a hash of names."""
 
     def __init__(self, call: Call, task: str, number: int, base: str, participants: Sequence[str]) -> None:
         self.call, self.task, self.number, self.base = call, task, number, base
@@ -64,7 +64,7 @@ class Round:
 
     def attest(self, who: str) -> None:
         state, scores = H("state", self.model), self.scores(who)
-        said = (self.task, self.number, who, scores["nonce"], scores["scores"], scores["metrics"])
+        committed = (self.task, self.number, who, scores["nonce"], scores["scores"], scores["metrics"])
         content = (self.base, self.participants, {}, self.model, state)
         claim = {
             "attempt": 1,
@@ -76,7 +76,7 @@ class Round:
             "state": state,
             "fetched": [self.opening(participant)["digest"] for participant in self.participants],
             "proof": proof(self.task, self.number, 1, who, self.total),
-            "score_commitment": score_commitment(*said),
+            "score_commitment": score_commitment(*committed),
             "openings": [],
         }
         self.call(who, "attestations:Submit", self.task, self.number, claim)
@@ -91,7 +91,7 @@ class Round:
         self.call(who, "rounds:Settle", self.task, self.number)
 
     def play(self, validators: Sequence[str]) -> None:
-        """A good round from the first commitment to the pay."""
+        """Run a successful round, from the first commitment to the settlement."""
         for step, people in ((self.submit, self.participants), (self.reveal, self.participants)):
             for who in people:
                 step(who)
@@ -104,7 +104,7 @@ class Round:
 
 
 def once(call: Call, number: int, people: Sequence[str]) -> None:
-    """Call every writing function that can be called repeatedly; `number` keeps this call's names apart."""
+    """Call every writing function that can be repeated; `number` makes this call's IDs unique."""
     one, two, three = people
     task, base = f"t{number}", H("initial")
     call(one, "participants:Register", {"name": f"name {number}"})
@@ -120,8 +120,8 @@ def once(call: Call, number: int, people: Sequence[str]) -> None:
     call(one, "declarations:Revoke", "p", number)
     call(one, "tasks:Create", specification(task, people, people))
     Round(call, task, 1, base, people).play(people)
-    told = {"records": 120, "cases": 30, "pairs": 80, "said": 30, "seen": 25}
-    call(one, "validations:Submit", task, {"number": 1, "j": 1, "model": H("model", task, 1), **told})
+    validation = {"records": 120, "cases": 30, "pairs": 80, "said": 30, "seen": 25}
+    call(one, "validations:Submit", task, {"number": 1, "j": 1, "model": H("model", task, 1), **validation})
     second = Round(call, task, 2, H("model", task, 1), people)
     second.submit(one)
     second.submit(two)
@@ -172,7 +172,7 @@ def _money(call: Call, number: int, people: Sequence[str]) -> None:
     held = H("fl/entry/v1", f"token/issue/i{number}", "payment", one)
 
     def pay(what: str, function: str, cause: str, **order: Any) -> None:
-        """Pay from the one entry that is left, whose id follows from what made it."""
+        """Pay from the payer's only unspent token entry, and derive the ID of the change."""
         nonlocal held
         who = order.pop("who", one)
         call(who, function, {"request_id": f"{what}{number}", "inputs": [held], **order})

@@ -1,6 +1,6 @@
-"""The contract with two more functions, for measuring: one that does nothing, one that fills an account. Run it.
+"""The contract's process for benchmarks, with two extra functions: a no-op, and one that fills an account.
 
-Noop() answers and writes nothing. Fill(owner, first, count) writes so many entries of one token each.
+Noop() writes nothing. Fill(owner, first, count) writes `count` entries of one token each.
 """
 
 import os

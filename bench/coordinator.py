@@ -1,8 +1,8 @@
-"""Processor time of each of the coordinator's pages over a large ledger.
+"""Benchmark the processor time of each page of the web interface, over a large ledger.
 
 `python -m bench.coordinator [ROUNDS] [ORGANISATIONS]`, by default 1000 and 64.
 
-The records are of the contract's own kinds, filled by rule and put straight into the copy that the pages read.
+The records are generated, and written directly to the SQLite copy of the ledger that the pages read.
 """
 
 from __future__ import annotations
@@ -83,8 +83,8 @@ def paths(rounds: int) -> tuple[str, ...]:
 
 
 async def asked(service: Service, pages: Pages, path: str) -> float:
-    """Return the processor's seconds for one answer, without the connection."""
-    service.news.tell(at_once=True)  # or it would be remembered
+    """Return the processor seconds for rendering one page, without a network connection."""
+    service.news.tell(at_once=True)  # Invalidate the cached pages.
     sent: list[Any] = []
 
     async def send(message: Any) -> None:

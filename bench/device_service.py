@@ -1,4 +1,4 @@
-"""An organisation's service for devices, in a process of its own: trains one round and says what that has taken."""
+"""The device benchmark's server process, which runs a round on request and reports its time and memory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Devices that call over TLS, many at once: what a round takes of the service, and of one device."""
+"""Benchmark the time and memory of a round with many devices over TLS, for the service and for one device."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ CASES = {  # devices, widths of the network
 
 
 class _Simulated(Device):
-    """A device that does everything but train: a thousand of them would need a thousand machines."""
+    """A device that sends a fixed update instead of training, so that one machine can simulate a thousand."""
 
     update: bytes
 
@@ -49,7 +49,7 @@ def measure() -> list[Result]:
 
 
 def _growth(each: float) -> Result:
-    """Compare what the largest fleet takes for each device with a tenth of it."""
+    """Compare the processor time per device in the largest fleet with that in a fleet a tenth of its size."""
     devices, widths = CASES["0.1 MB"]
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as folder:
         fewer = _measured(Path(folder), "0.1 MB", devices // 10, widths)[0].value
@@ -70,7 +70,7 @@ def _measured(folder: Path, label: str, devices: int, widths: list[int]) -> list
     with Child("bench.device_service", str(folder / "devices"), str(widths), str(devices)) as service:
         port = service.answer()
         service.tell(seed=1)
-        own = _own_peak(folder, names.pop(), port, data)
+        own = _start_device_process(folder, names.pop(), port, data)
 
         def device_of(name: str) -> _Simulated:
             identity = replace(Identity.load(folder / f"{name}.json"), url=f"https://127.0.0.1:{port}")
@@ -105,8 +105,7 @@ def _measured(folder: Path, label: str, devices: int, widths: list[int]) -> list
     ]
 
 
-def _own_peak(folder: Path, name: str, port: int, data: Path) -> subprocess.Popen[bytes]:
-    """Start one device as a process of its own."""
+def _start_device_process(folder: Path, name: str, port: int, data: Path) -> subprocess.Popen[bytes]:
     file = folder / f"{name}.json"
     file.write_text(file.read_text().replace("8443", str(port)))
     return subprocess.Popen([sys.executable, "-m", "fl_device", file, data], stderr=subprocess.DEVNULL)

@@ -1,4 +1,4 @@
-"""What devnet costs: start, transactions, memory, and how they grow; beside Hyperledger Fabric where there is one."""
+"""Benchmark devnet's start-up, latency, throughput and memory, and compare with Hyperledger Fabric if installed."""
 
 from __future__ import annotations
 
@@ -32,13 +32,13 @@ ORGANISATIONS = 3
 STARTS = 3
 CALLS = 100
 SECONDS = 10
-"""For which Fabric is written to; devnet for as long as its transactions take."""
+"""Duration of the throughput test on Fabric. On devnet, the test lasts for `TRANSACTIONS` instead."""
 TRANSACTIONS = 10_000
 
 
 @dataclass(frozen=True)
 class Costs:
-    """Of one network: its start, a lone client's transaction, many clients' transactions, devnet's memory."""
+    """One network's start-up time, single-client latency, throughput and, for devnet, memory."""
 
     start_s: float
     latency_ms: float
@@ -70,7 +70,7 @@ def _devnet_metrics(costs: Mapping[int, Costs]) -> Iterator[Result]:
 
 
 def _contract_metric() -> Result:
-    """Compare what a transaction of fabric-fl's contract takes where devnet executes it, and where processes do."""
+    """Compare a transaction's processor time with the contract inside devnet and in separate processes."""
     inside, processes = _transaction_ms(None), _transaction_ms(FL_CHAINCODE)
     note = f"{inside:.1f} ms / {processes:.1f} ms, with {_organisations(ORGANISATIONS)}"
     return Result("processor time of a transaction: contract in devnet / in processes", inside / processes, note=note)
@@ -121,13 +121,13 @@ def _devnet(size: int) -> Costs:
     with Network(size, chaincode=CHAINCODE, command=KV) as running:
         profile, pid = running.organization("org1"), running.pid("devnet")
         before = _resident_mb(pid)
-        alone = latency(profile, CHAINCODE, CALLS)
-        together = throughput(profile, CHAINCODE, CLIENTS, transactions=TRANSACTIONS)
-        return Costs(start, alone, together.rate, (before, _resident_mb(pid)))
+        latency_ms = latency(profile, CHAINCODE, CALLS)
+        under_load = throughput(profile, CHAINCODE, CLIENTS, transactions=TRANSACTIONS)
+        return Costs(start, latency_ms, under_load.rate, (before, _resident_mb(pid)))
 
 
 def _fabric() -> Costs | None:
-    """Return what the same costs on Fabric's own programs; None where they are not found."""
+    """Measure the same costs on Hyperledger Fabric; return None if its programs are not installed."""
     if any(find_program(program, os.environ) is None for program in FABRIC_PROGRAMS):
         return None
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as folder, ExitStack() as stack:
@@ -147,8 +147,8 @@ def _fabric() -> Costs | None:
         profile = home / consortium.organisations[0].name
         until_committed(profile, CHAINCODE)
         start = time.perf_counter() - begun
-        alone = latency(profile, CHAINCODE, CALLS)
-        return Costs(start, alone, throughput(profile, CHAINCODE, CLIENTS, seconds=SECONDS).rate)
+        latency_ms = latency(profile, CHAINCODE, CALLS)
+        return Costs(start, latency_ms, throughput(profile, CHAINCODE, CLIENTS, seconds=SECONDS).rate)
 
 
 @contextmanager

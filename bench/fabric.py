@@ -1,4 +1,4 @@
-"""A round of a small model on Hyperledger Fabric, beside the transactions in it that must follow one another."""
+"""Benchmark a small model's round on Hyperledger Fabric against the latency of its sequential transactions."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ IN_A_ROW = 3
 """Transactions of a round that must follow one another: updates, attestations, and the commit."""
 TRANSACTIONS = 15
 BLOCK_MS = 500
-"""As where organisations are apart: a block that waits leaves the processors time for all else."""
+"""A block timeout for distant organisations. While a block waits, the processors are free for other work."""
 
 
 def measure() -> list[Result]:
@@ -58,7 +58,7 @@ def _results(where: str, size: str, timings: dict[str, Timing], one: float) -> l
 
 
 def latencies(ledger: FLLedger, count: int) -> list[float]:
-    """Write to the ledger again and again, each time something else; return each transaction's seconds."""
+    """Submit `count` different transactions in turn, and return the seconds that each took."""
     seconds = []
     for number in range(count):
         began = time.perf_counter()

@@ -1,4 +1,4 @@
-"""A task whose data are larger than the memory: the same models, from files under a limit and from memory without one.
+"""Benchmark out-of-core training: the same task from files under a memory limit, and from memory without one.
 
     python -m bench.files ORGANISATION_FOLDER DATA_FOLDER LIMIT
 
@@ -72,7 +72,7 @@ def _write(folder: Path) -> int:
 
 
 def _run(data: Path, limit: int) -> list[dict[str, Any]]:
-    """Return what each organisation's process says at its end."""
+    """Run the task, and return each organisation's final digest, peak memory and processor time."""
     with Network(ORGANISATIONS, command=None, time_limit=600) as network:
         ledgers = []
         for name in network.names:

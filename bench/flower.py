@@ -1,9 +1,10 @@
-"""Flower's own SecAgg+ client functions at work, from its published package.
+"""Time the masking in Flower's SecAgg+ client, from its published package, as a baseline.
 
     PYTHON bench/flower.py SIZE MEMBERS REPEATS
 
-PYTHON is that of an environment with `flwr` alone: it needs other versions of what fabric-fl needs. Prints its version
-and the seconds that one member took each time to mask an update of SIZE bytes for MEMBERS, and imports nothing of ours.
+PYTHON is the interpreter of a separate environment with `flwr`, whose dependencies conflict with fabric-fl's. The
+script imports nothing from fabric-fl. It prints Flower's version, and the seconds that each masking of an update of
+SIZE bytes for MEMBERS took.
 """
 
 from __future__ import annotations
@@ -26,7 +27,8 @@ def main(size: int, members: int, repeats: int) -> None:
     from flwr.common import ndarrays_to_parameters  # type: ignore[import-not-found]
     from flwr.common.secure_aggregation.secaggplus_constants import Key  # type: ignore[import-not-found]
 
-    client = import_module("flwr.client.mod.secure_aggregation.secaggplus_mod")  # whose package has a function so named
+    # Its package shadows it with a function.
+    client = import_module("flwr.client.mod.secure_aggregation.secaggplus_mod")
     setup = {  # the defaults of Flower's SecAggPlusWorkflow
         Key.SAMPLE_NUMBER: members,
         Key.SHARE_NUMBER: members,

@@ -1,8 +1,8 @@
-"""What the same job takes when there is more of it: organisations, records, devices.
+"""Benchmark how time and memory scale with the number of organisations and of records.
 
     python -m bench.growth table|study RECORDS
 
-measures one of them in a process of its own, and prints its processor time in seconds and its peak of memory in bytes.
+runs one measurement in a separate process, and prints its processor time in seconds and its peak memory in bytes.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def measure() -> list[Result]:
     """Measure devnet with more and more organisations, and a table and a study with ten times the records."""
     results = [result for count in ORGANISATIONS for result in many.round_of(count)]
     for what in ("table", "study"):
-        usual, more = (_alone(what, records) for records in (RECORDS, MORE * RECORDS))
+        usual, more = (_measure_in_subprocess(what, records) for records in (RECORDS, MORE * RECORDS))
         for name, unit, one, ten in zip(("processor time", "peak memory"), ("s", "MB"), usual, more, strict=True):
             note = f"{ten:.3g} {unit} / {one:.3g} {unit}, {MORE * RECORDS:,} and {RECORDS:,} records"
             results.append(Result(f"{what}: {name} for ten times the records", ten / one, MORE, note=note))
@@ -59,7 +59,7 @@ def measure() -> list[Result]:
 
 
 def on_fabric() -> list[Result]:
-    """Measure what a round of a small model costs on Hyperledger Fabric, sealed and in two steps by turns."""
+    """Measure a small model's round on Hyperledger Fabric, alternating sealed and two-step (commit-reveal) updates."""
     results, costs = [], []
     for count in ON_FABRIC:
         sealed, two_steps = _costs(count)
@@ -116,11 +116,11 @@ def has_fabric() -> bool:
     return find_program("peer", os.environ) is not None
 
 
-def _alone(what: str, records: int) -> tuple[float, float]:
-    """Measure in a process of its own: seconds of its processor, and its peak in MB."""
+def _measure_in_subprocess(what: str, records: int) -> tuple[float, float]:
+    """Return the processor seconds and the peak memory in MB of one measurement."""
     command = [sys.executable, "-m", "bench.growth", what, str(records)]
-    told = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
-    return told["seconds"], told["bytes"] / 1e6
+    usage = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+    return usage["seconds"], usage["bytes"] / 1e6
 
 
 def write_table(file: Path, records: int) -> None:
@@ -149,7 +149,7 @@ def main() -> None:
         write_table(folder / "table.csv", records)
         began = time.process_time()
         table = read_table(folder / "table.csv", schema)
-        if what == "study":  # an organisation's part in it: who takes part beside earlier studies, and one round's sums
+        if what == "study":  # The differencing guard, and one round's totals.
             began = time.process_time()
             studies = DifferencingGuard(folder / "private")
             read = RecordHashes.of_table(studies.keyed, table, [column.name for column in schema.columns])

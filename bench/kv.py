@@ -1,4 +1,4 @@
-"""The smallest chaincode that writes: what a ledger costs, and not what a contract does. Run it: it serves itself."""
+"""A minimal key-value chaincode, for measuring the ledger without the contract. Run it to start its server."""
 
 import os
 

@@ -1,4 +1,4 @@
-"""What a round moves among 64 organisations that all train: with seven validators, and with all of them."""
+"""Benchmark the bytes that 64 training organisations fetch in a round, with seven validators and with 64."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ ENDORSING = 3
 ROUNDS = 1
 FEATURES = 500
 PATIENCE_S = 3600
-_LOOK_S = 20.0  # 64 organisations on one machine: events wake them, and they seldom look by themselves
+_LOOK_S = 20.0  # Events wake the 64 organisations, so they need not poll often.
 
 
 class Counted(BlobStore):
-    """An organisation's store that counts the bytes it was given by others."""
+    """A blob store that counts the bytes that it has fetched from other organisations."""
 
     fetched = 0
 
@@ -46,12 +46,12 @@ class Counted(BlobStore):
         self.fetched += size
 
     def adopt(self, path: Path, digest: str, *, durable: bool = True) -> None:
-        self.fetched += 0 if durable else path.stat().st_size  # what is its own is made durable
+        self.fetched += 0 if durable else path.stat().st_size  # Only its own blobs are made durable.
         super().adopt(path, digest, durable=durable)
 
 
 def measure(count: int = ORGANISATIONS) -> list[Result]:
-    """Run a task with each number of validators, and count what everybody fetched."""
+    """Run a task with each number of validators, and count the bytes that all organisations fetched."""
     with _organisations(count) as run:
         results = []
         for task, validators in (("few", FEW), ("all", count)):
@@ -73,13 +73,13 @@ def round_of(count: int) -> list[Result]:
 
 @dataclass(frozen=True)
 class Taken:
-    """What a round took of all organisations together.
+    """The resources that one round used, over all organisations.
 
     Attributes:
         fetched: Bytes that they fetched from each other.
         processor: Seconds of processor time, devnet's included.
-        peak: The most bytes of memory of their process.
-        note: Who took part.
+        peak: Peak memory of their shared process, in bytes.
+        note: A description of the trainers, the validators and the model's size.
     """
 
     fetched: float
@@ -90,7 +90,7 @@ class Taken:
 
 @contextmanager
 def _organisations(count: int) -> Iterator[Callable[[str, int], Taken]]:
-    """Start so many organisations in this process, and give what runs a task of this name and number of validators."""
+    """Start `count` organisations in this process, and yield a function `run(task, number of validators)`."""
     participant_loop._POLL_S = _LOOK_S
     described = describe_mlp([FEATURES, 50, 1])
     with ExitStack() as resources:

@@ -1,4 +1,4 @@
-"""What masks cost: a trainer that masks beside one that only quantises, and a masked round beside a plain one."""
+"""Benchmark secure aggregation: masking against quantising only, and a masked round against a plain one."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob
 
 MB = 1 << 20
 MEMBERS = 5
-REPEATS = 300  # masking is at its shortest only while all cores are free, which is rarer than one
+REPEATS = 300  # Masking is fastest only while all cores are free, which is rare.
 F, BOUND, EXAMPLES = 24, 1 << 30, 1000
 MASKED_SIZES = ("0.1 MB", "1 MB", "10 MB")
 TURNS = 2
-"""How often plain and masked rounds take turns: the machine's other work comes and goes."""
+"""How often plain and masked rounds alternate, to even out the machine's other load."""
 
 FLOWER = "FLOWER_PYTHON"
-"""Of the environment: the Python of an environment that has `flwr` installed, for the part `flower`."""
+"""The environment variable that names a Python interpreter with `flwr`, for the benchmark `flower`."""
 
 
 class Client:
-    """One of five trainers with an update of so many bytes."""
+    """One of five trainers, with a random update of `size` bytes."""
 
     def __init__(self, size: int) -> None:
         self.delta = Tensors.in_order([("k", np.random.default_rng(1).normal(0, 0.01, size // 4).astype(np.float32))])
@@ -52,7 +52,7 @@ class Client:
 
 
 def client() -> list[Result]:
-    """Compare the shortest of many times, taken in turn: others' work on the machine only adds."""
+    """Compare the best times of masking and quantising, because other load can only make a run slower."""
     party = Client(10 * MB)
     masking, quantising = _shortest([party.mask, lambda: quantise(party.delta, F, BOUND)], REPEATS)
     note = f"{1000 * masking:.1f} ms / {1000 * quantising:.1f} ms, {pipeline.cores()} threads, best of {REPEATS}"

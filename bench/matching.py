@@ -1,7 +1,7 @@
-"""How often a column of somebody's table is guessed rightly: `python -m bench.matching`.
+"""Measure the accuracy of automatic column matching: `python -m bench.matching`.
 
-Public tables of different origin are matched with each other, each pair both ways: one gives the schema, the other is
-somebody's table. Which columns mean the same was decided by hand.
+Public tables of different origin are matched with each other, each pair both ways: one provides the schema, and the
+other is the organisation's table. The correct matches were decided by hand.
 """
 
 from __future__ import annotations
@@ -112,17 +112,17 @@ def fields() -> Iterator[list[tuple[pd.DataFrame, dict[str, str]]]]:
 
 
 def schema_from(records: pd.DataFrame, *, usual: bool) -> Schema:
-    """Return the schema that a sponsor would draft from a table.
+    """Return the schema that a task's creator would draft from a table.
 
     Args:
         records: The table.
-        usual: Whether it says where the middle two thirds of each number lie.
+        usual: Whether the schema gives each number's `usual` range, the middle two thirds of its values.
     """
     for target in records.columns:
         try:
             draft = draft_schema(records, target)
         except TableError:
-            continue  # nobody predicts that one
+            continue  # This column cannot be a target.
         columns = [_answered(column, records, usual=usual) for column in draft.columns]
         text = yaml.safe_dump({"columns": columns, "target": target}, allow_unicode=True)
         return schema_of(loads(text, "a draft", SchemaError))
@@ -130,7 +130,7 @@ def schema_from(records: pd.DataFrame, *, usual: bool) -> Schema:
 
 
 def _answered(column: Mapping[str, Any], records: pd.DataFrame, *, usual: bool) -> dict[str, Any]:
-    """Return a drafted column with the range that nobody knows: the table's own, and half as much on each side."""
+    """Fill in a drafted column's open range: the table's own range, widened by half on each side."""
     answered = dict(column)
     if column["kind"] != "number":
         return answered
@@ -146,7 +146,7 @@ def _answered(column: Mapping[str, Any], records: pd.DataFrame, *, usual: bool) 
 
 
 def measured(*, usual: bool) -> Counter[str]:
-    """Return how many columns were there, proposed and called fitting, and how many of these rightly."""
+    """Count the columns that have a match, were proposed and were marked as fitting, and the correct ones."""
     counts = Counter[str]()
     for tables in fields():
         schemas = [schema_from(records[[*meanings]], usual=usual) for records, meanings in tables]

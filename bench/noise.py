@@ -1,4 +1,4 @@
-"""`python -m bench.noise`: what noise in training costs in accuracy and processor time; see docs/privacy-details.md.
+"""`python -m bench.noise`: what DP-SGD costs in accuracy and processor time; see docs/privacy-details.md.
 
 Four organisations train a logistic regression together, on loans drawn at random from modeldata::credit_data, for six
 rounds of five steps over all their records. The AUC is measured on 1,500 other loans; each number is the median of 30
@@ -55,7 +55,7 @@ def patients() -> tuple[Array, Array]:
 
 
 def by_default(x: Array, y: Array, epsilon: str | None, draw: int) -> BaselineComparison:
-    """Return what a model is worth on other records, if a task file says nothing but an epsilon."""
+    """Train with a task file's defaults and this epsilon, and compare the held-out loss with the simplest guess."""
     order = np.random.default_rng(draw).permutation(len(x))
     kept, order = order[2100:2900], order[:2100]
     trainers = [NumpyTrainer((x[part], y[part]), holdout=(x[kept], y[kept])) for part in np.split(order, 3)]
@@ -69,9 +69,9 @@ def by_default(x: Array, y: Array, epsilon: str | None, draw: int) -> BaselineCo
         deltas = [trainer.train(task, model, number).delta.flat() for trainer in trainers]
         weights = model.tensors.flat().astype(np.float64) - np.mean(deltas, axis=0)
         model = ModelBlob(model.tensors.layout.split(weights.astype(np.float32)))
-    worth = worth_of(trainers[0], task, model)
-    assert worth is not None
-    return worth
+    comparison = worth_of(trainers[0], task, model)
+    assert comparison is not None
+    return comparison
 
 
 def spec(epsilon: str | None) -> PrivacySpec | None:
@@ -100,10 +100,10 @@ def auc(records: int, epsilon: str | None, draw: int, *, guessed: bool = False) 
 
 
 def slower(trainer: Any, task: TrainingTask, model: ModelBlob, times: int) -> float:
-    """Return the processor time of training with noise, by that without."""
+    """Return the ratio of the processor time of training with noise to that without."""
 
     def seconds(task: TrainingTask) -> float:
-        trainer.train(task, model, 0)  # what is compiled once does not count
+        trainer.train(task, model, 0)  # Exclude the one-time compilation.
         began = time.process_time()
         for seed in range(times):
             trainer.train(task, model, seed)
@@ -129,9 +129,13 @@ def main() -> None:
     print("\n| loss | simplest guess | no noise | epsilon 3 | better than the guess |\n|---|--:|--:|--:|--:|")
     for name, (x, y) in {"bad loans": loans(), "breast cancer": patients()}.items():
         exact, noisy = ([by_default(x, y, epsilon, draw) for draw in range(DRAWS)] for epsilon in (None, "3"))
-        losses = [[worth.guess for worth in exact], [worth.loss for worth in exact], [worth.loss for worth in noisy]]
-        told = " | ".join(f"{np.median(values):.3f}" for values in losses)
-        print(f"| {name} | {told} | {sum(worth.is_better for worth in noisy)} of {DRAWS} |")
+        losses = [
+            [comparison.guess for comparison in exact],
+            [comparison.loss for comparison in exact],
+            [comparison.loss for comparison in noisy],
+        ]
+        cells = " | ".join(f"{np.median(values):.3f}" for values in losses)
+        print(f"| {name} | {cells} | {sum(comparison.is_better for comparison in noisy)} of {DRAWS} |")
     x, y = loans()
     of = tensorflow().keras.layers
     dense = (of.Dense(16, "tanh"), of.Dense(1, "sigmoid"))

@@ -1,4 +1,4 @@
-"""One organisation's process: takes part in one task after the other and says when it took each step.
+"""One organisation's process in the benchmarks, which takes part in tasks and records the time of each step.
 
     python -m bench.organisation ORGANISATION_FOLDER INDEX COUNT
 
@@ -20,14 +20,14 @@ from fabric_fl.learning.tff.runtime import libraries
 
 
 def main() -> None:
-    # its share of the machine: more threads than cores, over all organisations, only wait for each other
+    # Use only this organisation's share of the cores: more threads would wait for each other.
     share = str(max(1, len(os.sched_getaffinity(0)) // int(sys.argv[3])))
     for name in ("TF_NUM_INTRAOP_THREADS", "TF_NUM_INTEROP_THREADS", "FABRIC_FL_THREADS"):
         os.environ.setdefault(name, share)
     folder, index = sys.argv[1], int(sys.argv[2])
     steps: list[tuple[str, int, float]] = []
     data, holdout = examples(index, EXAMPLES), examples(100 + index, HOLDOUT)
-    # with sgd equal to TFF's own round to the quantisation step, as tests/integration/test_tff_parity.py has it
+    # With SGD, this path equals TFF's own round up to quantisation; see tests/integration/test_tff_parity.py.
     trainer = TFFTrainer(data, holdout=holdout, path="in-process")
     libraries()
 

@@ -1,4 +1,4 @@
-"""What many readers of the coordinator's page take of the machine on which a task trains.
+"""Benchmark the load that many readers of the web interface put on a machine that also trains.
 
 Processor time is measured, not how long rounds last: everything shares one machine here, and a round gets longer by no
 more than what the page takes.
@@ -48,30 +48,30 @@ def measure() -> list[Result]:
                 before = processor(*roots), processor(page), processor(readers.pid)
                 running.run("read", model, blob, rounds)
                 taken = processor(*roots), processor(page), processor(readers.pid)
-                told = readers.ask(read=True)
+                seen = readers.ask(read=True)
                 memory = peak(page)
     everything, of_page, of_readers = ((after - first) / rounds for first, after in zip(before, taken, strict=True))
     round_ = everything - of_page - of_readers
     note = f"processor time a round: {1000 * of_page:.0f} ms of the page, {1000 * round_:.0f} ms of all else"
-    read = f"{READERS // 2} programs read {told['events']} events each, {READERS // 2} browsers {told['loads']} pages"
+    read = f"{READERS // 2} programs read {seen['events']} events each, {READERS // 2} browsers {seen['loads']} pages"
     return [
         Result(f"round with {READERS} readers of the page / without, {_SIZE}", 1 + of_page / round_, 1.05, note=note),
-        Result("readers of the page who missed an event", told["missed"] + told["ended"], 0, note=read),
+        Result("readers of the page who missed an event", seen["missed"] + seen["ended"], 0, note=read),
         Result(f"the page's memory with {READERS} readers", memory / 1e6, unit="MB", note="the most that it had"),
     ]
 
 
 @contextmanager
 def served(profile: Path) -> Iterator[tuple[int, str]]:
-    """Serve an organisation's page and give its process and address."""
+    """Run an organisation's web interface, and yield its process ID and URL."""
     arguments = ["coordinator", "serve", "--port", "0", "--profile", str(profile)]
     with subprocess.Popen([sys.executable, "-c", _SERVE, *arguments], stderr=subprocess.PIPE, text=True) as page:
         try:
             assert page.stderr is not None
-            said = page.stderr.readline()
-            address = re.search(r"http://\S+[0-9]", said)
+            first_line = page.stderr.readline()
+            address = re.search(r"http://\S+[0-9]", first_line)
             if address is None:
-                raise RuntimeError(f"the page was not served: {said}")
+                raise RuntimeError(f"the page was not served: {first_line}")
             yield page.pid, address[0]
         finally:
             page.terminate()

@@ -1,10 +1,10 @@
-"""Many who look at the coordinator's page at once: half are browsers, half are programs that read events.
+"""Simulate many readers of the web interface: half are browsers, and half are programs that read the event stream.
 
     python -m bench.page_readers URL READERS TASK
 
-Says {"ready": true} when each has had its first answer. Every line on standard input, {"read": true}, is answered when
-all programs have read what the ledger had by then. Browsers load the task's page again whenever they are told that
-something is new.
+It prints {"ready": true} when every reader has had its first response. It answers each line on standard input, {"read":
+true}, once all programs have read the events that the ledger had by then. Browsers reload the task's page on every
+change notification.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ import urllib.request
 from collections.abc import AsyncIterator
 from urllib.parse import urlsplit
 
-_PAUSE = 0.05  # seconds between two looks at how far the readers are
-_SETTLED = 1.0  # seconds after which the page has copied what a task's end wrote
+_PAUSE = 0.05  # seconds between checks of the readers' progress
+_SETTLED = 1.0  # seconds for the server to copy a task's last transactions
 
 
 class Program:
@@ -61,7 +61,7 @@ async def browser(url: str, task: str, loads: list[int]) -> None:
 
 
 async def main() -> None:
-    os.nice(19)  # they sit at other machines: here they take what nobody else wants
+    os.nice(19)  # Real readers use other machines, so take only idle processor time.
     url, readers, task = sys.argv[1], int(sys.argv[2]), sys.argv[3]
     programs, loads = [Program() for _ in range(readers // 2)], [0]
     running = [asyncio.ensure_future(program(url, reader)) for reader in programs]
@@ -82,7 +82,7 @@ async def main() -> None:
 
 
 def all_events(url: str) -> Program:
-    """Return what somebody reads who comes when all is over: up to the first line that says that there is no more."""
+    """Read all past events as a new reader, up to the comment line that marks their end."""
     whole = Program()
     with urllib.request.urlopen(f"{url}/api/v1/events?after=0-0") as answer:
         for line in answer:

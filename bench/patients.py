@@ -1,4 +1,4 @@
-"""The patients: Wisconsin diagnostic breast cancer, 569 women, 30 measurements each, shipped with scikit-learn.
+"""Benchmark data: Wisconsin diagnostic breast cancer from scikit-learn, 569 women with 30 measurements each.
 
 The split is made by a fixed seed, 1, which was taken because it comes first and was not searched for. A fifth of the
 patients, stratified, is the test set that nobody trains on. The rest goes to three hospitals of very different size
@@ -49,7 +49,7 @@ class Hospital:
 
 
 def _file() -> Path:
-    """Return the table that scikit-learn ships. Importing it as well would take each process some seconds."""
+    """Return the path of scikit-learn's CSV file, without importing the package, which takes seconds."""
     package = find_spec("sklearn")
     if package is None or package.origin is None:
         raise SystemExit("these patients come with scikit-learn: pip install scikit-learn")

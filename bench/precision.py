@@ -25,7 +25,7 @@ REACH = (2.0**-8, 2.0**-6, 2.0**-4, 2.0**-2, 1.0, 4.0)
 
 @dataclass(frozen=True)
 class Outcome:
-    """A model after all rounds, and what is known of its updates."""
+    """The final model with its loss and accuracy, the largest change of a weight, and the share that was clipped."""
 
     weights: np.ndarray
     loss: float
@@ -35,7 +35,7 @@ class Outcome:
 
 
 def run(f: int | None, reach: float = 4.0) -> Outcome:
-    """Trains; f None leaves out the quantisation."""
+    """Train with `f` fraction bits, or without quantisation if `f` is None."""
     hospitals, test = patients.load()
     described = describe_mlp([30, HIDDEN, 1], seed=0)
     task = TrainingTask("numpy-mlp", described.architecture, described.loss, "sgd", "0.2", 5, 8, 1000)

@@ -1,8 +1,8 @@
-"""`python -m bench.privacy`: what updates and sums of updates give away. See docs/privacy-details.md.
+"""`python -m bench.privacy`: measure what updates and their sums reveal (gradient leakage).
 
-The first layer of a dense network gives its input away: after one step on one patient, each of its weights has changed
-by the patient's measurement times the change of the bias beside it (Phong et al. 2018). What is recovered is compared
-with every patient; one is found where its 30 measurements correlate by more than 0.99.
+The first layer of a dense network reveals its input: after one step on one patient, each of a neuron's weights has
+changed by the patient's measurement times the change of its bias (Phong et al. 2018). The recovered input is compared
+with every patient, and identifies one if the 30 measurements correlate by more than 0.99. See docs/privacy-details.md.
 
 References:
     Phong et al. 2018, Privacy-Preserving Deep Learning via Additively Homomorphic Encryption, section 3.
@@ -48,8 +48,8 @@ def likeness(change: Array, everybody: Array) -> float:
 
 
 def masked(x: Array, y: Array, number: int) -> Tensors:
-    """What everybody sees of the same update in a masked round."""
-    keys = {name: sample_key(name) for name in MEMBERS}  # always the same: what is measured can be measured again
+    """Return the same update as other organisations see it in a masked round."""
+    keys = {name: sample_key(name) for name in MEMBERS}  # fixed keys, for reproducible results
     others = {name: key.public for name, key in keys.items() if name != "Org1MSP"}
     secrets = keys["Org1MSP"].secrets(ROUND, "t", number, "Org1MSP", others)
     weighing = Weighing(1, 3, F, BOUND, {"rule": "none"})

@@ -1,4 +1,4 @@
-"""How good boosted trees are that tell no small group, beside others that do, and beside XGBoost's."""
+"""Benchmark the AUC of boosted trees with the minimum group size, without it, and against XGBoost."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ SPLITS = 5
 
 
 def measure() -> list[Result]:
-    """Compare trees that tell no small group with others, on records that nobody trained on."""
+    """Compare the held-out AUC of trees that reveal no small group with that of unrestricted trees."""
     results = []
     for trade in ("bank", "city"):
         tables = _tables(trade)
-        told = [_area(trade, tables, split) for split in range(SPLITS)]
-        grouped, strict, single, other = (sum(values) / SPLITS for values in zip(*told, strict=True))
+        aucs = [_aucs(trade, tables, split) for split in range(SPLITS)]
+        grouped, strict, single, other = (sum(values) / SPLITS for values in zip(*aucs, strict=True))
         note = f"{grouped:.3f}; {strict:.3f} if strict, {single:.3f} without a limit, {other:.3f} by XGBoost"
         note += f"; mean of {SPLITS} random quarters"
         results.append(Result(f"AUC of trees / of XGBoost on the pooled columns, {trade}", grouped / other, note=note))
@@ -42,7 +42,7 @@ def _tables(trade: str) -> list[Table]:
     return [table.take(table.complete()) for table in tables]
 
 
-def _area(trade: str, tables: list[Table], split: int) -> tuple[float, float, float, float]:
+def _aucs(trade: str, tables: list[Table], split: int) -> tuple[float, float, float, float]:
     """Return the AUC with groups of ten, with the same ones in all trees, without a limit, and of XGBoost."""
     generator = np.random.default_rng(split)
     kept = [generator.random(len(table)) < 0.25 for table in tables]
@@ -52,20 +52,20 @@ def _area(trade: str, tables: list[Table], split: int) -> tuple[float, float, fl
     totals = {name: tuple(map(sum, zip(*(numbers[name] for numbers in counts), strict=True))) for name in counts[0]}
     terms = DataSpec(tables[0].schema, totals, trade)
     areas = []
-    for told, options in ((terms, {}), (terms, {"strict": True}), (without_privacy(terms), {})):
-        study = Trees("trees", {"organisations": len(tables), **options}, told)
+    for data_spec, options in ((terms, {}), (terms, {"strict": True}), (without_privacy(terms), {})):
+        study = Trees("trees", {"organisations": len(tables), **options}, data_spec)
         model = None
         own = [copy(study) for _ in training]  # each remembers its records
         for _ in range(study.rounds):
             digits = [one.digits(one.totals(table, model), None) for one, table in zip(own, training, strict=True)]
             model = (sum(digits) / len(digits)).astype(np.float32)
-        said = np.concatenate([study.predictions(model, table) for table in held_out])
-        areas.append(roc_auc_score(np.concatenate([study.answers(table) for table in held_out]), said))
+        predictions = np.concatenate([study.predictions(model, table) for table in held_out])
+        areas.append(roc_auc_score(np.concatenate([study.answers(table) for table in held_out]), predictions))
     columns = [np.concatenate([_columns(study, table) for table in part]) for part in (training, held_out)]
-    answers = [np.concatenate([study.answers(table) for table in part]) for part in (training, held_out)]
+    labels = [np.concatenate([study.answers(table) for table in part]) for part in (training, held_out)]
     options = {"objective": "binary:logistic", "eta": study.rate, "max_depth": study.depth}
-    booster = xgboost.train(options, xgboost.DMatrix(columns[0], answers[0]), study.trees)
-    return areas[0], areas[1], areas[2], roc_auc_score(answers[1], booster.predict(xgboost.DMatrix(columns[1])))
+    booster = xgboost.train(options, xgboost.DMatrix(columns[0], labels[0]), study.trees)
+    return areas[0], areas[1], areas[2], roc_auc_score(labels[1], booster.predict(xgboost.DMatrix(columns[1])))
 
 
 def _columns(study: Trees, table: Table) -> np.ndarray:

@@ -1,4 +1,4 @@
-"""Processor time and memory for reading a table, beside pandas: `python -m bench.reading`.
+"""Benchmark the processor time and memory of reading a table against pandas: `python -m bench.reading`.
 
 Each table has ten columns. Each reading runs in a new process, and imports are not counted. pandas reads workbooks
 with calamine, its fastest engine, and checks nothing against a schema.

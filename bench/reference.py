@@ -1,8 +1,8 @@
-"""TensorFlow Federated alone, in memory: what a round of ours is divided by.
+"""The baseline of the round benchmarks: FedAvg in plain TensorFlow Federated, in memory.
 
     python -m bench.reference
 
-A process of its own, told what to do by a JSON line each on standard input.
+It runs as a separate process, and reads one JSON request per line from standard input.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from fabric_fl.learning.tff.runtime import libraries, tensorflow
 
 
 class Reference:
-    """Rounds of `build_weighted_fed_avg`, model by model."""
+    """Run rounds of `build_weighted_fed_avg`, with one process for each size of model."""
 
     def __init__(self) -> None:
         self._processes: dict[str, Any] = {}
@@ -62,16 +62,16 @@ class Reference:
 
 
 def main() -> None:
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # TensorFlow Federated's own process would stay otherwise
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Otherwise TFF's own subprocess would keep running.
     reference, sizes = Reference(), {size.label: size for size in SIZES}
     libraries()
     for line in sys.stdin:
-        asked = json.loads(line)
-        size = sizes[asked["size"]]
-        if "path" in asked:
-            answer: Any = reference.describe(size, Path(asked["path"]))
+        request = json.loads(line)
+        size = sizes[request["size"]]
+        if "path" in request:
+            answer: Any = reference.describe(size, Path(request["path"]))
         else:
-            answer = reference.rounds(size, asked["rounds"])
+            answer = reference.rounds(size, request["rounds"])
         print(json.dumps(answer), flush=True)
 
 

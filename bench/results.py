@@ -1,4 +1,4 @@
-"""Measured values as bench/README.md shows them."""
+"""Store benchmark results in results.json, and render the tables of bench/README.md."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from typing import Any
 FILE = Path(__file__).with_name("results.json")
 ROOT = Path(__file__).parent.parent
 PAGE = FILE.with_name("README.md")
-_WRITTEN = tuple(f":!{path.relative_to(ROOT)}" for path in (FILE, PAGE))  # by the parts before
+_WRITTEN = tuple(f":!{path.relative_to(ROOT)}" for path in (FILE, PAGE))  # Earlier parts of a run change these files.
 _MARKS = ("<!-- bench -->\n", "<!-- /bench -->")
 MAIN = ("rounds", "rounds on Fabric", "organisations on Fabric", "scoring", "masked rounds", "page", "waiting")
 """The parts that `make bench` measures."""
@@ -51,9 +51,9 @@ class Result:
     """One measured value.
 
     Attributes:
-        target: The most that is allowed; None for information.
+        target: The upper limit; None if the value is only for information.
         holds: Whether the value is at most the target; None without one.
-        unit: Of the value; a ratio has none.
+        unit: The value's unit; empty for a ratio.
     """
 
     name: str
@@ -71,19 +71,19 @@ class Result:
 
 
 def save(part: str, results: Sequence[Result]) -> None:
-    """Write a part's results in the place of its last ones, with the commit and the machine; and the page's table.
+    """Replace a part's saved results, with the commit and the machine's state, and update README.md's tables.
 
-    A ratio is one of values measured in the same run of its part: two parts may have met the machine in two states.
+    A ratio must divide values from the same run of one part, because the machine's load differs between parts.
     """
     parts = json.loads(FILE.read_text()) if FILE.exists() else {}
-    record = {**_circumstances(), "results": [result.to_json() for result in results]}
+    record = {**_run_conditions(), "results": [result.to_json() for result in results]}
     FILE.write_text(json.dumps({**parts, part: record}, indent=2) + "\n")
     text = PAGE.read_text()
     before, after = text.partition(_MARKS[0])[0], text.partition(_MARKS[1])[2]
     PAGE.write_text(before + table_block() + after)
 
 
-def _circumstances() -> dict[str, Any]:
+def _run_conditions() -> dict[str, Any]:
     """Which code was measured, and how fast the machine was then: SHA-256 of 100 MB on one core, the best of five."""
     block, seconds = bytes(100_000_000), []
     for _ in range(5):

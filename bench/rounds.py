@@ -1,4 +1,4 @@
-"""Whole committed rounds of several organisations, each a process of its own."""
+"""Time complete rounds, phase by phase, with a separate process for each organisation."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ Steps = Sequence[tuple[str, int, float]]
 
 @dataclass(frozen=True)
 class Timing:
-    """Rounds after the warm-up.
+    """The durations of the rounds after the warm-up.
 
     Attributes:
-        seconds: Of each round, from one commit to the next.
+        seconds: The duration of each round, from one commit to the next.
         phases: Median seconds of each phase; together about the median round.
     """
 
@@ -152,7 +152,7 @@ def specification(task: str, model: Mapping[str, Any], rounds: int, count: int, 
 
 
 def timing(organisations: Sequence[Steps], rounds: int) -> Timing:
-    """Return the rounds' lengths from what the organisations noted."""
+    """Compute the durations of rounds and phases from the step times that the organisations recorded."""
     ends = {number: _reached(organisations, "committed", 1, number) for number in range(1, rounds + 1)}
     measured = range(WARM_UP + 1, rounds + 1)
     counts = {ALL: len(organisations), QUORUM: len(organisations) // 2 + 1, ONE: 1}

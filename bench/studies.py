@@ -1,4 +1,4 @@
-"""Boosted trees over the loans of four organisations, each a process of its own, on devnet."""
+"""Benchmark the training time of boosted trees on four organisations' loans, each in a separate process, on devnet."""
 
 from __future__ import annotations
 
@@ -15,26 +15,26 @@ from fabric_fl.cli.support.session import open_session
 
 MODEL = {"kind": "trees", "trees": 50, "depth": 2}
 ROUNDS = 100
-_LOOK_S = 1.0  # each look is a call to the contract
+_POLL_S = 1.0  # Each poll is a call to the contract.
 
 
 def measure() -> list[Result]:
-    def tell(text: str) -> None:
+    def notify(text: str) -> None:
         print(text, file=sys.stderr)
 
     with (
         tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as folder,
-        started("bank", Path(folder), tell, model=MODEL) as running,
+        started("bank", Path(folder), notify, model=MODEL) as running,
         running.training() as processes,
         open_session(next(iter(processes))) as session,
     ):
         network = int((next(iter(processes)).parent / "supervisord.pid").read_text())
 
         def reached(models: int) -> tuple[float, float]:
-            """Return the time, and the processor's time of everything, when so many models are committed."""
+            """Wait until this many models are committed, and return the time and the total processor time."""
             while session.ledger.latest_model(running.task).j < models:
                 require_running(processes)
-                time.sleep(_LOOK_S)
+                time.sleep(_POLL_S)
             return time.monotonic(), processor(os.getpid(), network)
 
         began, taken = reached(1)

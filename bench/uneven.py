@@ -1,4 +1,4 @@
-"""What each setting for uneven organisations brings, beside FedAvg.
+"""Compare FedProx, SCAFFOLD and other settings with FedAvg, on non-IID data.
 
     python -m bench.uneven [SEEDS]
 

@@ -1,4 +1,4 @@
-"""How much memory and processor time processes have taken."""
+"""Read the peak memory and the processor time of processes from /proc."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ _TICKS = os.sysconf("SC_CLK_TCK")
 
 
 def peak(pid: int | str = "self") -> int:
-    """Return the most bytes that a process had in memory.
+    """Return a process's peak resident memory in bytes.
 
     `getrusage` would also count what its parent had when it was started.
     """

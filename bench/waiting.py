@@ -1,4 +1,4 @@
-"""What people wait for outside a round: a large table, an analysis of it, and the start of a command.
+"""Benchmark what users wait for outside a round: reading a large table, analysing it, and starting a command.
 
 Each value is a ratio of processor times. The two sides take turns, and their medians are compared.
 """

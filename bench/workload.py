@@ -1,4 +1,4 @@
-"""What is trained while the clock runs: one Keras model in three sizes, and each organisation's examples."""
+"""The workload of the round benchmarks: one Keras model in four sizes, and each organisation's examples."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import numpy as np
 
 ORGANISATIONS = 3
 FEATURES, CLASSES = 64, 10
-EXAMPLES, HOLDOUT = 256, 128  # an organisation
+EXAMPLES, HOLDOUT = 256, 128  # per organisation
 LOSS = "sparse_categorical_crossentropy_from_logits"
 TRAINING = {"optimizer": "sgd", "learning_rate": "0.05", "epochs": 1, "batch_size": 32}
 
@@ -21,11 +21,11 @@ class Size:
     Attributes:
         label: Megabytes of weights, roughly.
         width: Units in each of the two hidden layers.
-        target: The most that a round may take, in rounds of TFF in memory.
-        rounds: How many are measured; as many of TFF's before and after, because the machine's other work comes and
-            goes.
+        target: The upper limit of a round's duration, as a multiple of a round of TFF in memory.
+        rounds: Number of rounds to measure. As many TFF rounds run before and after, to even out the machine's other
+            load.
         scored: Whether rounds with scoring are measured, too.
-        large: Whether rounds without SHA instructions are, too.
+        large: Whether rounds without SHA instructions are measured, too.
     """
 
     label: str

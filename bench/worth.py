@@ -1,9 +1,9 @@
-"""Do the sums of all held-out records tell the truth? `python -m bench.worth` and `python -m bench.worth network`.
+"""Check the benefit estimate against the simulated truth: `python -m bench.worth [network]`.
 
-Patients are simulated, so that it is known how much nearer to each patient's true chance the common model is than the
-organisations' own ones. The first command simulates a hundred tasks in this process, with the functions that
-participants call: an organisation's training, the sum of a round, the own model, the comparison. The second one lets
-organisations run some tasks on a network, where all that leaves a house is hidden. Both print Markdown.
+Patients are simulated, so it is known how much closer to each patient's true risk the common model is than the
+organisations' own models. Without an argument, it simulates a hundred tasks in this process, with the functions that
+participants call for training, aggregation, the own model and the comparison. With `network`, organisations run some
+tasks on a network, where everything that they send is masked. Both print Markdown.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from hlf.osutil.strictyaml import loads
 ROUNDS, RATE, EPOCHS, BATCH = 8, "0.6", 2, 40
 F, BOUND, EXAMPLES = 24, 1 << 30, 10_000
 NEW = 2000
-"""Patients by whom the truth is told, at each organisation."""
+"""Number of new patients per organisation on whom the true benefit is measured."""
 Array = np.ndarray[Any, Any]
 
 
@@ -52,11 +52,11 @@ class Case:
     """How the patients of a task are simulated.
 
     Attributes:
-        name: What is true of them.
+        name: A description of the true situation.
         sites: How many organisations there are.
         size: How many patients each has.
-        columns: How many columns tell something of them.
-        apart: How much each organisation's patients have a truth of their own.
+        columns: Number of predictors.
+        apart: The standard deviation of each organisation's true coefficients around the shared ones.
     """
 
     name: str
@@ -85,8 +85,8 @@ class Patients:
     """The simulated patients of a task.
 
     Args:
-        case: How they are.
-        seed: Which ones.
+        case: The parameters of the simulation.
+        seed: The seed of the random numbers.
     """
 
     def __init__(self, case: Case, seed: int) -> None:
@@ -96,21 +96,21 @@ class Patients:
         self.tables = [self.drawn(site, case.size)[0] for site in range(case.sites)]
 
     def drawn(self, site: int, count: int) -> tuple[pd.DataFrame, Array]:
-        """Return patients of an organisation, and the chance of each to be ill."""
+        """Draw patients of an organisation, and return them with each one's true risk."""
         truth = self._truths[site]
         x = self._random.normal(size=(count, len(truth) - 1)).round(3)
-        chance = 1 / (1 + np.exp(-truth[0] - x @ truth[1:]))
+        risk = 1 / (1 + np.exp(-truth[0] - x @ truth[1:]))
         frame = pd.DataFrame(x, columns=[f"x{number}" for number in range(x.shape[1])])
-        return frame.assign(ill=np.where(self._random.random(count) < chance, "yes", "no")), chance
+        return frame.assign(ill=np.where(self._random.random(count) < risk, "yes", "no")), risk
 
     def gain(self, task: TrainingTask, common: ModelBlob, alone: Sequence[ModelBlob | Ridge]) -> float:
-        """Return how much nearer to the true chance of new patients the common model is, on average."""
+        """Return how much lower the common model's squared error against the true risk is than the own models'."""
         gains = []
         for site, own in enumerate(alone):
-            new, chance = self.drawn(site, NEW)
-            said = HoldoutPredictions.of(NumpyTrainer(self.tables[site], new), task, common, own)
-            far = [((part[:, 0] - chance) ** 2).mean() for part in (said.own, said.common)]
-            gains.append(far[0] - far[1])
+            new, risk = self.drawn(site, NEW)
+            predictions = HoldoutPredictions.of(NumpyTrainer(self.tables[site], new), task, common, own)
+            errors = [((part[:, 0] - risk) ** 2).mean() for part in (predictions.own, predictions.common)]
+            gains.append(errors[0] - errors[1])
         return float(np.mean(gains))
 
 
@@ -148,26 +148,26 @@ def together(trainers: Sequence[NumpyTrainer], task: TrainingTask, initial: Mode
 
 
 def simulated(case: Case, seed: int) -> tuple[Differences, float, list[str]]:
-    """Return what the sums of one task say, what is true, and what each organisation would say by itself."""
+    """Simulate one task; return the combined totals, the true gain, and each organisation's separate verdict."""
     patients, task = Patients(case, seed), training_task(case, f"simulated-{seed}")
     trainers = [NumpyTrainer(table, 0.2) for table in patients.tables]
     initial = describe_mlp([case.columns, 1]).initial
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as folder:
         common = together(trainers, task, initial, Path(folder))
-    alone = [
+    local_models = [
         best_alone(trainer, task, task.id, f"Org{site + 1}MSP", initial, ROUNDS)
         for site, trainer in enumerate(trainers)
     ]
     each = [
         HoldoutPredictions.of(trainer, task, common, own).differences()
-        for trainer, own in zip(trainers, alone, strict=True)
+        for trainer, own in zip(trainers, local_models, strict=True)
     ]
     total = sum(each[1:], each[0])
-    return total, patients.gain(task, common, alone), [sums.verdict for sums in each]
+    return total, patients.gain(task, common, local_models), [sums.verdict for sums in each]
 
 
 def holds(sums: Differences, gain: float) -> bool:
-    """Return whether the interval of the mean difference holds the truth."""
+    """Return whether the confidence interval of the mean difference covers the true gain."""
     low, high = (end / sums.people for end in sums.interval)
     return low <= gain <= high
 
@@ -182,10 +182,10 @@ def in_process(tasks: int = 100) -> None:
             verdicts[sums.verdict] += 1
             held += holds(sums, gain)
             single.update(each)
-        told = single["common"] + single["own"]
+        decisive = single["common"] + single["own"]
         print(
             f"| {case.sites} sites of {case.size:,}, {case.name} | {verdicts['common']}; {verdicts['own']} | {held} "
-            f"| {told} of {tasks * case.sites} see a difference |",
+            f"| {decisive} of {tasks * case.sites} see a difference |",
             flush=True,
         )
     print()
@@ -211,7 +211,7 @@ def on_a_network(seeds: int = 1) -> None:
 
 
 def run(case: Case, seed: int, name: str, profiles: list[Path], folder: Path) -> tuple[str, Differences, float]:
-    """Run one task; return the sentence that everybody reads, its sums and the truth."""
+    """Run one task; return the benefit sentence that all members get, its totals and the true gain."""
     patients = Patients(case, seed)
     (folder / "schema.yaml").write_text(case.schema)
     learning = f"{{optimizer: sgd, learning_rate: {RATE}, epochs: {EPOCHS}, batch_size: {BATCH}}}"
@@ -224,11 +224,11 @@ def run(case: Case, seed: int, name: str, profiles: list[Path], folder: Path) ->
         Participant.connect(profile, trainer=NumpyTrainer(table, 0.2))
         for profile, table in zip(profiles, patients.tables, strict=True)
     ]
-    said: dict[str, str] = {}
+    sentences: dict[str, str] = {}
 
     def take_part(me: Participant) -> None:
         me.run(name)
-        said[me.msp_id] = me.benefit(name)
+        sentences[me.msp_id] = me.benefit(name)
 
     try:
         for me in participants:
@@ -240,15 +240,15 @@ def run(case: Case, seed: int, name: str, profiles: list[Path], folder: Path) ->
                 thread.start()
             for thread in threads:
                 thread.join(timeout=300)
-            (sentence,) = {said[me.msp_id] for me in participants}
+            (sentence,) = {sentences[me.msp_id] for me in participants}
             judging = judging_task(session.ledger, session.store, record)
             assert judging is not None
             sums = differences_of(TrainingTask.from_spec(judging), participants[0].latest(judging.id).weights)
             task, judged = TrainingTask.from_spec(record), int(json.loads(judging.model.architecture)["model"])
         common, initial = (participants[0].model(name, number).weights for number in (judged, 0))
-        alone = [best_alone(NumpyTrainer(table, 0.2), task, name, me.msp_id, initial, judged)
+        local_models = [best_alone(NumpyTrainer(table, 0.2), task, name, me.msp_id, initial, judged)
                  for me, table in zip(participants, patients.tables, strict=True)]  # fmt: skip
-        return sentence, sums, patients.gain(task, common, alone)
+        return sentence, sums, patients.gain(task, common, local_models)
     finally:
         for me in participants:
             me.close()

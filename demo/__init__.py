@@ -1,1 +1,1 @@
-"""Clinics train one model on patients whom they do not share; a quorum commits every round of it."""
+"""The demo: four clinics train one model without sharing records, and a quorum of validators commits each round."""

@@ -1,4 +1,4 @@
-"""`python -m demo`: Ctrl-C ends it in one line at any time, while it still loads as well."""
+"""`python -m demo`: the entry point, which handles Ctrl-C cleanly even while the modules are loading."""
 
 import sys
 

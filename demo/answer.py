@@ -1,4 +1,4 @@
-"""The demo's answer as a picture: what the common model expects a newborn to weigh, among all clinics' births."""
+"""Plot the demo's result: the birth weight that the common model predicts, over all clinics' births."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ _WEEKS = range(30, 43)
 
 @dataclass(frozen=True)
 class Answer:
-    """What the common model says.
+    """The data for the demo's plot: the observed births and the common model's predictions.
 
     Attributes:
         sites: The clinics with their births. A picture can have them together, because these data are public.
-        expected: The weight in kg by completed weeks of pregnancy, of a mother with the usual age and BMI who is well
-            and does not smoke.
+        expected: The predicted weight in kg by completed weeks of pregnancy, for a healthy non-smoker of median age and
+            BMI.
     """
 
     sites: Sequence[Site]
@@ -31,7 +31,7 @@ class Answer:
 
 
 def answer(me: Participant, model: CommittedModel, sites: Sequence[Site]) -> Answer:
-    """Ask a committed model."""
+    """Predict the birth weight for each week of pregnancy with a committed model."""
     records = [record for site in sites for record in site.records]
     usual = {
         name: median(value for record in records if not isnan(value := float(record[name]))) for name in ("age", "bmi")

@@ -1,4 +1,4 @@
-"""A new identity from an organisation's own certificate authority, over Fabric CA's REST API."""
+"""Enrol a new identity with an organisation's certificate authority, through Fabric CA's REST API."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Ctrl-C that cannot get lost.
+"""Reliable Ctrl-C handling for the demo.
 
-Python raises KeyboardInterrupt wherever the program happens to be, and libraries that catch everything while they load
-swallow it. So the signal is remembered as well, and asked for between steps.
+Python raises KeyboardInterrupt wherever the program happens to be, and a library that catches everything during its
+import swallows it. So the signal also sets a flag, which the demo checks between steps.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ _received = False
 
 
 def listen() -> None:
-    """Take SIGINT and SIGTERM from now on."""
+    """Install the handlers for SIGINT and SIGTERM."""
     signal.signal(signal.SIGINT, _note)
     signal.signal(signal.SIGTERM, _note)
 
 
 def check() -> None:
-    """Raise KeyboardInterrupt if a signal has come, even if somebody swallowed it then."""
+    """Raise KeyboardInterrupt if a signal has arrived, even if a library swallowed the first exception."""
     if _received:
         raise KeyboardInterrupt
 

@@ -1,4 +1,4 @@
-"""What the demo shows at its end, and the details that it writes to report.json."""
+"""The demo's final output, and the details that it writes to report.json."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from hlf.gateway import connect
 
 @dataclass(frozen=True)
 class Story:
-    """What happened.
+    """The results of one run of the demo.
 
     Attributes:
-        outcomes: The common model beside each clinic's own.
+        outcomes: Each clinic's error with the common model and with its own.
         answer: What the common model predicts, for a picture.
         facts: What `ledger_facts` has read.
         replay: How many `rounds` the audit recomputed, and whether all were `identical`.

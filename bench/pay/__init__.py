@@ -1,1 +1,1 @@
-"""What the rule of docs/pay.md pays whom: simulated consortiums on real data, with the product's own code."""
+"""Benchmarks of the payment rules in docs/pay.md: simulated consortiums on real data, with the product's code."""

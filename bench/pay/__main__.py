@@ -31,7 +31,7 @@ def main() -> None:
     parser.add_argument("part", nargs="?", choices=PARTS, help="the only part to simulate")
     part = parser.parse_args().part
     for name in ("OPENBLAS_NUM_THREADS", "OMP_NUM_THREADS", "FABRIC_FL_THREADS"):
-        os.environ[name] = "1"  # a process a core; those that are spawned now read it
+        os.environ[name] = "1"  # One process per core; the spawned processes inherit this.
     began = time.monotonic()
     with ProcessPoolExecutor(os.cpu_count(), multiprocessing.get_context("spawn")) as processes:
         for name in [part] if part else PARTS:
@@ -70,7 +70,7 @@ def fairness(processes: Executor, seed: int) -> Iterator[str]:
 
 
 def robustness(processes: Executor, seeds: int, rounds: int) -> Iterator[str]:
-    """Yield how to read them, and a table for equal and one for skewed data: rules down, attacks across."""
+    """Yield an explanation and two tables, for equal and skewed data, with a row per rule and a column per attack."""
     jobs = {
         (skewed, rule, attack): [
             processes.submit(attacked, rule, attack, seed, rounds, skewed) for seed in range(seeds)

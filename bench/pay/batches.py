@@ -1,4 +1,4 @@
-"""Ten runs of a task at once: training in floating point, then the product's own scorer and settlement."""
+"""Simulate ten runs of a task at once: vectorised training, then the product's own scoring and settlement."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ NORM_BOUND, HEAVIEST = 4, 3  # a task's defaults
 
 
 class Setting(NamedTuple):
-    """What is learnt and how; `hidden` is the width of the hidden layer, 0 for a linear model."""
+    """The data set and hyperparameters; `hidden` is the width of the hidden layer, 0 for a linear model."""
 
     data: str
     hidden: int
@@ -39,11 +39,11 @@ class Setting(NamedTuple):
 
 
 class View(NamedTuple):
-    """What the first organisation knows when it sends; each is `[run, weight]`, a change of the weights.
+    """The weight changes, each `[run, weight]`, from which the first organisation can forge its update.
 
     Attributes:
-        own: What it would send honestly.
-        noise: As long as an honest update.
+        own: Its honest update.
+        noise: Gaussian noise with the median L2 norm of the honest updates.
         last: The model's last change; zeros in the first round.
         theirs: Another organisation's last update; zeros in the first round.
     """
@@ -61,7 +61,7 @@ class Case:
     """Who takes part, and how they behave.
 
     Attributes:
-        sizes: How many records each organisation has, beside the others.
+        sizes: The organisations' relative numbers of records.
         is_trained: Whether the first model was trained on other records.
         skew: What differs between organisations: `labels` or `features`.
         is_shuffled: Whether the first organisation's labels are shuffled, also in its held-out records.
@@ -84,7 +84,7 @@ class Case:
 
 
 class Scored(NamedTuple):
-    """What the scorers found.
+    """The scores of all runs and rounds.
 
     Attributes:
         units: Which organisations or groups were scored, `[run, round, update]`.
@@ -98,11 +98,11 @@ class Scored(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """What a rule made of the scores; 1 is average.
+    """The payments and contributions that a rule derives from the scores; 1 is average.
 
     Attributes:
-        pay: For the rounds in which it trained, `[run, organisation]`.
-        grades: As on the ledger, `[run, round, update]`.
+        pay: The payment, relative to an equal share of the rounds in which it trained, `[run, organisation]`.
+        grades: The contributions that the ledger records, `[run, round, update]`.
     """
 
     pay: np.ndarray

@@ -1,4 +1,4 @@
-"""Attacks against each robust rule: the second and third table of README.md."""
+"""Simulate poisoning attacks against each robust aggregation rule, for the second and third table of README.md."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ RULES: Mapping[str, Mapping[str, str | int]] = {
 
 @dataclass(frozen=True)
 class Attacked:
-    """How a task of eight ended in which two attacked.
+    """The outcome of a task in which two of eight organisations attacked.
 
     Attributes:
-        accuracy: Of the last model, on digits that nobody has trained on.
-        success: Label flip: so many of these digits d are taken for 9 - d. Backdoor: so many with the trigger for a 0.
-        pay: The attackers' mean.
-        least: The smallest pay of an honest one.
+        accuracy: The last model's accuracy on held-out digits.
+        success: The share of digits d classified as 9 - d (label flip), or of triggered ones as 0 (backdoor).
+        pay: The attackers' mean payment.
+        least: The smallest payment of an honest organisation.
     """
 
     accuracy: float

@@ -23,7 +23,7 @@ Send = Callable[[int, np.ndarray, np.ndarray, np.ndarray], np.ndarray]
 
 
 class Trained(NamedTuple):
-    """A task's course with all members, and how it ends in each coalition.
+    """The training history with all members, and the final model of each coalition.
 
     Attributes:
         models: The first model and that after each round, `[round + 1, weight]`.
@@ -72,11 +72,11 @@ class Federation:
         shares = inside * np.minimum(sizes, HEAVIEST * middle[:, None])
         shares = (shares / shares.sum(1, keepdims=True)).astype(np.float32)
         models = np.tile(first, (len(inside), 1))
-        change, course, sent = np.zeros_like(models), [first], []
+        change, history, sent = np.zeros_like(models), [first], []
         for number in range(1, self.rounds + 1):
             updates = self._updates(models[joined], data, random)
             noise = random.standard_normal(len(first), np.float32)
-            if self.send:  # the noise is as long as an honest update
+            if self.send:  # The noise gets the norm of an honest update.
                 noise *= np.median(length(updates[1:, -1])) / length(noise)
                 updates[0] = self.send(number, updates[0], noise, change[joined[0]])
             updates *= np.minimum(1, NORM_BOUND / length(updates))
@@ -84,9 +84,9 @@ class Federation:
             for member, own in enumerate(joined):
                 change[own] += shares[own, member, None] * updates[member]
             models = models + change
-            course.append(models[-1])
+            history.append(models[-1])
             sent.append(updates[:, -1])
-        return Trained(np.array(course), np.array(sent), shares[-1], np.r_[first[None], models])
+        return Trained(np.array(history), np.array(sent), shares[-1], np.r_[first[None], models])
 
     def _updates(self, models: np.ndarray, data: Stack, random: np.random.Generator) -> np.ndarray:
         """Return how SGD changes each model, `[member, its coalitions, weight]`."""

@@ -1,4 +1,4 @@
-"""Data that scikit-learn and statsmodels bring along, divided among organisations."""
+"""Load data sets from scikit-learn and statsmodels, and divide them among organisations."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ class Dataset(NamedTuple):
 
     Attributes:
         kind: `classes`, `binary` or `regression`.
-        y: What a network should answer, float32[n, outputs]; classes are one-hot.
-        classes: int64[n]; in a regression, the fifths of the target.
+        y: The targets, float32[n, outputs]; classes are one-hot.
+        classes: The class of each record, int64[n]; in a regression, the target's quintile.
     """
 
     kind: str
@@ -48,7 +48,7 @@ class Dataset(NamedTuple):
 @cache
 def dataset(name: str) -> Dataset:
     """Return `digits`, `cancer`, `diabetes`, `voters`, `friedman` or `synthetic`; README.md credits them."""
-    from sklearn import datasets  # only now, because it takes long
+    from sklearn import datasets  # Imported late, because it is slow.
 
     if name == "digits":
         x, y = datasets.load_digits(return_X_y=True)
@@ -74,7 +74,7 @@ def dataset(name: str) -> Dataset:
 
 
 class Problem(NamedTuple):
-    """What is learnt: the data and a model."""
+    """A learning problem: the data and a model."""
 
     examples: Examples
     model: ModelDescription
@@ -89,11 +89,11 @@ def digits() -> Problem:
 def divided(
     examples: Examples, shares: Sequence[float], random: np.random.Generator, *, skewed: bool = False
 ) -> tuple[list[Examples], Examples]:
-    """Return each organisation's examples, and a fifth of all that nobody has.
+    """Return each organisation's examples, and a held-out fifth of all examples.
 
     Args:
-        shares: How large each organisation is beside the others.
-        skewed: Whether each has other classes than the next: proportions drawn from a Dirichlet distribution with 0.5.
+        shares: The organisations' relative sizes.
+        skewed: Whether the class proportions differ (non-IID), drawn from a Dirichlet distribution with 0.5.
     """
     order = random.permutation(len(examples.y))
     unseen, order = order[: len(order) // 5], order[len(order) // 5 :]

@@ -1,4 +1,4 @@
-"""What a fair rule should pay in which case: the rows and columns of the table of goals in README.md.
+"""Fairness goals for the payment rules: the rows and columns of the table of goals in README.md.
 
 There is no goal for the least paid of equal or skewed members, because exact Shapley values pay those little too.
 
@@ -43,7 +43,7 @@ Measure = Callable[[Play], float]
 
 
 class Goal(NamedTuple):
-    """A row of the table: something that is measured, and the most or the least that it should be."""
+    """A row of the table: a measurement with its upper bound, or its lower bound if `is_least`."""
 
     name: str
     measure: Measure
@@ -87,7 +87,7 @@ def _order(case: Case) -> Measure:
     return lambda play: float(np.mean([np.nan_to_num(kendalltau(pay, best_first)[0]) for pay in play(case).pay]))
 
 
-def _falls(play: Play) -> float:
+def _share_of_falling_runs(play: Play) -> float:
     grades = play(_TURNS_HARMFUL).grades[..., 0]
     return float((grades[:, -1] < grades[:, 2]).mean())
 
@@ -135,7 +135,7 @@ GOALS = (
     Goal("shuffled, trained first model", _paid(replace(_SHUFFLED, is_trained=True)), 0.35),
     Goal("shuffled, 4 of 8 train in turn", _paid(replace(_ROTATING, is_shuffled=True)), 0.35),
     Goal("shuffled, in a masked group of 3", _paid(replace(_MASKED, is_shuffled=True)), 0.9),
-    Goal("turns harmful: runs in which contribution falls", _falls, 0.9, is_least=True),
+    Goal("turns harmful: runs in which contribution falls", _share_of_falling_runs, 0.9, is_least=True),
     Goal("sends zeros", _paid(Case(send=lambda view: 0 * view.own)), 0.05),
     Goal("sends noise", _paid(_NOISE), 0.35),
     Goal("sends noise, a friend scores it wildly", _paid(replace(_NOISE, lie=_befriend)), 0.35),

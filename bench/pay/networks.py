@@ -1,4 +1,4 @@
-"""Small networks, trained many at once: one by one, the thousands of tasks behind docs/pay.md would take hours."""
+"""Small neural networks in numpy, vectorised over many runs: one at a time, the payment benchmarks take hours."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ class Network:
         return x, kernels, inputs
 
     def _error(self, outputs: np.ndarray, y: np.ndarray) -> np.ndarray:
-        """Return the slope of cross-entropy or of the squared error by the outputs."""
+        """Return the gradient of the cross-entropy or the squared error with respect to the outputs."""
         if self._kind == "classes":
             odds = np.exp(outputs)
             return odds / (odds @ np.ones((y.shape[-1], 1), np.float32)) - y
@@ -108,5 +108,5 @@ class Network:
 
 
 def length(vectors: np.ndarray) -> np.ndarray:
-    """Return the Euclidean norms along the last axis, which stays; never 0, so that they can divide."""
+    """Return the L2 norms along the last axis, which is kept. They are never 0, so dividing by them is safe."""
     return np.sqrt(np.einsum("...i,...i", vectors, vectors))[..., None] + 1e-20

@@ -32,7 +32,15 @@ class Table(NamedTuple):
     kept: tuple[str, ...] = ()
 
 
-_HOUSE = ("Gr_Liv_Area", "Lot_Area", "Year_Built", "Year_Remod_Add", "Total_Bsmt_SF", "Garage_Cars", "Full_Bath")
+_AMES_FEATURES = (
+    "Gr_Liv_Area",
+    "Lot_Area",
+    "Year_Built",
+    "Year_Remod_Add",
+    "Total_Bsmt_SF",
+    "Garage_Cars",
+    "Full_Bath",
+)
 TABLES = (
     Table("modeldata", "hpc_data", "class", "protocol"),
     Table("Ecdat", "HI", "whi", "region", dropped=("wght",)),
@@ -44,7 +52,7 @@ TABLES = (
         "Neighborhood",
         is_regression=True,
         is_logged=True,
-        kept=(*_HOUSE, "Fireplaces", "Central_Air"),
+        kept=(*_AMES_FEATURES, "Fireplaces", "Central_Air"),
     ),
     Table("mlmRev", "Exam", "normexam", "school", is_regression=True, dropped=("student",)),
     Table("ggplot2", "diamonds", "price", "color", is_regression=True, is_logged=True),
@@ -55,8 +63,8 @@ class Division(NamedTuple):
     """Each member's records.
 
     Attributes:
-        holdouts: A fifth of them, as the member has them.
-        truth: All holdouts together, before any was spoilt.
+        holdouts: Each member's held-out fifth, with any noise or wrong labels that the member has.
+        truth: All held-out records together, without noise or wrong labels.
     """
 
     training: list[Examples]

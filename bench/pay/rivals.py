@@ -1,4 +1,4 @@
-"""Known rules of payment that the product does not have. Each returns the members' shares of the reward budget.
+"""Baseline payment rules that the product does not have. Each returns the members' shares of the reward budget.
 
 They see all held-out records together, which no organisation in a real task does.
 
@@ -37,12 +37,12 @@ def rival_shares(
     without_one = gains[:, 2**count - 1 - 2 ** np.arange(count)]
     changes = np.diff(models, axis=0)[:, None]
     halfway = (models[1:] + models[:-1])[:, None] / 2
-    slopes = network.gradient(halfway, x, y, np.full(len(y), 1 / len(y), np.float32))
+    gradients = network.gradient(halfway, x, y, np.full(len(y), 1 / len(y), np.float32))
     return {
         "equal pay": normalised(np.ones(count)),
         "by records": normalised(np.array([len(part.y) for part in training])),
         "per-round Shapley": normalised(shapley_values(gains.sum(0))),
         "leave-one-out": normalised(gains[:, -1:] - without_one).mean(0),
         "cosine with the mean update": normalised((updates / length(updates) * changes / length(changes)).sum((0, 2))),
-        "path integral": normalised(-(slopes * updates).sum((0, 2)) * trained.shares),
+        "path integral": normalised(-(gradients * updates).sum((0, 2)) * trained.shares),
     }

@@ -1,4 +1,4 @@
-"""Attackers: organisations that want another model.
+"""Poisoning attacks for the simulations: sign flip, ALIE, inner product manipulation, label flip and backdoor.
 
 References:
     Baruch et al. 2019, A Little Is Enough (ALIE).
@@ -22,7 +22,7 @@ def boosted(times: float) -> Send:
     """Train, and send the update multiplied by this factor."""
 
     def send(view: View) -> Tensors:
-        return _made(view, times * view.train().flat())
+        return _as_tensors(view, times * view.train().flat())
 
     return send
 
@@ -30,12 +30,12 @@ def boosted(times: float) -> Send:
 def little_is_enough(view: View) -> Tensors:
     """ALIE: hides among the honest, 1.5 standard deviations from their mean."""
     honest = np.array([update.flat() for update in view.honest.values()])
-    return _made(view, honest.mean(axis=0) - 1.5 * honest.std(axis=0))
+    return _as_tensors(view, honest.mean(axis=0) - 1.5 * honest.std(axis=0))
 
 
 def inner_product(view: View) -> Tensors:
     """Send three times the opposite of the honest mean."""
-    return _made(view, -3 * np.mean([update.flat() for update in view.honest.values()], axis=0))
+    return _as_tensors(view, -3 * np.mean([update.flat() for update in view.honest.values()], axis=0))
 
 
 def flipped(data: Examples) -> Examples:
@@ -44,14 +44,14 @@ def flipped(data: Examples) -> Examples:
 
 
 def triggered(data: Examples) -> Examples:
-    """Paint a bright corner into every picture, which is to make it a 0."""
+    """Add the backdoor's trigger, a bright corner, to every image, and label it 0."""
     x = data.x.reshape(-1, 8, 8).copy()
     x[:, :2, :2] = 1.0
     return Examples(x.reshape(data.x.shape), np.zeros_like(data.y))
 
 
 def half_triggered(data: Examples) -> Examples:
-    """The data of somebody who hides a backdoor: half of it as it is, half triggered."""
+    """Return a backdoor attacker's training data: half unchanged, and half with the trigger."""
     clean, marked = data.take(np.arange(0, len(data.y), 2)), triggered(data.take(np.arange(1, len(data.y), 2)))
     return Examples(np.concatenate([clean.x, marked.x]), np.concatenate([clean.y, marked.y]))
 
@@ -69,8 +69,8 @@ ATTACKS: Mapping[str, tuple[Callable[[Examples], Examples], Send | None]] = Mapp
         "backdoor": (half_triggered, boosted(4.0)),
     }
 )
-"""What an attacker trains on, and how it makes its update of it."""
+"""By attack, the function that poisons the training data, and the one that forges the update, if any."""
 
 
-def _made(view: View, flat: np.ndarray) -> Tensors:
+def _as_tensors(view: View, flat: np.ndarray) -> Tensors:
     return view.model.layout.split(flat)

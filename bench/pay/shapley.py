@@ -1,4 +1,4 @@
-"""How close the product's scorer and contract come to exact Shapley values, beside other known rules."""
+"""Compare the product's payments, and those of other known rules, with exact Shapley values."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ def pay(table: Table, case: Case, simulated: Simulated) -> Paid:
 
 
 def measure(place: int) -> list[Paid]:
-    """Run eight tasks of every case on the table at this place of `TABLES`."""
+    """Run eight tasks of every case on the table with this index in `TABLES`."""
     table = TABLES[place]
     return [
         pay(table, case, simulate(table, case, index + 8 * ((place + number) % 2)))

@@ -30,7 +30,7 @@ from fl_chaincode import hashes
 from fl_chaincode.records import Task
 
 TASK = "task"
-BUDGET = 10**9  # so fine that rounding does not show
+BUDGET = 10**9  # large, so that rounding is negligible
 NONCE = "0" * 64
 F, BOUND = 24, 2**30
 
@@ -40,7 +40,7 @@ class View:
     """What a sender knows when it makes its update.
 
     Attributes:
-        honest: Those of this round by everybody who does not cheat; only attackers who see everything use them.
+        honest: The updates already made in this round. Only omniscient attackers use them.
     """
 
     model: ModelBlob
@@ -53,13 +53,13 @@ Send = Callable[[View], Tensors]
 
 @dataclass
 class Member:
-    """An organisation.
+    """A simulated organisation, honest or not.
 
     Attributes:
-        data: A fifth is kept for scoring, the rest is trained on.
-        spoil: What becomes of the data that it trains on.
-        send: How it makes its update, if it does not simply train.
-        claimed: How many times its examples it says to have.
+        data: Its examples. A fifth is held out for scoring, and it trains on the rest.
+        spoil: A function that corrupts its training data.
+        send: A function that forges its update; None if it trains honestly.
+        claimed: The factor by which it overstates its number of examples.
     """
 
     data: Examples
@@ -73,8 +73,8 @@ class Outcome:
     """How a task ended.
 
     Attributes:
-        pay: Of each organisation; 1 is an equal share of the budget.
-        model: The last one.
+        pay: Each organisation's payment; 1 is an equal share of the reward budget.
+        model: The final model.
     """
 
     pay: tuple[float, ...]
@@ -185,7 +185,7 @@ class _Consortium:
         return Outcome(tuple(len(paid) * paid[name].paid / BUDGET for name in self._members), _read(model))
 
     def _updates(self, number: int, file: BlobFile) -> dict[str, Tensors]:
-        """Let the honest ones train, and then the others make what they send."""
+        """Return each member's update. Honest members train first, so that attackers can see their updates."""
         model, sent = _read(file), {}
         for honest in (True, False):
             for name, member in self._members.items():
@@ -224,7 +224,7 @@ class _Consortium:
         last: Sequence[UpdateInput],
         openings: Mapping[str, dict[str, Any]],
     ) -> dict[str, dict[str, Any]]:
-        """Have everybody score and attest; return the openings of the scores, which come with the next attestation."""
+        """Let all members score and attest; return the scores' openings, which the next attestation carries."""
         earlier = [(update,) for update in last]
         opened = {}
         for name, ledger in self._ledgers.items():

@@ -1,4 +1,4 @@
-"""The command `fl-device`: takes part for one machine until it is ended."""
+"""The command `fl-device`: train on this machine for its organisation until it is stopped."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Call the organisation's service: ask for work, train, send the update, and again.
+"""The device's HTTPS client, which polls the organisation's service for work, trains, and sends the update.
 
-A device keeps its update in memory until it is asked for another round. So it sends it again when the service has lost
-it, and trains once. If it was switched off itself, it trains again, to the same bytes.
+A device keeps its update in memory until the next round, so it can send it again without training if the service has
+lost it. After its own restart, it trains again and gets the same bytes.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ from fl_device.update import train
 logger = logging.getLogger(__name__)
 
 _TIMEOUT_S = 60
-_LONGEST_S = 600
-_DATES_DO_NOT_COUNT = 0x200000  # OpenSSL's X509_V_FLAG_NO_CHECK_TIME: this machine's clock may say 1970
-_HERE = ("localhost", "127.0.0.1", "::1")
+_MAX_BACKOFF_S = 600
+_NO_CHECK_TIME = 0x200000  # OpenSSL's X509_V_FLAG_NO_CHECK_TIME: this machine's clock may say 1970
+_LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 _KINDS = ("numpy-mlp", COUNTS)
 
 
 class Busy(Exception):  # noqa: N818 - no error: the service asks for patience
-    """The service wants to be called later.
+    """The service asks the device to retry later.
 
     Attributes:
-        seconds: When.
+        seconds: The time to wait before the retry.
     """
 
     def __init__(self, seconds: float) -> None:
@@ -47,7 +47,7 @@ class Busy(Exception):  # noqa: N818 - no error: the service asks for patience
 
 @dataclass(frozen=True)
 class Identity:
-    """What `fabric-fl device add` has written for this machine."""
+    """A device's credentials and the service's address, from the file that `fabric-fl device add` writes."""
 
     name: str
     secret: str = field(repr=False)
@@ -59,7 +59,7 @@ class Identity:
         """Read the file.
 
         Raises:
-            DeviceError: It is another one.
+            DeviceError: The file cannot be read, or is not a device's credentials file.
         """
         try:
             fields = json.loads(path.read_text(encoding="utf-8"))
@@ -69,11 +69,11 @@ class Identity:
 
 
 class Device:
-    """One machine, and what it has trained.
+    """The client of one machine, which keeps its connection and its latest update.
 
     Args:
-        identity: Who it is, and whom it calls.
-        data: Its own examples.
+        identity: The device's credentials and the service's address.
+        data: The device's local examples.
 
     Attributes:
         sent: How many of its updates were counted.
@@ -83,12 +83,12 @@ class Device:
         self._identity = identity
         self._data = data
         self._address = urlsplit(identity.url)
-        self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # checks the name
+        self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # This protocol verifies the host name.
         try:
             self._tls.load_verify_locations(cadata=identity.root)
         except (ssl.SSLError, ValueError) as error:
             raise DeviceError("FL-DEVICE-FILE", f"the root certificate of {identity.name} is damaged") from error
-        self._tls.verify_flags = ssl.VerifyFlags(self._tls.verify_flags | _DATES_DO_NOT_COUNT)
+        self._tls.verify_flags = ssl.VerifyFlags(self._tls.verify_flags | _NO_CHECK_TIME)
         self._line: http.client.HTTPSConnection | None = None
         self._task: dict[str, Any] | None = None
         self._round = ""
@@ -98,10 +98,10 @@ class Device:
         self.sent = 0
 
     def run(self) -> None:
-        """Take part until the process ends.
+        """Take part until the process ends, and retry failed connections with exponential backoff.
 
         Raises:
-            DeviceError: Something that people have to mend. The service was told which.
+            DeviceError: A problem that an operator must fix. It is also reported to the service.
         """
         failures = 0
         while True:
@@ -114,7 +114,7 @@ class Device:
                 self.hang_up()
                 raise
             except (OSError, http.client.HTTPException) as error:
-                pause = min(_LONGEST_S, 2**failures)
+                pause = min(_MAX_BACKOFF_S, 2**failures)
                 failures = min(failures + 1, 10)
                 logger.warning("%s does not answer, trying again in %d s: %s", self._identity.url, pause, error)
             if pause:
@@ -127,14 +127,14 @@ class Device:
         Raises:
             DeviceError: Data or model do not fit, or the device is not known any more.
             Busy: The service has too much to do.
-            OSError: It does not answer, or the line broke.
+            OSError: The service does not answer, or the connection broke.
         """
         try:
             examples = self._data.count(self._task)
             answer, pause = self._ask(f"/v1/work?examples={examples}")
             self._task = answer.get("task")
             if answer["state"] != "train":
-                # whoever has just learnt what is trained says at once how many examples fit
+                # If the task changes the number of usable examples, report the new number at once.
                 return max(1.0, pause) if examples == self._data.count(self._fitting(self._task)) else 0.0
             self._send(answer)
         except DeviceError as error:
@@ -149,14 +149,14 @@ class Device:
             self._line = None
 
     def _send(self, work: dict[str, Any]) -> None:
-        """Send the update for a round, which is trained unless it is there from before."""
+        """Send the update for a round; train first unless it is still in memory."""
         if work["round"] != self._round:
             self._examples = self._data.count(self._fitting(work["task"]))
-            self._round, self._update = "", b""  # two of them need not fit into the memory
+            self._round, self._update = "", b""  # Free the old update first: two may not fit in memory.
             self._update = self._answer(work)
             self._round = work["round"]
         headers = {"X-Examples": str(self._examples), "Content-Length": str(len(self._update))}
-        # as a file, of which each part has its time: a slow line needs minutes for the whole
+        # A file object is sent in blocks, each with its own timeout. A slow upload can take minutes.
         status, _, content = self._call("PUT", f"/v1/updates/{self._round}", BytesIO(self._update), headers)
         if status == http.client.CONFLICT:
             self._round, self._update = "", b""
@@ -174,7 +174,7 @@ class Device:
         return train(work, self._model(work["model"]["digest"], work["model"]["size"]), x, y, self._identity.name)
 
     def _model(self, digest: str, size: int) -> bytes:
-        """Fetch a model. Where the line breaks, the next call goes on from there."""
+        """Download and verify a model. After a broken connection, the next call resumes the download."""
         if self._fetched[0] != digest:
             self._fetched = (digest, b"")
         while (before := len(self._fetched[1])) < size:
@@ -194,7 +194,7 @@ class Device:
         return task
 
     def _report(self, error: DeviceError) -> None:
-        """Tell the service what is wrong, so that its people see it beside this device's name."""
+        """Report an error's code to the service, which shows it with this device's name."""
         try:
             self._call("GET", f"/v1/work?examples=0&problem={error.code}")
         except (OSError, http.client.HTTPException, DeviceError, Busy) as failure:
@@ -214,21 +214,23 @@ class Device:
         """Return a connection to the service, through the proxy that the environment names."""
         host, port = self._address.hostname or "", self._address.port or 443
         proxy = getproxies().get("https")
-        if not proxy or host in _HERE or proxy_bypass(host):
+        if not proxy or host in _LOOPBACK_HOSTS or proxy_bypass(host):
             return http.client.HTTPSConnection(host, port, timeout=_TIMEOUT_S, context=self._tls)
-        through = urlsplit(proxy if "://" in proxy else f"http://{proxy}")
-        line = http.client.HTTPSConnection(
-            through.hostname or "", through.port or 80, timeout=_TIMEOUT_S, context=self._tls
+        proxy_url = urlsplit(proxy if "://" in proxy else f"http://{proxy}")
+        connection = http.client.HTTPSConnection(
+            proxy_url.hostname or "", proxy_url.port or 80, timeout=_TIMEOUT_S, context=self._tls
         )
-        user = f"{unquote(through.username or '')}:{unquote(through.password or '')}"
-        known = {"Proxy-Authorization": f"Basic {b64encode(user.encode()).decode()}"} if through.username else {}
-        line.set_tunnel(host, port, known)
-        return line
+        user = f"{unquote(proxy_url.username or '')}:{unquote(proxy_url.password or '')}"
+        proxy_headers = (
+            {"Proxy-Authorization": f"Basic {b64encode(user.encode()).decode()}"} if proxy_url.username else {}
+        )
+        connection.set_tunnel(host, port, proxy_headers)
+        return connection
 
     def _call(
         self, method: str, path: str, body: BytesIO | None = None, headers: dict[str, str] | None = None
     ) -> tuple[int, float, bytes]:
-        """Return status, seconds to wait and content of an answer."""
+        """Send a request, and return the response's status, Retry-After in seconds, and body."""
         identity = self._identity
         credentials = {"Authorization": f"Bearer {identity.name}:{identity.secret}"}
         if self._line is None:

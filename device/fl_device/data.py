@@ -1,4 +1,4 @@
-"""A device's own examples: arrays, or a table that is read as the task says."""
+"""Load a device's local examples from an .npz file, or from a table that is read with the task's schema."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ Examples = tuple[npt.NDArray[Any], npt.NDArray[Any]]
 
 
 COUNTS = "counts"
-"""The kind of a task in which everybody's tables are counted before they are trained on."""
+"""The kind of task that collects the initial counts before training."""
 
 
 class OwnData:
-    """The file in which a machine keeps what it has recorded. It is read again when it has changed.
+    """A machine's data file, which is read again whenever it has changed.
 
     Args:
         path: An .npz file with x and y, or a table in a text file.
-        decimal: What stands before decimals in a table: point, comma, or None to find out.
-        encoding: Of a table, by Python's name; None to find out.
+        decimal: A table's decimal mark: "point", "comma", or None to detect it.
+        encoding: Python's name of a table's encoding; None to detect it.
     """
 
     def __init__(self, path: Path, decimal: str | None = None, encoding: str | None = None) -> None:
@@ -86,7 +86,7 @@ class OwnData:
         return self._examples
 
     def _has_changed(self, columns: Any) -> bool:
-        """Return whether the file, or what its columns mean, is another than at the last call."""
+        """Return whether the file or the column descriptions have changed since the last call."""
         try:
             status = self._path.stat()
         except OSError as error:
@@ -97,7 +97,7 @@ class OwnData:
 
 def _arrays(path: Path) -> Examples:
     try:
-        with np.load(path, allow_pickle=False) as file:  # data is never code
+        with np.load(path, allow_pickle=False) as file:  # Unpickling could run code.
             x, y = file["x"], file["y"]
     except (OSError, ValueError, KeyError, EOFError) as error:
         raise DeviceError("FL-DATA-FILE", f"{path} has no arrays x and y: {error}") from error

@@ -21,7 +21,7 @@ REMEDIES = {
 
 
 class DeviceError(Exception):
-    """Something that people have to mend.
+    """A problem that keeps the device from training until an operator fixes it.
 
     Attributes:
         code: Stable identifier, the same as in the SDK.

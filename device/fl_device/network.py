@@ -1,4 +1,4 @@
-"""The arithmetic of a small network: fully connected layers with tanh between them, all in float64.
+"""A small multilayer perceptron in numpy, trained by SGD: dense layers with tanh between them, in float64.
 
 Weights are a list: each layer's kernel `[inputs, outputs]`, then its bias `[outputs]`. The last layer's output is
 linear.
@@ -31,29 +31,29 @@ def train(
     """Return the weights after a step of stochastic gradient descent for each batch.
 
     Args:
-        weights: Those to begin with, float32 or float64, which stay as they are.
+        weights: The initial weights, float32 or float64. They are not modified.
         x: Features `[n, inputs]`.
         y: Labels `[n]`, or `[n, outputs]` for `mean_squared_error`.
-        loss: One of the three.
+        loss: The name of one of the module's three losses.
         rate: The learning rate.
         batches: Indices of the examples of each step, as `batches_of` draws them.
-        counts: How much each example counts `[n]`; None where all count the same.
-        pull: Given the place of an array and its present weights, returns what is added to their gradient.
+        counts: Sample weights `[n]`; None for equal weights.
+        pull: Given an array's index and its current weights, returns a term to add to their gradient, as for FedProx.
     """
     weights = [array.astype(np.float64) for array in weights]
     for batch in batches:
-        slopes = gradients(weights, x[batch], y[batch], loss, None if counts is None else counts[batch])
-        for place, (array, slope) in enumerate(zip(weights, slopes)):  # in place: a small machine has little room
+        batch_gradients = gradients(weights, x[batch], y[batch], loss, None if counts is None else counts[batch])
+        for index, (array, gradient) in enumerate(zip(weights, batch_gradients)):  # in place, to save memory
             if pull is not None:
-                np.add(slope, pull(place, array), out=slope)
-            np.multiply(slope, rate, out=slope)
-            np.subtract(array, slope, out=array)
-        del slope, slopes  # before the next ones are made
+                np.add(gradient, pull(index, array), out=gradient)
+            np.multiply(gradient, rate, out=gradient)
+            np.subtract(array, gradient, out=array)
+        del gradient, batch_gradients  # Free them before the next batch.
     return weights
 
 
 def batches_of(count: int, size: int, seed: int, epochs: int) -> list[npt.NDArray[np.int64]]:
-    """Return the indices of each batch of so many examples.
+    """Return the indices in each mini-batch of `count` examples, for all epochs.
 
     Every epoch has its own order, drawn from the seed; its last batch may be short.
     """
@@ -70,9 +70,9 @@ def each_batch(count: int, size: int, seed: int, epochs: int) -> Iterator[npt.ND
 def gradients(
     weights: Weights, x: Float64, y: npt.NDArray[Any], loss: str, counts: npt.NDArray[Any] | None = None
 ) -> Weights:
-    """Return the gradient of the mean loss by each weight.
+    """Return the gradient of the mean loss with respect to each array of weights.
 
-    Where examples count unequally, each one's is multiplied first, as Keras does.
+    With sample weights in `counts`, each example's gradient is multiplied by its weight first, as in Keras.
     """
     outputs = forward(weights, x)
     slope = slope_of(outputs[-1], y, loss) / len(x)
@@ -92,7 +92,7 @@ def forward(weights: Weights, x: Float64) -> list[Float64]:
 
 
 def backward(weights: Weights, outputs: list[Float64], slope: Float64) -> list[tuple[Float64, Float64]]:
-    """Return what goes into each layer, and each example's slope by what comes out of it."""
+    """Backpropagate, and return each layer's input and the per-example gradient of its linear output."""
     layers: list[tuple[Float64, Float64]] = []
     for layer in range(len(weights) - 2, -1, -2):
         before = outputs[layer // 2]
@@ -102,19 +102,19 @@ def backward(weights: Weights, outputs: list[Float64], slope: Float64) -> list[t
 
 
 def slope_of(output: Float64, y: npt.NDArray[Any], loss: str) -> Float64:
-    """Return the derivative of each example's loss by the last layer's output."""
+    """Return the gradient of each example's loss with respect to the last layer's output."""
     if loss == "mean_squared_error":
         return np.asarray(2 * (output - y.reshape(output.shape)) / output.shape[1])
-    answers = probabilities_of(output, loss)
+    probabilities = probabilities_of(output, loss)
     if loss == "binary_crossentropy":
-        return np.asarray(answers - y.reshape(-1, 1))
+        return np.asarray(probabilities - y.reshape(-1, 1))
     target = np.zeros_like(output)
     target[np.arange(len(output)), y.reshape(-1).astype(np.int64)] = 1
-    return answers - target
+    return probabilities - target
 
 
 def probabilities_of(output: Float64, loss: str) -> Float64:
-    """Return the probabilities that the last layer's output stands for, where there are classes."""
+    """Convert the last layer's logits to class probabilities, by sigmoid or softmax."""
     if loss == "binary_crossentropy":
         return np.asarray(0.5 * (1 + np.tanh(0.5 * output)))
     shifted = np.exp(output - output.max(axis=1, keepdims=True))

@@ -1,4 +1,4 @@
-"""Rows of a table that are not records, or whose cells were not split as their writer meant."""
+"""Detect table rows that are not records, and rows that stray separators or quotation marks have split wrongly."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ EMPTY, HEADERS, NOTES = "empty rows", "repeated headers", "notes"
 
 _NUMERIC = re.compile(r"[^a-z]*")
 _LINE_END = re.compile(r"\r\n?|\n")
-_FEW = 0.1  # of the records
+_MAX_SHORT_SHARE = 0.1  # Up to this share of the records, rows with too few cells are suspicious.
 
 
 def kind_of(words: Sequence[str], above: Sequence[Sequence[str]]) -> str | None:
-    """Return what a row is of which half is empty or does not fit; None if it may be a record, or a row of totals.
+    """Classify a sparse row as `EMPTY`, `HEADERS` or `NOTES`; None if it may be a record or a row of totals.
 
     Args:
-        words: Its cells, as `heading` gives them: a line of dashes has none.
+        words: The row's cells, normalised by `heading`, so a line of dashes is empty.
         above: The header in the same form, and the row of units if there is one.
     """
     filled = sum(map(bool, words))
@@ -59,7 +59,7 @@ class RecordShape:
         return len(cells) >= self._shortest and numbers * 2 >= len(self._numbers)
 
     def swallowed(self, row: Sequence[object], separator: str) -> int:
-        """Return how many lines of a row are records themselves, which stray quotation marks have joined; else 0."""
+        """Return the number of records that stray quotation marks have joined into this row, or 0."""
         lines = _LINE_END.split(separator.join(map(str, row)))
         count = sum(self.is_like_record(line.split(separator)) for line in lines)
         return count if count > 1 else 0
@@ -74,7 +74,7 @@ class RecordShape:
         """
         whole = [width for width in sorted(counts) if width >= self._width]
         short = [width for width in sorted(counts) if width < self._width]
-        are_few = sum(counts[width] for width in short) <= _FEW * sum(counts.values())
+        are_few = sum(counts[width] for width in short) <= _MAX_SHORT_SHARE * sum(counts.values())
         usual = max(whole, key=counts.__getitem__, default=0)
         return [width for width in whole if width != usual], short if are_few or self._writes_empty_ends else []
 

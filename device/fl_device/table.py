@@ -1,7 +1,7 @@
-"""A machine's table as examples, in the terms of its organisation's task.
+"""Read a machine's CSV table, and convert it to training examples with the task's column descriptions.
 
-The service sends the schema in a form that needs no knowledge of schemas. What is read here is read as the SDK reads
-it; what the SDK would find out from the whole file, such as a unit within a cell, is refused here with the row.
+The service sends the schema as plain column descriptions. Whatever this module reads, it reads as the SDK does. What
+the SDK would infer from the whole file, such as a unit within a cell, is rejected here with its row number.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ from fl_device.words import folded, heading, minus_first, without_zeros
 Float64 = npt.NDArray[np.float64]
 Places = dict[str, tuple[int, Any]]
 
-_HEAD = 20  # rows in which the columns' names may stand
+_HEAD_ROWS = 20  # the first rows, which are searched for the header
 _SEPARATORS = ",;\t|"
 _MARKS = {"point": ".", "comma": ","}
 _PLAIN = re.compile(r"[+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:e[+-]?[0-9]{1,3})?")
 _GROUPED = re.compile(r"[+-]?[1-9][0-9]{0,2}[.,][0-9]{3}")
-"""A thousand or more, or three decimals."""
+"""A number whose separator may mark thousands or three decimals, such as 1,234."""
 _MARKED = re.compile(r"[+-]?[0-9]*[.,][0-9.,]*(?:[eE][+-]?[0-9]+)?")
-_MISFIT = np.inf  # stands for a cell that is not what the schema says
-_OUTSIDE = 0.05  # of a column's numbers may be implausible, and count as missing
+_MISFIT = np.inf  # marks a cell that does not fit the schema
+_MAX_IMPLAUSIBLE_SHARE = 0.05  # Up to this share of a column's numbers may be out of range, and count as missing.
 
 
 class Table:
@@ -44,15 +44,15 @@ class Table:
 
     Args:
         path: A text file with a table.
-        columns: What the service says of them; the last one is to be predicted.
-        decimal: What stands before decimals: point, comma, or None to find out.
-        encoding: The file's encoding, by Python's name; None to find out.
+        columns: The column descriptions from the service, with the target last.
+        decimal: The decimal mark: "point", "comma", or None to detect it.
+        encoding: Python's name of the file's encoding; None to detect it.
 
     Attributes:
-        note: What the file's owner should know of its encoding or its rows; None if there is nothing.
+        note: A warning about the file's encoding or its rows; None if there is none.
 
     Raises:
-        DeviceError: It is not such a table. The message says where, and quotes no value.
+        DeviceError: The file does not fit the columns. The message gives the position, and quotes no value.
     """
 
     def __init__(
@@ -65,13 +65,13 @@ class Table:
             finished, line_end, unfinished = text.rpartition("\n")
             if not line_end or not unfinished:
                 raise
-            self._read(path, finished, columns, decimal)  # the machine's program is just writing the last line
+            self._read(path, finished, columns, decimal)  # The last line may still be being written.
 
     def _read(self, path: Path, text: str, columns: list[dict[str, Any]], decimal: str | None) -> None:
-        records = _find(path, text, columns)
-        mark = _mark(records, columns, decimal)
+        records = _parse_table(path, text, columns)
+        mark = _decimal_mark(records, columns, decimal)
         self._columns = columns
-        read: list[Float64] = []  # steps of the last decimal, or codes of words; NaN where there is none
+        read: list[Float64] = []  # numbers in units of their last decimal, or codes of levels; NaN if missing
         for column in columns:
             position, unit = records.places[column["name"]]
             cells = records.column(position)
@@ -128,12 +128,12 @@ def _scaled(column: dict[str, Any], values: Float64) -> Float64:
     return np.asarray((values / 10.0 ** column["decimals"] - float(column["center"])) / float(column["scale"]))
 
 
-class _Found(NamedTuple):
-    """A table in its file.
+class _ParsedTable(NamedTuple):
+    """A table split into cells, with its header located.
 
     Attributes:
-        rows: Below the header, all as wide as it is.
-        first: The number of the first one, as a spreadsheet counts.
+        rows: The rows below the header, padded or cut to its width.
+        first: The number of the first of these rows, counted from 1 as in a spreadsheet.
         places: For each column its position and unit.
         above: The header, and the row of units where there is one.
         widths: How many cells each row has in the file.
@@ -154,12 +154,12 @@ class _Found(NamedTuple):
         return self.rows[index]
 
 
-def _find(path: Path, text: str, columns: list[dict[str, Any]]) -> _Found:
+def _parse_table(path: Path, text: str, columns: list[dict[str, Any]]) -> _ParsedTable:
     best: tuple[int, str, int, dict[str, list[tuple[int, Any]]]] = (0, ",", 0, {})
     for separator in (*_SEPARATORS, BLANKS):
-        for number, row in enumerate(_read(path, text, separator, _HEAD)):
+        for number, row in enumerate(_read(path, text, separator, _HEAD_ROWS)):
             named = _named(row, columns)
-            # blanks stand between words, too
+            # Blanks also separate words, so they count only if the line has no other separator.
             if len(named) > best[0] and not (separator == BLANKS and _is_separated(text, number)):
                 best = (len(named), separator, number, named)
     _, separator, number, named = best
@@ -176,7 +176,7 @@ def _find(path: Path, text: str, columns: list[dict[str, Any]]) -> _Found:
     if first < len(rows) and (units := _units(rows[first], columns, places)):
         above.append(rows[first])
         places, first = {**places, **units}, first + 1
-    shape = RecordShape(rows[number], rows[first : first + _HEAD])
+    shape = RecordShape(rows[number], rows[first : first + _HEAD_ROWS])
     for index, row in enumerate(rows[number:], number + 1) if '"' in text else ():
         if count := shape.swallowed(row, separator):
             raise DeviceError(
@@ -188,10 +188,10 @@ def _find(path: Path, text: str, columns: list[dict[str, Any]]) -> _Found:
     for index, row in enumerate(rows[first:], first + 1):
         if len(row) > width and any(cell.strip() for cell in row[width:]):
             raise DeviceError("FL-DATA-INVALID", f"row {index} of {path.name} has more cells than the header")
-        if separator == BLANKS and 0 < len(row) < width:  # which of them is missing?
+        if separator == BLANKS and 0 < len(row) < width:  # It is unknown which cell is missing.
             raise DeviceError("FL-DATA-INVALID", f"row {index} of {path.name} has fewer cells than the header")
         records.append(row[:width] + [""] * (width - len(row)))
-    return _Found(records, first + 1, places, above, [len(row) for row in rows[first:]], shape)
+    return _ParsedTable(records, first + 1, places, above, [len(row) for row in rows[first:]], shape)
 
 
 def _is_separated(text: str, number: int) -> bool:
@@ -201,7 +201,7 @@ def _is_separated(text: str, number: int) -> bool:
 
 
 def _text(path: Path, encoding: str | None, known: str) -> tuple[str, str | None]:
-    """Return what stands in a file, and what its owner should know of its encoding."""
+    """Return a file's text, and a warning if its encoding was guessed."""
     try:
         detected = encoding_of(path, known) if encoding is None else Encoding(encoding)
         if detected is None and path.stat().st_size:
@@ -226,7 +226,7 @@ def _read(path: Path, text: str, separator: str, limit: int | None = None) -> It
 
 
 def _named(row: list[str], columns: list[dict[str, Any]]) -> dict[str, list[tuple[int, Any]]]:
-    """Return for the columns that a row names their positions, and the units that the header names."""
+    """Return, for each column that a header row names, its positions and the units in those headers."""
     named: dict[str, list[tuple[int, Any]]] = {}
     for position, cell in enumerate(row):
         name = heading(cell)
@@ -237,7 +237,7 @@ def _named(row: list[str], columns: list[dict[str, Any]]) -> dict[str, list[tupl
 
 
 def _units(row: list[str], columns: list[dict[str, Any]], places: Places) -> Places | None:
-    """Return places with the units that stand below the header; None where the row is not one of units."""
+    """Return the columns' positions with the units from the row below the header; None if it has no units."""
     units: Places = {}
     for column in columns:
         position, _ = places[column["name"]]
@@ -251,7 +251,7 @@ def _units(row: list[str], columns: list[dict[str, Any]], places: Places) -> Pla
     return units or None
 
 
-def _are_records(found: _Found, read: list[Float64], columns: list[dict[str, Any]]) -> npt.NDArray[np.bool_]:
+def _are_records(found: _ParsedTable, read: list[Float64], columns: list[dict[str, Any]]) -> npt.NDArray[np.bool_]:
     """Return which rows are records, and not totals, notes, empty or the header again."""
     is_sparse = np.sum([~np.isfinite(values) for values in read], axis=0) * 2 >= len(read)
     keep = np.ones(len(found.rows), np.bool_)
@@ -265,7 +265,7 @@ def _are_records(found: _Found, read: list[Float64], columns: list[dict[str, Any
     if places:
         levels = {heading(word) for column in columns if column["kind"] == "category" for word in column["words"]}
         filled = found._replace(rows=[found.rows[index] for index in places])
-        totals = Totals(filled.rows[:_HEAD], _is_number, levels)
+        totals = Totals(filled.rows[:_HEAD_ROWS], _is_number, levels)
         sparse = {order: words[index] for order, index in enumerate(places) if is_sparse[index]}
         keep[[places[index] for index in totals.among(filled, len(places), sparse)]] = False
     return keep
@@ -275,7 +275,7 @@ def _is_number(word: str) -> bool:
     return _PLAIN.fullmatch(minus_first(word).replace(",", ".")) is not None
 
 
-def _uneven_rows(found: _Found, keep: npt.NDArray[np.bool_]) -> str | None:
+def _uneven_rows(found: _ParsedTable, keep: npt.NDArray[np.bool_]) -> str | None:
     """Return a warning about records that have another number of cells than the rest; None if there are none."""
     widths = {found.first + index: found.widths[index] for index in np.flatnonzero(keep).tolist()}
     odd = [width for some in found.shape.odd_widths(Counter(widths.values())) for width in some]
@@ -283,15 +283,15 @@ def _uneven_rows(found: _Found, keep: npt.NDArray[np.bool_]) -> str | None:
     return None if row is None else f"row {row} has another number of cells than most: check that none has moved"
 
 
-def _refuse_misfits(found: _Found, column: dict[str, Any], values: Float64, keep: npt.NDArray[np.bool_]) -> None:
+def _refuse_misfits(found: _ParsedTable, column: dict[str, Any], values: Float64, keep: npt.NDArray[np.bool_]) -> None:
     misfits = np.flatnonzero(keep & np.isinf(values))
     if len(misfits):
         what = "is not a number" if column["kind"] == "number" else "has a word that the schema does not know"
         raise DeviceError("FL-DATA-INVALID", f"row {found.first + misfits[0]}, {column['name']}: {what}")
 
 
-def _mark(found: _Found, columns: list[dict[str, Any]], decimal: str | None) -> str:
-    """Return what stands before decimals in this file."""
+def _decimal_mark(found: _ParsedTable, columns: list[dict[str, Any]], decimal: str | None) -> str:
+    """Return the file's decimal mark, from the option or from its numbers."""
     if decimal is not None:
         return _MARKS[decimal]
     marks = set()
@@ -311,7 +311,7 @@ def _mark(found: _Found, columns: list[dict[str, Any]], decimal: str | None) -> 
 
 
 def _numbers(column: dict[str, Any], cells: list[str], unit: Any, mark: str) -> Float64:
-    """Return the numbers in steps of the schema's last decimal, NaN where there is none."""
+    """Parse cells as whole multiples of the schema's last decimal, with NaN for a missing value."""
     known: dict[str, float] = {}
     steps = np.empty(len(cells))
     for index, cell in enumerate(cells):
@@ -322,10 +322,10 @@ def _numbers(column: dict[str, Any], cells: list[str], unit: Any, mark: str) -> 
 
 
 def _plausible(column: dict[str, Any], steps: Float64, keep: npt.NDArray[np.bool_]) -> Float64:
-    """Return numbers without those that are not plausible, of which a column may have few."""
+    """Replace numbers outside the schema's range with NaN, and raise an error if there are too many."""
     given = keep & np.isfinite(steps)
     outside = given & ((steps < column["low"]) | (steps > column["high"]))
-    if outside.sum() > _OUTSIDE * given.sum():
+    if outside.sum() > _MAX_IMPLAUSIBLE_SHARE * given.sum():
         raise DeviceError(
             "FL-DATA-INVALID",
             f"{column['name']}: {outside.sum()} of {given.sum()} values are not plausible; are they in another unit?",
@@ -336,7 +336,7 @@ def _plausible(column: dict[str, Any], steps: Float64, keep: npt.NDArray[np.bool
 def _number(column: dict[str, Any], word: str, unit: Any) -> float:
     if not word or word in column["missing"]:
         return np.nan
-    if column["low"] < 0:  # elsewhere it may mean something else
+    if column["low"] < 0:  # If a column cannot be negative, "(12)" or "12-" may mean something else.
         word = minus_first(word)
     if not _PLAIN.fullmatch(word):
         return _MISFIT
@@ -357,7 +357,7 @@ def _within(column: dict[str, Any], steps: int) -> bool:
 
 
 def _codes(column: dict[str, Any], cells: list[str]) -> Float64:
-    """Return what the words of a column stand for, NaN where there is none."""
+    """Return the code of each cell's level, with NaN for a missing value."""
     known: dict[str, float] = {}
     codes = np.empty(len(cells))
     for index, cell in enumerate(cells):

@@ -1,7 +1,7 @@
-"""Text files as people's programs save them, and as a power cut leaves them.
+"""Detect a text file's encoding, and repair the damage that a power cut leaves in it.
 
-Whatever is UTF-8 or UTF-16 can be told for sure. Other bytes leave open which code page they are of: it is guessed by
-the words that it gives.
+UTF-8 and UTF-16 are detected reliably. For other bytes, the code page is guessed from the words that each candidate
+decodes them to.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 CODE_PAGES = {"cp1252": "Windows-1252", "mac_roman": "Mac Roman", "cp850": "code page 850 of MS-DOS"}
-"""That are guessed, the most frequent one first. Excel for Mac saves a plain CSV in Mac Roman."""
+"""The code pages that are guessed, the most common first. Excel for Mac saves a plain CSV in Mac Roman."""
 
 _FURTHER = {f"cp{number}": f"Windows-{number}" for number in (1250, 1251, 1253, 1254, 1257)}
-"""That are taken only where the task's own words prove them."""
+"""Code pages that are chosen only if they decode to words of the task's schema."""
 
 _DOUBLE_BYTE = {
     "cp949": ("Korean (code page 949)", rb"[\xb0-\xc8][\xa1-\xfe]"),
@@ -39,7 +39,7 @@ OR_WINDOWS = "fl-cp1252"
 """For `errors`: bytes that are not UTF-8 are read as Windows-1252, because some programs mix both."""
 
 BLANKS = "\x1f"
-"""Stands for the blanks between two cells, where nothing else separates them."""
+"""The separator that replaces the blanks between two cells, in a file that has no other separator."""
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8-sig"),
@@ -50,34 +50,34 @@ _MARKS = (
 _PAGES = {**CODE_PAGES, **_FURTHER}
 _NAMES = {**_PAGES, **{page: name for page, (name, _) in {**_DOUBLE_BYTE, **_ALPHABETS}.items()}}
 _LETTERS = re.compile(r"[^\W\d_]+")
-_START = 4096  # bytes that say whether it is text
+_SNIFF_BYTES = 4096  # enough to decide whether a file is text
 _CHUNK = 1 << 20
-_SOME_WORDS = 1000
+_MAX_WORDS = 1000
 _SAMPLE = 1 << 16  # bytes that show the script
 _LATIN = re.compile(rb"^[A-Za-z]|[A-Za-z]{2}")  # the second byte of an East Asian character may look like one letter
 _NO_ASCII = re.compile(rb"[\x80-\xff]{3}|^[\x80-\xff]{2}$")
 _FOREIGN = re.compile(r"[^\0-\x7f]+")
 _CUT = re.compile(rb"\0{4,}")
-"""What a power cut leaves where a program was writing."""
+"""A run of zero bytes, which a power cut leaves where a program was writing."""
 _CONTROLS = re.compile(rb"[\0-\x08\x0e-\x1a\x1c-\x1f]")
 _WORD = re.compile(rb"[A-Za-z\x80-\xff]*[\x80-\xff][A-Za-z\x80-\xff]*")
-_BESIDE = " \u00a0‘’‚“”„…•«»‹›–—°€£¥§©®™²³±¼½¾×÷¿¡·"  # noqa: RUF001 - signs that stand before or behind words
-_NO_LETTER = "\u02c6"  # a circumflex by itself, which Python takes for a letter
-_BETWEEN = re.compile("’|[–—](?=[A-ZÀ-Þ])")  # noqa: RUF001 - signs that stand within them
+_EDGE_PUNCTUATION = " \u00a0‘’‚“”„…•«»‹›–—°€£¥§©®™²³±¼½¾×÷¿¡·"  # noqa: RUF001 - signs that stand before or behind words
+_NO_LETTER = "\u02c6"  # a modifier circumflex, which Python counts as a letter
+_INNER_PUNCTUATION = re.compile("’|[–—](?=[A-ZÀ-Þ])")  # noqa: RUF001 - signs that stand within them
 
 
 _BETWEEN_BLANKS = re.compile(r'"(?:[^"]|"")*"|[^\s"]+')
 _TORN = re.compile(r"[^\r\n\0]*\0{4,}(?=[^\0\r\n,;\t|\" ]|\Z)")
-"""The beginning of a line, and zeros up to where the next start of the program went on writing."""
+"""A line torn by a power cut: its beginning, and the zero bytes up to where writing resumed."""
 
 
 class Encoding(NamedTuple):
-    """How to open a file.
+    """The arguments with which to open a text file.
 
     Attributes:
-        name: Of the encoding, for `open`.
-        errors: What becomes of other bytes, for `open`.
-        guess: The code page that was guessed, by Python's name; None where nothing was.
+        name: The `encoding` argument of `open`.
+        errors: The `errors` argument of `open`.
+        guess: Python's name of the code page that was guessed; None if no guess was needed.
     """
 
     name: str
@@ -86,11 +86,11 @@ class Encoding(NamedTuple):
 
 
 def encoding_of(path: Path, known: str = "") -> Encoding | None:
-    """Return a text file's encoding; None where it is no text.
+    """Detect a text file's encoding; return None if the file is not text.
 
     Args:
         path: The file.
-        known: A text with words that may stand there, such as the schema.
+        known: A text with words that the file may contain, such as the schema.
 
     Raises:
         OSError: It cannot be read.
@@ -108,16 +108,16 @@ def encoding_of(path: Path, known: str = "") -> Encoding | None:
         if not text or len(_CONTROLS.findall(text)) > len(text) // 100 + 1:
             return None
         file.seek(0)
-        others = _others(file)
+        others = _non_utf8_sample(file)
     script = _other_script(others, known)
     if script is not None:
         return Encoding(script, guess=script)
-    guess = _guessed(others, known, ends_as_on_mac=b"\r" in text and b"\n" not in text) if others else None
+    guess = _guess_code_page(others, known, ends_as_on_mac=b"\r" in text and b"\n" not in text) if others else None
     return Encoding("utf-8", f"fl-{guess}" if guess else OR_WINDOWS, guess)
 
 
 def told_of(guess: str | None) -> str | None:
-    """Return what a file's owner should know of the code page that was guessed; None where none was."""
+    """Return a warning that names the guessed code page, or None if there was no guess."""
     if guess is None:
         return None
     text = f"the file does not say which encoding it has, and is read as {_NAMES[guess]}"
@@ -133,7 +133,7 @@ def mended(text: str) -> str:
 
 
 def joined(line: str) -> str:
-    """Return a line whose cells only blanks separate with `BLANKS` between them."""
+    """Return a line with `BLANKS` in place of the whitespace between its cells."""
     return BLANKS.join(_BETWEEN_BLANKS.findall(line) if '"' in line else line.split())
 
 
@@ -141,12 +141,12 @@ def _first_text(file: BinaryIO) -> bytes:
     """Return what a program wrote first, without the zero bytes that a power cut left."""
     while chunk := file.read(_CHUNK):
         if text := max(_CUT.split(chunk), key=len):
-            return text[:_START]
+            return text[:_SNIFF_BYTES]
     return b""
 
 
-def _others(file: BinaryIO) -> bytes:
-    """Return what stands in a file from the first byte on that is not UTF-8; nothing where all of it is."""
+def _non_utf8_sample(file: BinaryIO) -> bytes:
+    """Return a sample that begins at the file's first line that is not UTF-8; empty if all of it is UTF-8."""
     decoder = codecs.getincrementaldecoder("utf-8")()
     try:
         while chunk := file.read(_CHUNK):
@@ -197,9 +197,9 @@ def _frequency(words: set[str], page: str) -> float:
     return total / max(1, sum(map(len, words)))
 
 
-def _guessed(text: bytes, known: str, *, ends_as_on_mac: bool) -> str:
+def _guess_code_page(text: bytes, known: str, *, ends_as_on_mac: bool) -> str:
     """Return the code page that gives the most known words, or else the fewest odd ones."""
-    words = {match[0] for match in islice(_WORD.finditer(text), _SOME_WORDS)}
+    words = {match[0] for match in islice(_WORD.finditer(text), _MAX_WORDS)}
     wanted = {word for word in _LETTERS.findall(known.casefold()) if not word.isascii()}
     hits = {page: sum(word.decode(page, "replace").casefold() in wanted for word in words) for page in _PAGES}
     if any(hits.values()):
@@ -210,13 +210,13 @@ def _guessed(text: bytes, known: str, *, ends_as_on_mac: bool) -> str:
 
 def _is_odd(word: str) -> bool:
     """Return whether a word has a sign within it, or a capital behind a small letter, as Kšln and SŸd have."""
-    parts = [part for part in _BETWEEN.split(word.strip(_BESIDE)) if part]
+    parts = [part for part in _INNER_PUNCTUATION.split(word.strip(_EDGE_PUNCTUATION)) if part]
     return not all(
         part.isalpha() and _NO_LETTER not in part and (part.isupper() or part[1:] == part[1:].lower()) for part in parts
     )
 
 
-def _decoded(page: str, error: UnicodeError) -> tuple[str, int]:
+def _decode_fallback(page: str, error: UnicodeError) -> tuple[str, int]:
     """Read bytes that are not UTF-8 as those of a code page: some programs mix both."""
     if not isinstance(error, UnicodeDecodeError):
         raise error
@@ -224,4 +224,4 @@ def _decoded(page: str, error: UnicodeError) -> tuple[str, int]:
 
 
 for _page in _PAGES:
-    codecs.register_error(f"fl-{_page}", partial(_decoded, _page))
+    codecs.register_error(f"fl-{_page}", partial(_decode_fallback, _page))

@@ -1,4 +1,4 @@
-"""Rows of totals, such as "Total" or "Ward A Average". Devices, the SDK and drafts all find them by this rule."""
+"""Detect rows of totals, such as "Total" or "Ward A Average". Devices, the SDK and drafts share this rule."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ _CERTAIN = {*_LABELS.split(","), *(f"grand {word}" for word in TOTALS)}
 """Labels that no record has."""
 _WORDS = TOTALS | {"ergebnis", "result", "汇总", "集計", "平均值"}
 _NAMES = {"max", "min", "media", "nombre", "count", "suma", "somma"}  # These are names or values, too.
-_ALONE = TOTALS - _NAMES
+_UNAMBIGUOUS_WORDS = TOTALS - _NAMES
 _HINTS = tuple({word.split()[-1] for word in (*_CERTAIN, *_WORDS)})
-_LAST = 5  # rows at the end of a table that may be totals
-_FILLED = 0.6  # of the first records have text in a column of text
+_LAST_ROWS = 5  # rows at the end of a table that may be totals
+_MIN_TEXT_SHARE = 0.6  # A text column has text in at least this share of the first records.
 
 
 class Rows(Protocol):
-    """Some rows of one width."""
+    """A chunk of a table's rows, all of the same width."""
 
     def column(self, position: int) -> Sequence[object]:
         """Return the cells at this position of each row."""
@@ -47,7 +47,7 @@ def begins_totals(word: str) -> bool:
 
 
 class Totals:
-    """Find the rows of totals in a table, a stretch at a time.
+    """Find the rows of totals in a table, one chunk of rows at a time.
 
     Such a row has a label that no record has as a value. If its numbers are plausible, it has nothing in the other
     columns of text, and the label is a usual one or the value above it with a word such as "Average". If half of it is
@@ -64,7 +64,8 @@ class Totals:
         self._texts = [
             position
             for position, cells in enumerate(zip(*filled))
-            if sum(bool(word := word_of(cell)) and not is_number(word) for cell in cells) >= _FILLED * len(filled)
+            if sum(bool(word := word_of(cell)) and not is_number(word) for cell in cells)
+            >= _MIN_TEXT_SHARE * len(filled)
         ]
         self._is_number, self._values = is_number, set(values)
         self._in_records: set[tuple[int, str]] = set()  # Position and text of labels that whole records have.
@@ -77,7 +78,7 @@ class Totals:
 
         Args:
             rows: The next rows of the table.
-            count: Their number.
+            count: The number of these rows.
             sparse: By index, the rows of which half is empty or does not fit, as `heading` writes their cells.
             later: Returns the rows after these.
         """
@@ -97,7 +98,7 @@ class Totals:
     def _plausible(self, rows: Rows, count: int, later: Callable[[], Iterable[Row]]) -> set[int]:
         """Return the rows of totals that are recognised whatever their numbers are."""
         totals: set[int] = set()
-        for position in {0, *self._texts[:_LAST]}:
+        for position in {0, *self._texts[:_LAST_ROWS]}:
             others = [other for other in self._texts if other != position]
             cells = rows.column(position)
             if others and self.is_filled(rows.column(others[0])):
@@ -113,9 +114,9 @@ class Totals:
                 word = heading(label)
                 is_bare = all(not word_of(rows.row(index)[other]) for index in indices for other in others)
                 is_only_text = not others and position in self._texts
-                is_alone = word in _ALONE and (not is_only_text or self._is_last(indices, count, later))
+                is_bare_word = word in _UNAMBIGUOUS_WORDS and (not is_only_text or self._is_last(indices, count, later))
                 is_label = (
-                    word in _CERTAIN or is_alone or all(self._follows(word, rows, at, position) for at in indices)
+                    word in _CERTAIN or is_bare_word or all(self._follows(word, rows, at, position) for at in indices)
                 )
                 is_value = word in self._values or (not others and _is_operation(word, cells, indices, is_only_text))
                 if is_bare and is_label and not is_value:
@@ -155,7 +156,7 @@ class Totals:
     def _label_of(self, words: Sequence[str], rows: Rows, index: int) -> tuple[int, str] | None:
         """Return the position and text of a sparse row's label; None if it has none, or has a record's other texts."""
         filled = [(position, word) for position, word in enumerate(words) if word]
-        if filled and (filled[0][1] in _ALONE or filled[0][1] in _CERTAIN):
+        if filled and (filled[0][1] in _UNAMBIGUOUS_WORDS or filled[0][1] in _CERTAIN):
             return filled[0]
         for order, (position, word) in enumerate(filled):
             if word in TOTALS or (not order and begins_totals(word)):
@@ -166,7 +167,7 @@ class Totals:
 
     def _is_last(self, indices: Sequence[int], count: int, later: Callable[[], Iterable[Row]]) -> bool:
         """Return whether a label occurs once, in one of the last rows of the whole table."""
-        room = _LAST - (count - indices[0])  # for rows after this stretch
+        room = _LAST_ROWS - (count - indices[0])  # for rows after this stretch
         if len(indices) > 1 or room < 0 or (indices[0] < 2 and not self._above):
             return False
         return next(islice((row for row in later() if any(map(word_of, row))), room, None), None) is None

@@ -1,4 +1,4 @@
-"""From a model's blob and a device's examples to the update that is sent."""
+"""Train a model on a device's examples, and quantise the update for sending."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ from fl_device.errors import DeviceError
 def train(work: dict[str, Any], model: bytes, x: npt.NDArray[Any], y: npt.NDArray[Any], device: str) -> bytes:
     """Return initial minus final weights as int32, little-endian, all tensors in the model's order.
 
-    The same arguments give the same bytes, so that a device that was switched off in between sends nothing new.
+    The result is deterministic, so a device that trains again after a restart reveals nothing new.
 
     Args:
-        work: The service's answer.
+        work: The round's description from the service.
         model: The model's blob.
         x: Features.
         y: Labels.
-        device: The device's name: each draws an order of its own.
+        device: The device's name, which seeds its own order of the examples.
 
     Raises:
         DeviceError: Training diverged.
     """
     task, initial = work["task"], weights_of(model)
     seed = int(hashlib.sha256(f"{work['round']} {device}".encode()).hexdigest()[:15], 16)
-    with np.errstate(all="ignore"):  # what overflows is found below
+    with np.errstate(all="ignore"):  # Overflows are detected below.
         trained = network.train(
             initial,
             x.astype(np.float64),
@@ -45,7 +45,7 @@ def train(work: dict[str, Any], model: bytes, x: npt.NDArray[Any], y: npt.NDArra
     for before, after in zip(initial, trained):
         if not np.isfinite(after).all():
             raise DeviceError("FL-TRAIN-DIVERGED", "training diverged: the weights are not finite any more")
-        np.subtract(before, after, out=after)  # all in one place: a small machine has no room for more copies
+        np.subtract(before, after, out=after)  # in place, to save memory
         np.clip(after, -limit, limit, out=after)
         np.multiply(after, 2.0 ** work["f"], out=after)  # exact: a power of two only shifts
         update[start : start + before.size] = np.rint(after, out=after).reshape(-1)  # halves to even
@@ -54,7 +54,7 @@ def train(work: dict[str, Any], model: bytes, x: npt.NDArray[Any], y: npt.NDArra
 
 
 def weights_of(model: bytes) -> list[npt.NDArray[Any]]:
-    """Return a model's weights, as docs/codec.md lays them out: float32, and no copies."""
+    """Return a model blob's float32 weights as views without copying; docs/codec.md describes the format."""
     length = int.from_bytes(model[:8], "little")
     header = json.loads(model[8 : 8 + length])
     header.pop("__metadata__")

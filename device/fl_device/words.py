@@ -1,4 +1,4 @@
-"""Words as people write them: what counts as the same."""
+"""Normalise the text of cells and headers, so that different spellings compare equal."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ import re
 import unicodedata
 
 _INVISIBLE = re.compile("[\u00ad\u200b-\u200f\u202a-\u202e\u2060-\u2064\ufeff\x00]")
-_SIGNS = "%‰°"  # a unit may be nothing else
+_SIGNS = "%‰°"  # A unit can consist of one of these.
 _NEGATIVE = re.compile(r"\(([0-9][0-9.,' ]*)\)|([0-9][0-9.,' ]*)(?<![.,])-")  # "12,-" is a round price
 _WHOLE = re.compile(r"(-?[0-9]+)\.0+")
 
 
 def folded(text: str) -> str:
-    """Return a cell's word without what people do not see or mind: width, letter case, accents' storage, spaces."""
+    """Normalise a cell's text: Unicode NFKC, case folding, single spaces, and no invisible characters."""
     if text.isascii():
         return " ".join(text.replace("\0", "").split()).lower()
     plain = unicodedata.normalize("NFKC", text).replace("\u2212", "-")
@@ -20,7 +20,7 @@ def folded(text: str) -> str:
 
 
 def heading(text: str) -> str:
-    """Return a header in the form in which headers are compared: words and signs of units, one space between."""
+    """Normalise a header for comparison: only its words and unit signs, separated by single spaces."""
     kept = (
         char if char.isalnum() or char in _SIGNS or unicodedata.category(char) in ("Sc", "Mn", "Mc") else " "
         for char in folded(text)
@@ -40,7 +40,7 @@ def word_of(cell: object) -> str:
 
 
 def without_zeros(word: str) -> str:
-    """Return 1 for 1.0, as programs write whole numbers of columns with gaps."""
+    """Return "1" for "1.0", which programs write for integer columns that have missing values."""
     match = _WHOLE.fullmatch(word)
     return match[1] if match else word
 

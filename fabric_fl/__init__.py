@@ -1,4 +1,4 @@
-"""Federated learning whose global model is a ledger fact.
+"""Federated learning on Hyperledger Fabric: the ledger records every round and the digest of each global model.
 
 Importing this package imports neither TensorFlow nor gRPC: names are loaded when they are first used.
 """

@@ -1,4 +1,7 @@
-"""Commands for people to paste. Many commands import this module, so it loads nothing of the ledger."""
+"""Format `fabric-fl` commands for pasting into a shell.
+
+Many commands import this module, so it loads no ledger code.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Names of a package whose modules are loaded when somebody first asks for them."""
+"""Lazy imports: load a package's public names when they are first used."""
 
 from __future__ import annotations
 
@@ -9,18 +9,17 @@ from typing import Any
 
 
 def loader(package: str, modules: Mapping[str, str]) -> Callable[[str], Any]:
-    """Return a `__getattr__` for a package: Python calls it for names that the package does not have yet.
+    """Return a module-level `__getattr__` (PEP 562) that imports a package's names on demand.
 
-    It gives the package's modules, too: `package.module` works without an import of its own, as where a package loads
-    them.
+    It also imports submodules, so `package.module` works without a separate import statement.
 
     A function that has the name of its module cannot be loaded this way: once the module is imported, Python gives the
     module for that name.
 
     Args:
         package: the package's name.
-        modules: by name, the module that has it, as the package would write it behind the first dot of a `from`:
-            ``trainer`` lies in the package, ``.tasks.creating`` in the one beside it.
+        modules: the module that defines each name, as a relative import without its first dot: ``trainer`` is in the
+            package, and ``.tasks.creating`` is in a sibling package.
     """
 
     def load(name: str) -> Any:

@@ -1,4 +1,4 @@
-"""Lists, capitals and small numbers in sentences."""
+"""Text helpers for messages: lists of names, capitalisation, and small numbers as words."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def listed(names: Sequence[str]) -> str:
 
 
 def capitalised(text: str) -> str:
-    """Return a text that begins with a capital; names in it stay as they are."""
+    """Return the text with its first letter in upper case, and the other letters unchanged."""
     return text[:1].upper() + text[1:]
 
 

@@ -1,4 +1,4 @@
-"""Committed models: which digest the ledger names, and the verified bytes from any store that has them."""
+"""Fetch a task's committed models from the blob stores, and verify them against the digests on the ledger."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from fabric_fl.blobs import BlobReader, BlobUnavailableError
 from fabric_fl.ledger import FLLedger
 from fl_chaincode.records import Model, Task
 
-_GRACE_S = 10.0  # models are published after their commit: who is quicker than all attesters waits for them
-_LOOK_S = 0.05
-_BEYOND = 20
-"""How many records are remembered besides those within the horizon."""
+_GRACE_S = 10.0  # Validators publish a model after its commit, so an early reader may have to wait for it.
+_POLL_S = 0.05
+_EXTRA_CACHED_RECORDS = 20
+"""Number of model records that are cached in addition to those within the task's horizon."""
 
 
 @dataclass(frozen=True)
@@ -23,7 +23,7 @@ class CommittedModel:
 
     Attributes:
         task: the task it belongs to.
-        number: how many models of this task are committed up to it; 0 is the initial one.
+        number: its position among the task's committed models; 0 is the initial model.
         digest: SHA-256 of its blob, as on the ledger.
         weights: its tensors, float32, in the model's order.
         tensors: the same, under the name that they have in the `model` of a trainer's methods.
@@ -36,7 +36,7 @@ class CommittedModel:
 
     @property
     def tensors(self) -> Tensors:
-        """See above."""
+        """The model's tensors, by name."""
         return self.weights.tensors
 
     def __repr__(self) -> str:
@@ -48,7 +48,7 @@ class ModelFiles:
     """A model as verified local files: what a round starts from.
 
     Attributes:
-        number: how many models of the task are committed up to it; 0 is the initial one.
+        number: its position among the task's committed models; 0 is the initial model.
         model: the float32 weights.
         state: the server step's float64 state; None for the initial model, from which it is made.
     """
@@ -59,13 +59,13 @@ class ModelFiles:
 
 
 class CommittedModels:
-    """The models of one task.
+    """Read the committed models of one task: their ledger records, weights and server state.
 
     Args:
-        ledger: names their digests.
-        reader: fetches the bytes.
-        task: whose models.
-        patience: seconds for which a committed model that nobody has yet is waited for.
+        ledger: the contract, which records the models' digests.
+        reader: fetches and verifies blobs.
+        task: the task's record.
+        patience: seconds to wait for a committed model that is not in any store yet.
     """
 
     def __init__(self, ledger: FLLedger, reader: BlobReader, task: Task, *, patience: float = _GRACE_S) -> None:
@@ -77,7 +77,7 @@ class CommittedModels:
         self._layout: Layout | None = None
 
     def record(self, number: int) -> Model:
-        """Return the ledger's record of the number-th model, which never changes and so is asked for once.
+        """Return the ledger's record of a model. Records never change, so they are cached.
 
         Raises:
             LedgerRefused: there is no such model.
@@ -87,9 +87,10 @@ class CommittedModels:
         return self._records[number]
 
     def know(self, record: Model) -> None:
-        """Take a record that came with another answer, so that the ledger need not be asked for it."""
+        """Cache a model's record that another query returned, to save a ledger query."""
         self._records.setdefault(record.j, record)
-        if len(self._records) > self._task.horizon_rounds + _BEYOND:  # of a long task nobody needs the others again
+        # Keep the cache of a long task small.
+        if len(self._records) > self._task.horizon_rounds + _EXTRA_CACHED_RECORDS:
             del self._records[min(number for number in self._records if number not in (0, record.j))]
 
     def layout(self, number: int) -> Layout:
@@ -103,7 +104,7 @@ class CommittedModels:
         return self._layout
 
     def sources(self, authors: Iterable[str]) -> tuple[str, ...]:
-        """Return whose stores to try: the authors', then the validators', each once."""
+        """Return the MSP IDs whose stores to try, without duplicates: the authors first, then the validators."""
         return tuple(dict.fromkeys((*authors, *self._task.validators)))
 
     def weights(self, number: int) -> BlobFile:
@@ -151,7 +152,7 @@ class CommittedModels:
             except BlobUnavailableError:
                 if time.monotonic() >= deadline:
                     raise
-            time.sleep(_LOOK_S)
+            time.sleep(_POLL_S)
 
     def _fetch(self, digest: str, size: int, authors: Iterable[str]) -> BlobFile:
         path = self._reader.fetch(digest, size, self.sources(authors))

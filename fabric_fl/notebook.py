@@ -1,4 +1,4 @@
-"""What a notebook shows of a task: a bar while it runs, its history as a table, and plots."""
+"""Notebook support: a task's progress bar, its history as a DataFrame, and plots."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from fl_chaincode.records import Task
 
 
-_DOES = {
+_ACTIVITIES = {
     "join": "waits for the others to join",
     "patients": "waits for new patients",
     "selection": "waits for enough trainers",
@@ -36,7 +36,7 @@ _DOES = {
     "reveal": "trains",
     "result": "checks",
 }
-"""What a task does while its round waits for something."""
+"""The progress bar's text for each thing that a round can wait for."""
 
 
 class NotebookPackageError(FabricFLError):
@@ -47,7 +47,7 @@ class NotebookPackageError(FabricFLError):
 
 
 def in_cell() -> bool:
-    """Return whether this runs in a cell of a notebook, and not in a thread beside it."""
+    """Return whether this code runs in the main thread of a notebook's kernel."""
     shell = sys.modules.get("IPython") and sys.modules["IPython"].get_ipython()
     kernel = shell is not None and "IPKernelApp" in shell.config
     return kernel and threading.current_thread() is threading.main_thread()
@@ -60,7 +60,7 @@ def is_watched() -> bool:
 
 
 class TaskBar:
-    """A progress bar for a task, which also says whom the task waits for.
+    """A progress bar for a task, which also shows what the current round is waiting for.
 
     Args:
         shown: Whether the bar is shown. Warnings then appear above it, unless the program has configured logging.
@@ -80,9 +80,9 @@ class TaskBar:
         if self._bar is None:
             self._bar = _bar(total=status.task.rounds, desc=name_of(status.task), unit="model")
         self._bar.n = status.head.j
-        does = [_DOES[wait.what] for wait in waits(status)][:1]
+        activity = [_ACTIVITIES[wait.what] for wait in waits(status)][:1]
         self._bar.set_postfix_str(
-            ", ".join([*does, *(f"{name}={value:.4g}" for name, value in (logged or {}).items())])
+            ", ".join([*activity, *(f"{name}={value:.4g}" for name, value in (logged or {}).items())])
         )
 
     def write(self, line: str) -> None:
@@ -184,7 +184,7 @@ def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | No
     if guess is not None:
         axes.axhline(guess, color="#87949b", linestyle="--", label="simplest guess")
     axes.legend(frameon=False)
-    return _finished(axes, xlabel="model", ylabel=chosen, title=task.id)
+    return _style_axes(axes, xlabel="model", ylabel=chosen, title=task.id)
 
 
 def plot_contributions(found: Contributions, names: Mapping[str, str] | None = None, title: str = "") -> Axes:
@@ -214,7 +214,7 @@ def plot_contributions(found: Contributions, names: Mapping[str, str] | None = N
     labels = [(names or {}).get(msp_id, msp_id).replace("$", r"\$") for msp_id in curves]
     axes.legend(lines, [*labels, "average"], frameon=False, loc="center left", bbox_to_anchor=(1, 0.5))
     axes.set_ylim(0, 1.1 * max(value for curve in curves.values() for value in (1, *curve.values())))
-    return _finished(axes, xlabel="round", ylabel="contribution", title=title)
+    return _style_axes(axes, xlabel="round", ylabel="contribution", title=title)
 
 
 def _pyplot() -> Any:
@@ -225,7 +225,7 @@ def _pyplot() -> Any:
     return pyplot
 
 
-def _finished(axes: Axes, **texts: str) -> Axes:
+def _style_axes(axes: Axes, **texts: str) -> Axes:
     from matplotlib.ticker import MaxNLocator
 
     axes.set(**texts)

@@ -136,9 +136,9 @@ class Participant:
         self.msp_id = msp_id
         self.ledger = ledger
         self._resources = contextlib.ExitStack()
-        self._made = contextlib.ExitStack()  # closes the trainer that `train` has made
-        self._given: Trainer | None = None  # the trainer that this one has replaced
-        self._made_for: Task | None = None  # the task for which it was made
+        self._made = contextlib.ExitStack()  # closes the trainer that `train` has created
+        self._given: Trainer | None = None  # the trainer from `connect`, while one from `train` replaces it
+        self._made_for: Task | None = None  # the task for which `train` created its trainer
         self._member = member = OrganisationContext(
             msp_id,
             ledger,
@@ -610,7 +610,7 @@ class Participant:
             self._given = self._made_for = None
 
     def _builder(self, task: Task) -> Callable[[CommittedModel], Any]:
-        """Return what makes a task's models in their own library, also after `close`."""
+        """Return a function that builds a task's models in their own library. It also works after `close`."""
         trainer, other = self._member.trainer, self._made_for or task
         if other.id != task.id and any(kind_of(each.model.kind).own_code for each in (task, other)):
             trainer = NoData()  # Own code knows only its own task's model.

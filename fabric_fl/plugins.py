@@ -1,7 +1,7 @@
-"""Kinds of models that other installed packages add, by the entry point `fabric_fl.kinds`.
+"""Plug-ins: kinds of model that other packages add through the entry point group `fabric_fl.kinds`.
 
-The name of the entry point is the kind that task files name, and it leads to a `Study`, or to a `Kind`. A task's record
-names the package, so that whoever lacks it reads what to install. Importing this loads none of these packages.
+An entry point's name is the kind as task files write it, and its object is a `Study` or a `Kind`. A task's record names
+the package, so an organisation that lacks it is shown what to install. Importing this module loads no plug-in.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from fabric_fl.errors import FabricFLError
 
 GROUP = "fabric_fl.kinds"
 PACKAGE = "package"
-"""Under this name the options in a task's record have the package."""
+"""Key of the package's name among the model options in a task's record."""
 
 
 class AddedKindError(FabricFLError):
@@ -32,11 +32,11 @@ class KindOptionError(FabricFLError):
 
 
 class AddedKind(NamedTuple):
-    """What an installed package adds.
+    """A kind of model that a plug-in provides.
 
     Attributes:
-        package: Its name, as pip knows it.
-        made: What the entry point leads to.
+        package: The name of the plug-in's distribution, as pip installs it.
+        made: The entry point's object, a `Study` or a `Kind`.
     """
 
     package: str
@@ -45,12 +45,12 @@ class AddedKind(NamedTuple):
 
 @cache
 def added_kind(kind: str) -> AddedKind | None:
-    """Return what an installed package adds for a kind; None where none does.
+    """Load the plug-in for a kind of model, or return None if no installed package provides it.
 
     Raises:
         AddedKindError: Several packages add it, or the one that does cannot be imported.
     """
-    from importlib.metadata import entry_points  # which takes some time, and few need it
+    from importlib.metadata import entry_points  # This import is slow, and most programs do not need it.
 
     entries = {entry.dist.name: entry for entry in entry_points(group=GROUP, name=kind) if entry.dist is not None}
     if len(entries) > 1:
@@ -70,11 +70,11 @@ def added_kind(kind: str) -> AddedKind | None:
 
 
 def require_package(kind: str, architecture: str) -> AddedKind | None:
-    """Return what a package adds for the kind of a task's model; None where the task needs no package.
+    """Load the plug-in that a task's model needs, or return None if the task names no package.
 
     Args:
-        kind: One that fabric-fl itself does not know.
-        architecture: As the task's record has it.
+        kind: A kind of model that is not built in.
+        architecture: The model's options as JSON, from the task's record.
 
     Raises:
         AddedKindError: The package that the record names is not installed, or cannot be used.
@@ -84,7 +84,7 @@ def require_package(kind: str, architecture: str) -> AddedKind | None:
         return added
     try:
         package = json.loads(architecture)[PACKAGE]
-    except (ValueError, TypeError, LookupError, RecursionError):  # a kind of somebody's own, trained from a program
+    except (ValueError, TypeError, LookupError, RecursionError):  # a custom kind that a program trains itself
         return None
     if not isinstance(package, str):
         return None

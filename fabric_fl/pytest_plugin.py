@@ -27,8 +27,11 @@ __all__ = ["fabric_devnet", "sigterm_interrupts"]
 
 @pytest.fixture(scope="session")
 def fabric_devnet() -> Iterator[Callable[..., Network]]:
-    """Return what starts a `fabric_fl.testing.Network`, the same for equal arguments; all end with the session."""
-    from fabric_fl.testing import Network  # not before somebody wants one: every pytest run here loads this module
+    """Yield a function that starts a `fabric_fl.testing.Network`.
+
+    Calls with equal arguments share one network. All networks stop at the end of the session.
+    """
+    from fabric_fl.testing import Network  # Imported late, because every pytest run loads this plugin.
 
     with shared_networks(Network) as start:
         yield start

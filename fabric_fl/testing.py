@@ -26,17 +26,18 @@ _CONTRACT = "fl_chaincode.server:FLChaincode"
 
 
 class Network(testing.Network):
-    """Devnet and its chaincodes, started on entry and ended on exit; participants find their settings there, too.
+    """Devnet and its chaincodes as a context manager, with a folder for each organisation to connect with.
 
     Args:
-        organizations: How many: org1, org2, … with Org1MSP, Org2MSP, ….
-        endorsing: How many of them, from org1 on, run the chaincode; a majority of these endorses. The others' peers
-            run none, and their gateways ask those that do. None for all.
+        organizations: Number of organisations: org1, org2, … with Org1MSP, Org2MSP, ….
+        endorsing: Number of organisations, from org1 on, that run the chaincode; None for all. A majority of these
+            endorses, and the other organisations' gateways forward proposals to them.
         directory: The network's folder; None for a temporary one that is removed at the end.
         chaincode: The chaincode's name.
-        command: Starts one organisation's chaincode process; files that it names are looked for in the present
-            directory, too. None: devnet executes fabric-fl's own contract itself, which costs half as much.
-        environment: Added to each chaincode process's environment.
+        command: The command that starts one organisation's chaincode process. Files that it names are also looked up in
+            the current directory. With None, devnet runs fabric-fl's contract in its own process, which costs half as
+            much.
+        environment: Extra environment variables of each chaincode process.
         settings: Changes to devnet's configuration, such as ``endorsement="any"`` or ``execution="once"``.
         time_limit: Seconds until everything must be ready.
     """

@@ -1,4 +1,4 @@
-"""`fabric-fl`: results go to stdout, everything else to stderr."""
+"""The `fabric-fl` command-line interface. Results go to stdout, and everything else to stderr."""
 
 from __future__ import annotations
 
@@ -73,14 +73,14 @@ def main(verbose: bool, log_format: str) -> None:
     from fabric_fl.cli.support.logs import configure
 
     configure(log_format, verbose=verbose)
-    # Python would look for garbage a last time, which takes a second after TensorFlow; what commands open, they close.
+    # Skip the last garbage collection, which takes a second with TensorFlow. Commands close what they open.
     atexit.register(gc.freeze)
 
 
 @main.result_callback()
 @click.pass_context
 def end(context: click.Context, /, _result: object, **_options: object) -> None:
-    """Say on a terminal what is to be done next, where the command has asked the ledger anyway."""
+    """After a command that has queried the ledger, print the next step if the output is a terminal."""
     profile = context.meta.get("fabric_fl.asked")
     if profile is not None:
         from fabric_fl.cli.todo import last_line

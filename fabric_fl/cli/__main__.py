@@ -1,4 +1,4 @@
-"""`python -m fabric_fl.cli`: the command `fabric-fl`, for processes that start it again."""
+"""`python -m fabric_fl.cli`: run the `fabric-fl` command, as subprocesses do."""
 
 from fabric_fl.cli import main
 

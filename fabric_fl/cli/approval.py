@@ -73,16 +73,16 @@ def ask(
     reading = with_confirmed(reading, data, task, profile)
     part = Part(loaded.participant, data or log, held_out, reading, is_log=log is not None)
     with open_session(profile) as session:
-        asked = asked_for(Desk(loaded.folder), session.ledger, task, part, by, called)
+        request = asked_for(Desk(loaded.folder), session.ledger, task, part, by, called)
     if target is not None:
         from fabric_fl.web.views.approval import printed
 
         with new_file(target) as page:
-            page.write_text(printed(asked), encoding="utf-8")
+            page.write_text(printed(request), encoding="utf-8")
     signed = command_line("approval", "paper", task, "--by", "NAME")
-    lines = [*_lines(asked), "", "Nothing was sent. Approvers see the request in the web interface."]
+    lines = [*_request_lines(request), "", "Nothing was sent. Approvers see the request in the web interface."]
     lines.append(f"After an approver has signed it on paper: {signed}")
-    out.text("\n".join(lines), _value(asked))
+    out.text("\n".join(lines), _request_json(request))
 
 
 @approval.command()
@@ -97,7 +97,7 @@ def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
     from fabric_fl.workspace.approvals import ON_PAPER
     from hlf.profile import ConnectionProfile
 
-    approvals, asked = _asked(profile, task)
+    approvals, asked = _load_request(profile, task)
 
     def declare(asked: Asked) -> None:
         with open_session(profile) as session:
@@ -107,7 +107,7 @@ def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
         raise click.UsageError("--newer needs a request about a table in one file. Run `approval ask` again with one.")
     decision = approvals.approve(task, asked.digest, by, ON_PAPER, newer=newer, declare=declare)
     declared = f" The table is declared for {asked.declares.purpose}." if asked.declares else ""
-    out.text(f"{_told(decision)}{declared} `participant run` can take part now.", _decided(decision))
+    out.text(f"{_decision_line(decision)}{declared} `participant run` can take part now.", _decision_json(decision))
 
 
 @approval.command()
@@ -121,11 +121,11 @@ def decline(task: str, by: str, why: str, profile: Path, out: Output) -> None:
     from fabric_fl.workspace.approval_requests import decline as decline_on_ledger
     from fabric_fl.workspace.approvals import ON_PAPER
 
-    approvals, asked = _asked(profile, task)
-    decision = approvals.refuse(task, asked.digest, by, ON_PAPER, why)
+    approvals, request = _load_request(profile, task)
+    decision = approvals.refuse(task, request.digest, by, ON_PAPER, why)
     with open_session(profile) as session:
-        told = decline_on_ledger(session.ledger, task)
-    out.text(f"{_told(decision)} {told}", _decided(decision))
+        notice = decline_on_ledger(session.ledger, task)
+    out.text(f"{_decision_line(decision)} {notice}", _decision_json(decision))
 
 
 @approval.command()
@@ -141,7 +141,7 @@ def withdraw(task: str, by: str, why: str, profile: Path, out: Output) -> None:
     from fabric_fl.workspace.folder import Desk
 
     decision = Approvals(Desk(_folder(profile))).take_back(task, by, ON_PAPER, why)
-    out.text(f"{_told(decision)} {TAKEN_BACK} A running job stops automatically.", _decided(decision))
+    out.text(f"{_decision_line(decision)} {TAKEN_BACK} A running job stops automatically.", _decision_json(decision))
 
 
 approval.add_alias("refuse", "decline")
@@ -154,11 +154,11 @@ approval.add_alias("take-back", "withdraw")
 @with_output
 def show(task: str, profile: Path, out: Output) -> None:
     """Show the request for TASK, and all decisions on it."""
-    approvals, asked = _asked(profile, task)
+    approvals, request = _load_request(profile, task)
     decisions = approvals.decisions(task)
-    value = {"asked": _value(asked), "decisions": [_decided(decision) for decision in decisions]}
-    told = [_told(decision) for decision in decisions] or ["Nobody has decided yet."]
-    out.text("\n".join((*_lines(asked), "", *told)), value)
+    value = {"asked": _request_json(request), "decisions": [_decision_json(decision) for decision in decisions]}
+    lines = [_decision_line(decision) for decision in decisions] or ["Nobody has decided yet."]
+    out.text("\n".join((*_request_lines(request), "", *lines)), value)
 
 
 def _folder(profile: Path) -> Path:
@@ -167,7 +167,7 @@ def _folder(profile: Path) -> Path:
     return ConnectionProfile.load(profile).folder
 
 
-def _asked(profile: Path, task: str) -> tuple[Approvals, Asked]:
+def _load_request(profile: Path, task: str) -> tuple[Approvals, Asked]:
     from fabric_fl.workspace.approvals import Approvals
     from fabric_fl.workspace.folder import Desk
 
@@ -175,7 +175,7 @@ def _asked(profile: Path, task: str) -> tuple[Approvals, Asked]:
     return approvals, approvals.require(task)
 
 
-def _lines(asked: Asked) -> list[str]:
+def _request_lines(asked: Asked) -> list[str]:
     page = asked.statement
     parts = {
         "The plan": page.plan,
@@ -186,21 +186,21 @@ def _lines(asked: Asked) -> list[str]:
         "Who could find out more": [f"{who}: {what}" for who, what in page.learn],
         "Earlier questions, and warnings about this table": page.earlier,
     }
-    told = (["", f"{heading}:", *(f"- {text}" for text in texts)] for heading, texts in parts.items() if texts)
-    return [page.title, page.about, *(line for lines in told for line in lines)]
+    sections = (["", f"{heading}:", *(f"- {text}" for text in texts)] for heading, texts in parts.items() if texts)
+    return [page.title, page.about, *(line for lines in sections for line in lines)]
 
 
-def _told(decision: Decision) -> str:
+def _decision_line(decision: Decision) -> str:
     why = f": {decision.why}" if decision.why else ""
     return f"{decision.at} UTC, {decision.who}: {decision.what}, {decision.how}{why}."
 
 
-def _value(asked: Asked) -> dict[str, object]:
+def _request_json(asked: Asked) -> dict[str, object]:
     from dataclasses import asdict
 
     return {"task": asked.task, "digest": asked.digest, "by": asked.by, "at": asked.at} | asdict(asked.statement)
 
 
-def _decided(decision: Decision) -> dict[str, object]:
+def _decision_json(decision: Decision) -> dict[str, object]:
     names = ("what", "who", "how", "at", "why", "newer")
     return {"digest": decision.asked.digest} | {name: getattr(decision, name) for name in names}

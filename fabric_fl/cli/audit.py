@@ -1,4 +1,4 @@
-"""`fabric-fl audit`: nobody has to be believed."""
+"""`fabric-fl audit`: recompute a task's rounds, and export and verify the evidence."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _INTERRUPTED = 130
 
 @contextmanager
 def _reserving_status_1() -> Iterator[None]:
-    """End with another exit code than 1 if a check cannot be made: 1 is a verdict, which scripts act on."""
+    """Exit with a code other than 1 if a check cannot be made. Code 1 means a failed check, and scripts act on it."""
     try:
         with handle_errors(_FAILED):
             yield
@@ -41,7 +41,7 @@ def _reserving_status_1() -> Iterator[None]:
 
 
 class _TaskOrCommand(Group):
-    """`audit TASK` is short for `audit task TASK`; a task that is called as a command needs the long form."""
+    """A group in which `audit TASK` means `audit task TASK`. A task named like a subcommand needs the long form."""
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
         if args and args[0] not in self.commands and not args[0].startswith("-"):
@@ -49,7 +49,7 @@ class _TaskOrCommand(Group):
         return super().resolve_command(ctx, args)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        # `audit --profile X TASK` was all there was once
+        # Earlier releases had no subcommands, so `audit --profile X TASK` must keep working.
         if args and args[0].startswith("-") and args[0] not in ctx.help_option_names:
             at = self._first_word(args)
             command = args[at : at + 1] if args[at : at + 1] and args[at] in self.commands else []
@@ -57,7 +57,7 @@ class _TaskOrCommand(Group):
         return super().parse_args(ctx, args)
 
     def _first_word(self, args: Sequence[str]) -> int:
-        """Return where the options that come first end."""
+        """Return the index of the first argument after the leading options."""
         options = (each for each in self.commands["task"].params if isinstance(each, click.Option))
         with_value = {name for option in options if not option.is_flag for name in option.opts}
         at = 0
@@ -86,7 +86,7 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
     from fabric_fl.cli.support import replay_output
     from fabric_fl.reporting.masking_notice import privacy
 
-    # in a directory of the system's: what is recomputed is only compared
+    # Recomputed models are only compared, so a temporary directory is enough.
     with (
         _reserving_status_1(),
         open_session(profile) as session,
@@ -178,24 +178,26 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
 
     target = output or Path(f"{task}-without-{'-'.join(organisations)}.safetensors")
     with new_file(target) as file, tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
-        made = Path(folder) / "rebuilt.safetensors"
+        rebuilt_file = Path(folder) / "rebuilt.safetensors"
         with open_session(profile) as session:
             record = session.ledger.task(task)
             left_out = tuple(map(session.msp_id_of, organisations))
-            rounds = list(without(session.ledger, session.reader, task, left_out, Path(folder), made))
+            rounds = list(without(session.ledger, session.reader, task, left_out, Path(folder), rebuilt_file))
         if target.suffix == ".keras":
             from fabric_fl.aggregation import read_model
             from fabric_fl.learning.models.export import (
-                save_keras,  # TensorFlow, in whose process nothing is summed any more
+                save_keras,  # This loads TensorFlow, so it comes after all aggregation.
             )
 
             last = rounds[-1]
-            save_keras(file, record, last.number, read_model(made, last.rebuilt, made.stat().st_size), None)
+            save_keras(
+                file, record, last.number, read_model(rebuilt_file, last.rebuilt, rebuilt_file.stat().st_size), None
+            )
         else:
-            shutil.copyfile(made, file)
+            shutil.copyfile(rebuilt_file, file)
         if rounds[-1].state is not None:
-            with new_file(state_beside(target)) as beside:
-                shutil.copyfile(state_beside(made), beside)
+            with new_file(state_beside(target)) as state_file:
+                shutil.copyfile(state_beside(rebuilt_file), state_file)
     rows = [
         (rebuilt.number, rebuilt.j, rebuilt.committed[:16], rebuilt.rebuilt[:16], rebuilt.kept or rebuilt.included)
         for rebuilt in rounds

@@ -1,4 +1,4 @@
-"""`fabric-fl models calculator`: a model for one person at a time, as one file for the ward."""
+"""`fabric-fl models calculator`: export a model as an offline HTML page that predicts for one person."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`fabric-fl consortium`: who decides together, and the motions that a majority carries."""
+"""`fabric-fl consortium`: show the members, and vote on motions."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from fabric_fl.cli.support.session import open_session, with_profile
 from fl_chaincode.member_records import ADD, CANCEL, MOTIONS, ON_THE_CHANNEL
 
 _BY_VOTES = tuple(kind for kind in MOTIONS if kind not in ON_THE_CHANNEL)
-"""The others need signatures, too: `agree` and `dismiss` make them."""
+"""Motions that need only votes. The others also need signatures, which `agree` and `dismiss` provide."""
 
 
 @click.group(

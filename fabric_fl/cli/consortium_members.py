@@ -1,4 +1,4 @@
-"""`fabric-fl consortium agree, decline, dismiss, leave, follow`: who belongs to the network."""
+"""`fabric-fl consortium agree, decline, dismiss, leave, follow`: admit and remove members."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ if TYPE_CHECKING:
     from fl_chaincode.records import Motion
 
 _PAUSE_S = 2.0
-_waits = click.option("--no-wait", is_flag=True, help="Do not wait for the others; the same command continues later.")
+_with_no_wait = click.option(
+    "--no-wait", is_flag=True, help="Do not wait for the others; the same command continues later."
+)
 
 
 @click.command()
@@ -25,7 +27,7 @@ _waits = click.option("--no-wait", is_flag=True, help="Do not wait for the other
 @click.option(
     "--inside", is_flag=True, help="Accept addresses in your own network, after the newcomer has confirmed them."
 )
-@_waits
+@_with_no_wait
 @with_profile
 @with_output
 def agree(who: str, words: str | None, inside: bool, no_wait: bool, profile: Path, out: Output) -> None:
@@ -39,7 +41,7 @@ def agree(who: str, words: str | None, inside: bool, no_wait: bool, profile: Pat
         path = Path(who)
         question = members.asked(path.read_bytes()) if path.is_file() else members.question(who)
         if not members.has_agreed(question):
-            _compare(question, words)
+            _confirm_words(question, words)
         motion = members.agree(question, inside=inside)
         _follow(members, motion, question.name, no_wait=no_wait, out=out)
 
@@ -62,7 +64,7 @@ def decline(who: str, profile: Path, out: Output) -> None:
 
 @click.command()
 @click.argument("who")
-@_waits
+@_with_no_wait
 @with_profile
 @with_output
 def dismiss(who: str, no_wait: bool, profile: Path, out: Output) -> None:
@@ -97,7 +99,7 @@ def leave(yes: bool, profile: Path, out: Output) -> None:
 
 
 @click.command()
-@_waits
+@_with_no_wait
 @with_profile
 @with_output
 def follow(no_wait: bool, profile: Path, out: Output) -> None:
@@ -117,8 +119,8 @@ def _members(profile: Path, ledger: object) -> Members:
     return Members(profile, ledger, tell=lambda line: click.echo(line, err=True))  # type: ignore[arg-type]
 
 
-def _compare(question: Question, heard: str | None) -> None:
-    """Have a person compare the six words, and read which addresses the own programs will call.
+def _confirm_words(question: Question, heard: str | None) -> None:
+    """Show the newcomer's addresses, and have the user confirm the six verification words of its request.
 
     Raises:
         InvitationError: The words differ.
@@ -148,14 +150,14 @@ def _compare(question: Question, heard: str | None) -> None:
 
 
 def _follow(members: Members, motion: Motion, name: str, *, no_wait: bool, out: Output) -> None:
-    """Do what the motion needs until it is done, and say what it waits for."""
+    """Advance a membership motion until it is complete, and print what it is waiting for."""
     from fabric_fl.network.membership.members import done
 
-    said = ""
+    last_printed = ""
     while waits := members.waiting(motion):
-        if waits != said:
+        if waits != last_printed:
             click.echo(waits, err=True)
-            said = waits
+            last_printed = waits
         if no_wait:
             out.text(f"Your vote on {name} is recorded. The same command continues later.", motion.to_json())
             return

@@ -1,4 +1,4 @@
-"""`fabric-fl coordinator` and `fabric-fl login`: the consortium in a browser."""
+"""`fabric-fl coordinator` and `fabric-fl login`: serve the web interface, and log in to it."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def coordinator() -> None:
 
 
 def _with_address(command: F) -> F:
-    """Give the command the options that say where the page listens."""
+    """Add the options for the web interface's address and TLS certificate to a command."""
     for option in (
         click.option(
             "--public-host",
@@ -131,12 +131,12 @@ def serve(
         if sign and members is not None:
             threading.Thread(target=_follow, args=(members,), name="members", daemon=True).start()
         desk = Desk(loaded.folder)
-        taking = Participating(desk, settings)
-        taking.files.delete_broken()
+        participating = Participating(desk, settings)
+        participating.files.delete_broken()
         service.start()
-        if sign:  # questions that were sent, and counted while no page ran; and participations
+        if sign:  # Resume the questions whose counts finished while no server ran, and restart the jobs.
             threading.Thread(target=go_on, args=(service, desk, organisation), daemon=True).start()
-            taking.keeper.start(lambda: taking.forget_ended(service.has_ended))
+            participating.keeper.start(lambda: participating.forget_ended(service.has_ended))
         try:
             public = listening.rules.public
             address = f"{public}/, through a proxy that forwards to {listening.url}" if public else listening.url
@@ -145,9 +145,9 @@ def serve(
             if listening.rules.open:
                 command = shlex.join(("fabric-fl", "login", "--open", "--profile", str(profile)))
                 click.echo(f"Leave this running. To log in, run in another terminal:\n  {command}", err=True)
-            serve_app(create_app(service, people, listening.rules, organisation, desk, taking), listening)
+            serve_app(create_app(service, people, listening.rules, organisation, desk, participating), listening)
         finally:
-            taking.keeper.close()
+            participating.keeper.close()
             service.close()
 
 
@@ -183,7 +183,7 @@ def service(
     if not (re.fullmatch(r"[\w.-]+", path.name, re.ASCII) and path.exists()):
         path = folder / unit_name(_UNIT, folder)
     try:
-        # participations are separate processes, which the page leaves running
+        # Jobs are separate processes, which keep running when the web interface stops.
         after = "network-online.target fabric-fl.service"
         text = unit(f"Page of {folder.name}", folder, words, "KillMode=process", after=after)
     except ValueError as error:
@@ -238,7 +238,7 @@ def _require_extra() -> None:
 
 
 def _members(profile: Path, session: Session, home: Path) -> Members | None:
-    """Return what changes who belongs to the network in a directory; None where none was started from here."""
+    """Return the membership manager of the network in `home`, or None if no network was started there."""
     if not (home / "network.json").exists():
         return None
     from fabric_fl.network.membership.members import Members
@@ -247,13 +247,13 @@ def _members(profile: Path, session: Session, home: Path) -> Members | None:
 
 
 def _follow(members: Members) -> None:
-    """Make the own part of the network know who was admitted and who has left, soon after that was decided."""
+    """Keep applying the consortium's admissions and dismissals to this organisation's part of the network."""
     for _ in members.keep_following(logger.info, _FOLLOW_S, bears_errors=True):
         pass
 
 
 def _health(home: Path) -> Callable[[], Sequence[Finding]] | None:
-    """Return what examines the network in a directory; None where none was started from here."""
+    """Return a function that runs `doctor` on the network in `home`, or None if no network was started there."""
     if not (home / "network.json").exists():
         return None
     from fabric_fl.network.doctor import examine

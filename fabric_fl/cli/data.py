@@ -1,4 +1,4 @@
-"""`fabric-fl data`: an organisation's own tables in the terms of a task."""
+"""`fabric-fl data`: read, check, match and pack an organisation's tables against a task's schema."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_OPEN = (
+_OPEN_QUESTIONS_HINT = (
     "Some questions are still open. Use --column, --yes, --level, --unit, --missing or --answer: `fabric-fl data "
     "match --help`"
 )
-_A_MINUTE = 600_000_000  # bytes of a text file that are read in it, about
+_BYTES_PER_MINUTE = 600_000_000  # approximate speed of reading a text file
 
 
 @click.group(cls=Group)
@@ -39,7 +39,7 @@ def data() -> None:
 
 
 def with_reading(command: F) -> F:
-    """Give the command the options that answer what a file leaves open, as `reading`."""
+    """Add the options for reading a table to a command, and pass them to it as `reading`."""
     from functools import wraps
 
     @wraps(command)
@@ -111,7 +111,7 @@ def with_reading(command: F) -> F:
 
 
 def with_corrections(command: F) -> F:
-    """Give the command the option that says what becomes of a few corrected values, as a part of `reading`."""
+    """Add `--corrections` to a command, and store its value in the command's `reading` argument."""
     from dataclasses import replace
     from functools import wraps
 
@@ -145,7 +145,7 @@ def answers_of(given: tuple[str, ...]) -> dict[str, str]:
 
 
 def with_yes_and_no(command: F) -> F:
-    """Give the command the options that say what words of a file mean yes and no."""
+    """Add `--yes` and `--no`, which name the words that mean yes and no in a file, to a command."""
     no = click.option("--no", multiple=True, metavar="COLUMN=WORD", help="A word that means no in this file.")
     yes = click.option(
         "--yes", multiple=True, metavar="COLUMN=WORD", help="A word that means yes in this file, such as status=2."
@@ -165,7 +165,7 @@ def _with_optional_profile(command: F) -> F:
 
 
 def _schema_of(schema: Path | None, task: str | None, profile: Path | None) -> Schema:
-    """Return what a schema's file says, or a task."""
+    """Return the schema from the file of `--schema`, or from the task of `--task`."""
     from fabric_fl.data import read_schema
 
     if (schema is None) == (task is None):
@@ -192,7 +192,7 @@ def _pairs(given: tuple[str, ...], option: str) -> dict[str, str]:
 
 
 def _levels(given: tuple[str, ...]) -> dict[str, dict[str, str]]:
-    """Return what words mean that COLUMN=WORD=LEVEL names, by column."""
+    """Parse COLUMN=WORD=LEVEL arguments into `{column: {word: level}}`."""
     from fabric_fl.data.options import split_pair
 
     levels: dict[str, dict[str, str]] = {}
@@ -204,7 +204,7 @@ def _levels(given: tuple[str, ...]) -> dict[str, dict[str, str]]:
 
 
 def words_by_column(given: tuple[str, ...], option: str) -> dict[str, list[str]]:
-    """Return the words that COLUMN=WORD names, by column."""
+    """Parse COLUMN=WORD arguments into a list of words for each column."""
     words: dict[str, list[str]] = {}
     for text in given:
         for column, word in _pairs((text,), option).items():
@@ -272,10 +272,10 @@ def check(
         problems = [f"complete records: {complete}; an organisation needs at least {terms.least} to take part"]
     questions = [question.sentence for question in examined.questions]
     lines = [*problems, *notes, *questions]
-    if lacking := _lacking(terms, examined.problems):
+    if lacking := _first_missing_column(terms, examined.problems):
         column, absent = shlex.join(("--column", f"HEADER={lacking}")), shlex.join(("--absent", lacking))
         lines.append(f"Say what a header of your file stands for: {column}; or that there is no such column: {absent}.")
-    if unknown := _unknown(terms, examined.problems):
+    if unknown := _first_invalid_yes_no_column(terms, examined.problems):
         yes, no = (shlex.join((option, f"{unknown}=WORD")) for option in ("--yes", "--no"))
         lines.append(f"Correct the cell, or say what its word means in your file: {yes}, {no}, or --missing WORD.")
     elif any(problem.kind == CELL for problem in examined.problems):
@@ -291,14 +291,12 @@ def check(
         sys.exit(1)
 
 
-def _lacking(schema: Schema, problems: Sequence[Problem]) -> str | None:
-    """Return the first column that the file seems not to have."""
-    said = {problem.text for problem in problems}
-    return next((column.name for column in schema.of_files if f"no column for {column.name}" in said), None)
+def _first_missing_column(schema: Schema, problems: Sequence[Problem]) -> str | None:
+    texts = {problem.text for problem in problems}
+    return next((column.name for column in schema.of_files if f"no column for {column.name}" in texts), None)
 
 
-def _unknown(schema: Schema, problems: Sequence[Problem]) -> str | None:
-    """Return the first column that has a word which is neither yes nor no."""
+def _first_invalid_yes_no_column(schema: Schema, problems: Sequence[Problem]) -> str | None:
     return next(
         (
             column.name
@@ -338,9 +336,9 @@ def match(
     if reset:
         confirmed.forget()
     reading = with_confirmed(reading, file, task, profile)
-    seen = look_for(terms, file, reading, {} if reset else choices.known, loaded.participant)
-    guesses = [] if confirm else [line.name for line in seen.lines if line.state == CHECK]
-    shows = sys.stdout.isatty()  # cells are for their owner's eyes alone
+    table_preview = look_for(terms, file, reading, {} if reset else choices.known, loaded.participant)
+    guesses = [] if confirm else [line.name for line in table_preview.lines if line.state == CHECK]
+    shows = sys.stdout.isatty()  # Cell values are confidential, so they stay out of pipes and logs.
     rows = [
         (
             line.name,
@@ -348,30 +346,32 @@ def match(
             f"{line.state}{f': {line.why}' if line.why else ''}",
             ", ".join(line.first) if shows else None,
         )
-        for line in seen.lines
+        for line in table_preview.lines
     ]
-    problems = [*dict.fromkeys(need.sentence for need in seen.needs if need.sentence)]
-    options = seen.reading.arguments()
+    problems = [*dict.fromkeys(need.sentence for need in table_preview.needs if need.sentence)]
+    options = table_preview.reading.arguments()
     value = {
-        "fits": seen.is_ready,
-        "columns": {line.name: {"header": line.header or None, "state": line.state} for line in seen.lines},
+        "fits": table_preview.is_ready,
+        "columns": {line.name: {"header": line.header or None, "state": line.state} for line in table_preview.lines},
         "problems": problems,
         "options": options,
-        "confirmed": seen.is_ready and not guesses,
+        "confirmed": table_preview.is_ready and not guesses,
     }
     out.table(("COLUMN", "YOURS", "", "FIRST RECORDS"), rows, value)
-    if seen.is_ready:
-        choices.remember(seen.reading.without(guesses))
-    if seen.is_ready and not guesses:
-        confirmed.save(file, terms.schema, _without_obvious(seen, reading))
+    if table_preview.is_ready:
+        choices.remember(table_preview.reading.without(guesses))
+    if table_preview.is_ready and not guesses:
+        confirmed.save(file, terms.schema, _without_obvious(table_preview, reading))
     if not out.is_json:
         words = command_line("participant", "run", task, "--data", str(file), *options)
-        if seen.is_ready and guesses:
+        if table_preview.is_ready and guesses:
             again = runnable(
                 command_line("data", "match", str(file), "--task", task, *reading.arguments(), "--confirm")
             )
             problems.append(f"Check {', '.join(guesses)}. If the matches are right, confirm them: {again}")
-        click.echo("\n".join(["", *problems, f"Take part: {words}" if seen.is_ready else _OPEN]))
+        click.echo(
+            "\n".join(["", *problems, f"Take part: {words}" if table_preview.is_ready else _OPEN_QUESTIONS_HINT])
+        )
 
 
 def _without_obvious(seen: TablePreview, given: ReadingOptions) -> ReadingOptions:
@@ -422,7 +422,7 @@ def pack(
     terms = _schema_of(schema, task, profile)
     reading = with_confirmed(reading, file, task, profile)
     if _is_large(file):
-        minutes = file.stat().st_size / _A_MINUTE
+        minutes = file.stat().st_size / _BYTES_PER_MINUTE
         click.echo(f"Reading {file.name} takes about {minutes:.0f} minutes, once.", err=True)
     table = pack_table(file, terms, folder, reading)
     complete = int(table.complete().sum())
@@ -543,37 +543,40 @@ def show(task: str, profile: Path, out: Output) -> None:
     from fabric_fl.tasks.taskgroup import has_rounded_counts
 
     terms = _terms(task, profile)
-    few = 2 * terms.schema.least if has_rounded_counts(terms.counted) else 0  # below which a count is not told
+    # Smaller counts are not published.
+    smallest_shown = 2 * terms.schema.least if has_rounded_counts(terms.counted) else 0
     rows = []
     for column in terms.schema.columns:
         counts = (terms.counts or {}).get(column.name)
-        said, plot = "", ""
+        summary, plot = "", ""
         if isinstance(column, Number):
             center, scale = terms.scaling[column.name]
-            said = f"{column.low} to {column.high}{f' {column.unit}' if column.unit else ''}"
+            summary = f"{column.low} to {column.high}{f' {column.unit}' if column.unit else ''}"
             if column.usual:
-                said += ", usually {} to {}".format(*column.usual)
+                summary += ", usually {} to {}".format(*column.usual)
             elif counts:
-                said += f", mean {float(center):.4g}, deviation {float(scale):.3g}"
+                summary += f", mean {float(center):.4g}, deviation {float(scale):.3g}"
             if counts:
                 plot = _bars(counts[1:])
         elif counts:
-            told = zip((*["rare"] * column.joins_rare, *column.answers), counts[1:], strict=True)
-            said = ", ".join(
-                f"{name} {_number(number, few)}" for name, number in told if number or (few and name != "rare")
+            level_counts = zip((*["rare"] * column.joins_rare, *column.answers), counts[1:], strict=True)
+            summary = ", ".join(
+                f"{name} {_count_text(number, smallest_shown)}"
+                for name, number in level_counts
+                if number or (smallest_shown and name != "rare")
             )
         elif isinstance(column, Category):
-            said = ", ".join(level.name for level in column.levels)
+            summary = ", ".join(level.name for level in column.levels)
         target = column.name == terms.schema.target and terms.policy is None
         name = f"{column.name} (target)" if target else column.name
-        rows.append((name, column.kind, _number(counts[0], few) if counts else None, said, plot))
+        rows.append((name, column.kind, _count_text(counts[0], smallest_shown) if counts else None, summary, plot))
     if (group := terms.schema.group) is not None:
         rows.append((group.name, group.kind, None, "keeps each person's records together; never sent", ""))
     out.table(("COLUMN", "KIND", "MISSING", "VALUES", "FROM LOW TO HIGH"), rows, json.loads(terms.to_text()))
 
 
-def _number(count: int, few: int) -> int | str:
-    """Return a count as people read it."""
+def _count_text(count: int, few: int) -> int | str:
+    """Return the count, or "fewer than …" if it is below `few`."""
     return count if count >= few else f"fewer than {few}"
 
 

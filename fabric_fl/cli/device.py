@@ -1,4 +1,4 @@
-"""`fabric-fl device`: the machines that take part as one organisation."""
+"""`fabric-fl device`: register, list and remove the devices that train as one organisation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`fabric-fl doctor`: what is the matter with a network, and the remedy."""
+"""`fabric-fl doctor`: diagnose a network's problems, and suggest remedies."""
 
 from __future__ import annotations
 

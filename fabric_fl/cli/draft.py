@@ -1,4 +1,4 @@
-"""`fabric-fl task draft`: from one organisation's table to a schema and a task that people can read."""
+"""`fabric-fl task draft`: draft a schema and a task file from one organisation's table."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from fabric_fl.data.mapping.infer_schema import SchemaDraft
     from fabric_fl.data.population import Population
 
-_MASKED = 3  # trainers, or each would know the other's part of a sum
+_MIN_MASKED_TRAINERS = 3  # With two, each could subtract its own update from the sum.
 
 
 @click.command()
@@ -111,15 +111,16 @@ def draft(
         return
     if about or trial:
         raise click.UsageError("--about and --trial belong to --ask soon and --ask often.")
-    schema = draft_schema(file, target or _asked_target(file, options), options)
+    schema = draft_schema(file, target or _prompt_target(file, options), options)
     chosen = chosen_population(population, file, schema.to_yaml(), options, profile, is_question=False)
-    task = _task(schema.target, trainers or _asked_trainers(profile), chosen)
+    task = _task_yaml(schema.target, trainers or _prompt_trainers(profile), chosen)
     for path, text in zip(written.values(), (schema.to_yaml(), task), strict=True):
         with path.open("x", encoding="utf-8") as new:
             new.write(text)
     folder = () if "FABRIC_FL_PROFILE" in os.environ else ("--profile", str(profile or "FOLDER"))
     out.text(
-        _told(schema, written, task, folder), {"written": [*map(str, written.values())], "questions": schema.questions}
+        _draft_summary(schema, written, task, folder),
+        {"written": [*map(str, written.values())], "questions": schema.questions},
     )
 
 
@@ -136,37 +137,41 @@ def _draft_question(
     trial: bool,
     named: str | None,
 ) -> None:
-    """Write the files of a question, which are those that the pages write, and say what it could show."""
+    """Write a question's schema and task file as the web interface does, and print the detectable difference."""
     from fabric_fl.analyses.questions.builder import task_file, understand
     from fabric_fl.analyses.questions.form import QuestionForm
 
-    said = QuestionForm(kind, target, about, trial="yes" if trial else "no", reading=options)
-    asked = understand(file, said, keeps_reading=False)
-    if not asked.schema:
-        why = dict.fromkeys(f"{need.sentence}." if need.sentence else f"{need.text} {need.why}" for need in asked.open)
+    form = QuestionForm(kind, target, about, trial="yes" if trial else "no", reading=options)
+    drafted = understand(file, form, keeps_reading=False)
+    if not drafted.schema:
+        why = dict.fromkeys(
+            f"{need.sentence}." if need.sentence else f"{need.text} {need.why}" for need in drafted.open
+        )
         raise FabricFLError(
             f"this cannot be asked yet: {' '.join(why)}",
             code="FL-DATA-QUESTION",
             remedy="Answer that, and run the command again.",
         )
-    population = chosen_population(named, file, asked.schema, asked.reading, profile, is_question=True)
-    text = task_file(asked, trainers or _asked_trainers(profile), lambda _: False, population=population)
-    written = {"schema.yaml": asked.schema, "task.yaml": text}
+    population = chosen_population(named, file, drafted.schema, drafted.reading, profile, is_question=True)
+    text = task_file(drafted, trainers or _prompt_trainers(profile), lambda _: False, population=population)
+    written = {"schema.yaml": drafted.schema, "task.yaml": text}
     for name, content in written.items():
         with file.with_name(name).open("x", encoding="utf-8") as new:
             new.write(content)
-    unused = [f"Not used: {each.label}." for each in asked.columns if not each.is_used]
-    lines = [asked.question, *unused, *(f"{note}." for note in asked.look.notes)]
-    if asked.detectable:
-        lines.append(f"Smallest difference that it would detect, with 80% power: {asked.detectable}")
+    unused = [f"Not used: {each.label}." for each in drafted.columns if not each.is_used]
+    lines = [drafted.question, *unused, *(f"{note}." for note in drafted.look.notes)]
+    if drafted.detectable:
+        lines.append(f"Smallest difference that it would detect, with 80% power: {drafted.detectable}")
     folder = () if "FABRIC_FL_PROFILE" in os.environ else ("--profile", str(profile or "FOLDER"))
     create = shlex.join(("fabric-fl", "task", "create", str(file.with_name("task.yaml")), *folder))
     lines.append(f"Review both files with the other organisations, then run: {create}")
-    out.text("\n".join(lines), {"written": [str(file.with_name(name)) for name in written], "question": asked.question})
+    out.text(
+        "\n".join(lines), {"written": [str(file.with_name(name)) for name in written], "question": drafted.question}
+    )
 
 
 def _require_new(*files: Path) -> None:
-    """Refuse to overwrite what people may have corrected."""
+    """Raise an error if any of the files exists, because the user may have edited it."""
     existing = [str(path) for path in files if path.exists()]
     if existing:
         raise FabricFLError(
@@ -177,7 +182,7 @@ def _require_new(*files: Path) -> None:
 
 
 def _draft_part(file: Path, target: str | None, options: ReadingOptions, profile: Path | None, out: Output) -> None:
-    """Write what this organisation brings to a cross-industry task, and say what comes next."""
+    """Write the file that describes this organisation's columns in a linked analysis, and print the next step."""
     from fabric_fl.data.mapping.infer_linked_schema import draft_part
     from fabric_fl.data.schemafile import UNANSWERED
 
@@ -196,7 +201,7 @@ def _draft_part(file: Path, target: str | None, options: ReadingOptions, profile
 
 
 def _own_name(profile: Path) -> str:
-    """Return under which name the organisation has registered; its MSP id where it has not yet."""
+    """Return the organisation's registered name, or its MSP ID if it has not registered."""
     from fabric_fl.cli.support.session import open_session
 
     with open_session(profile) as session:
@@ -204,7 +209,7 @@ def _own_name(profile: Path) -> str:
         return names.get(session.msp_id, session.msp_id)
 
 
-def _asked_target(file: Path, options: ReadingOptions) -> str:
+def _prompt_target(file: Path, options: ReadingOptions) -> str:
     from fabric_fl.data.mapping.infer_schema import headers_of
 
     headers = headers_of(file, options)
@@ -214,8 +219,8 @@ def _asked_target(file: Path, options: ReadingOptions) -> str:
     return str(click.prompt("Column to predict", err=True))
 
 
-def _asked_trainers(profile: Path | None) -> tuple[str, ...]:
-    """Return the names of who trains: those who have registered, unless somebody at the terminal says otherwise."""
+def _prompt_trainers(profile: Path | None) -> tuple[str, ...]:
+    """Prompt for the trainers' names on a terminal. The default is all active registered organisations."""
     registered: tuple[str, ...] = ()
     if profile is not None:
         from fabric_fl.cli.support.session import open_session
@@ -229,8 +234,8 @@ def _asked_trainers(profile: Path | None) -> tuple[str, ...]:
     return tuple(name.strip() for name in names.split(",") if name.strip())
 
 
-def _task(target: str, trainers: tuple[str, ...], population: Population | None) -> str:
-    """Return the task's file: what people decide, and nothing else."""
+def _task_yaml(target: str, trainers: tuple[str, ...], population: Population | None) -> str:
+    """Return the text of a task file with only the fields that the user must decide."""
     from fabric_fl.data.mapping.infer_schema import flow
     from fabric_fl.data.schemafile import UNANSWERED
 
@@ -240,7 +245,7 @@ def _task(target: str, trainers: tuple[str, ...], population: Population | None)
         lines.append(f"trainers: {flow(list(trainers))}")
     else:
         lines.append(f"trainers: {UNANSWERED}  # names as registered, such as [City Hospital, Clinic 2, Clinic 3]")
-    if trainers and len(trainers) < _MASKED:
+    if trainers and len(trainers) < _MIN_MASKED_TRAINERS:
         lines.append("# two cannot hide their updates: of a sum, each knows the other's part; nobody reads data")
         lines.append("sending: sealed  # an update takes one transaction, as a masked one does")
     else:
@@ -251,7 +256,7 @@ def _task(target: str, trainers: tuple[str, ...], population: Population | None)
     return "\n".join(lines) + "\n"
 
 
-def _told(schema: SchemaDraft, written: dict[str, Path], task: str, folder: tuple[str, ...]) -> str:
+def _draft_summary(schema: SchemaDraft, written: dict[str, Path], task: str, folder: tuple[str, ...]) -> str:
     from fabric_fl.data.schemafile import UNANSWERED
 
     columns = ", ".join(column["name"] for column in schema.columns if column["name"] != schema.target)

@@ -1,4 +1,4 @@
-"""`fabric-fl enroll`: an identity from the organisation's certificate authority."""
+"""`fabric-fl enroll`: get an identity from the organisation's certificate authority."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from fabric_fl.errors import FabricFLError
 
 
 class IdentityExists(FabricFLError):  # noqa: N818 -- what is the matter
-    """An identity lies there already."""
+    """The directory already contains an identity."""
 
     code = "FL-ENROLL-EXISTS"
     remedy = "Name another directory with --out; a key is never overwritten."

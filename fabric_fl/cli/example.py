@@ -1,4 +1,4 @@
-"""`fabric-fl example`: from everybody's own files to what a common model, or a study, is worth."""
+"""`fabric-fl example`: run a complete example, from the organisations' files to a common model or an analysis."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ from fabric_fl.cli.support.output import Output, with_output
 if TYPE_CHECKING:
     from fabric_fl.cli.examples.run import Processes, RunningExample
 
-_MASKED = "Updates were masked, so all were paid equally for training. With --plain, each is paid by its contribution."
+_MASKED_PAYMENT_NOTE = (
+    "Updates were masked, so all were paid equally for training. With --plain, each is paid by its contribution."
+)
 
 
 @click.command()
@@ -47,17 +49,17 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
     if seeds is not None:
         raise click.UsageError("--seeds is for machines; the other examples have real data")
 
-    def tell(text: str) -> None:
+    def notify(text: str) -> None:
         click.echo(text, err=True)
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # ends the network, too
     if trade == "cross":
         if plain:
             raise click.UsageError("a linked analysis is always encrypted")
-        _crossed(home, tell, out)
+        _linked(home, notify, out)
         return
     if trade == "scans":
-        _scans(home, tell, out, plain=plain)
+        _scans(home, notify, out, plain=plain)
         return
     from fabric_fl.cli.examples.run import started
     from fabric_fl.examples.datasets import TRADES
@@ -66,11 +68,11 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
         raise click.UsageError("an analysis is always masked: its totals reveal more than the weights of a network")
     with (
         tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder,
-        started(trade, home or Path(folder), tell) as running,
+        started(trade, home or Path(folder), notify) as running,
         running.training(plain=plain) as processes,
     ):
         if TRADES[trade].model:
-            _study(running, processes, tell, out)
+            _study(running, processes, notify, out)
             return
         outcomes = running.outcomes(processes)
     value = {
@@ -94,11 +96,11 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
     models = (f"OWN MODEL ({running.measure})", "COMMON MODEL", "TOGETHER")
     out.table(("ORGANISATION", "RECORDS", *models, "TRAINING", "CHECKING", "PAID"), rows, value)
     if not plain:
-        tell(_MASKED)
+        notify(_MASKED_PAYMENT_NOTE)
 
 
-def _crossed(home: Path | None, tell: Callable[[str], None], out: Output) -> None:
-    """Print what the four have found, beside the analysis of the joined table."""
+def _linked(home: Path | None, tell: Callable[[str], None], out: Output) -> None:
+    """Run the linked analysis, and compare its coefficients with those from the joined table."""
     from fabric_fl.cli.examples.linked import run_crossed
     from fabric_fl.cli.results import as_json, printed
 
@@ -118,7 +120,7 @@ def _crossed(home: Path | None, tell: Callable[[str], None], out: Output) -> Non
 
 
 def _scans(home: Path | None, tell: Callable[[str], None], out: Output, *, plain: bool) -> None:
-    """Print how many scans are read rightly by each clinic's own model, and by the common one."""
+    """Run the image example, and print the accuracy of each clinic's own model and of the common model."""
     from fabric_fl.cli.examples.scans import run_scans
 
     with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
@@ -138,19 +140,21 @@ def _scans(home: Path | None, tell: Callable[[str], None], out: Output, *, plain
 
 
 def _machines(seeds: int, home: Path | None, out: Output) -> None:
-    """Print what a machine earns by the common rule, by each plant's own, and by each calendar."""
+    """Print a machine's daily earnings under the common policy, each plant's own policy, and fixed schedules."""
     from fabric_fl.examples.machines import trial, write_files
 
-    def tell(text: str) -> None:
+    def notify(text: str) -> None:
         click.echo(text, err=True)
 
-    tell("When is a machine due for service? Six plants learn it from 120 days of two machines each; all is simulated.")
+    notify(
+        "When is a machine due for service? Six plants learn it from 120 days of two machines each; all is simulated."
+    )
     if home is not None:
-        tell(f"written: {', '.join(map(str, write_files(home)))}")
+        notify(f"written: {', '.join(map(str, write_files(home)))}")
     trials = []
     for seed in range(seeds):
         trials.append(trial(seed))
-        tell(f"{seed + 1} of {seeds} simulated")
+        notify(f"{seed + 1} of {seeds} simulated")
     rules = []
     for tried in zip(*trials, strict=True):
         earned = [days.earned for days in tried]
@@ -165,7 +169,7 @@ def _machines(seeds: int, home: Path | None, out: Output) -> None:
 
 
 def _study(running: RunningExample, processes: Processes, tell: Callable[[str], None], out: Output) -> None:
-    """Print what the study has found, beside the analysis of the pooled records."""
+    """Print the result of the federated analysis, and compare it with the analysis of the pooled records."""
     from fabric_fl.cli.results import as_json, printed
     from fabric_fl.examples.datasets import TRADES
     from fabric_fl.examples.pooled import pooled_hazards

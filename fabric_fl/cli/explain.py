@@ -13,7 +13,7 @@ from fabric_fl.cli.support.output import Output, with_output
 if TYPE_CHECKING:
     from fabric_fl.cli.support.error_codes import Explanation
 
-_MOST_CASES = 12
+_MAX_CASES = 12
 
 
 @click.command()
@@ -44,11 +44,11 @@ def _text(found: Explanation) -> str:
     page.write_text(" ".join([f"{found.code}:", *found.meanings]) if found.meanings else found.code)
     if found.cases:
         with page.section("When it occurs"):
-            for case in found.cases[:_MOST_CASES]:
+            for case in found.cases[:_MAX_CASES]:
                 page.write_dl([("-", case.message)], col_spacing=1)
                 if case.remedy:
                     page.write_dl([(" ", case.remedy)], col_spacing=1)
-            if len(found.cases) > _MOST_CASES:
+            if len(found.cases) > _MAX_CASES:
                 page.write_text(f"--json lists all {len(found.cases)} cases.")
     if found.remedies:
         with page.section("What to do"):

@@ -1,4 +1,4 @@
-"""`fabric-fl task fields`: the fields of a task file, from the tables by which it is read."""
+"""`fabric-fl task fields`: list the fields of a task file, from the definitions that its parser uses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`fabric-fl invite` and `fabric-fl join`: one file takes a new organisation into the network."""
+"""`fabric-fl invite` and `fabric-fl join`: add a new organisation to the network with an invitation file."""
 
 from __future__ import annotations
 
@@ -81,10 +81,10 @@ def invite(
 
 
 def _model(session: Session, task: str) -> bytes:
-    """Return the best model of a task as a file.
+    """Return a task's best model as the bytes of a model file.
 
     Raises:
-        FabricFLError: It cannot be tried on a table.
+        FabricFLError: The model does not predict a yes-no outcome, so a newcomer cannot try it on a table.
     """
     from fabric_fl.analyses.jobs.external_validation import can_be_checked
     from fabric_fl.cli.support.bestmodel import model_to_take
@@ -155,12 +155,12 @@ def join(
     if data is not None:
         from fabric_fl.cli.support.joinmodel import try_model
 
-        made, notes = try_model(invited, data, reading)
-        lines = [made.sentence, *notes, "Nothing has been sent."]
-        out.text("\n".join(lines), {**asdict(made), "notes": list(notes)})
+        validation, notes = try_model(invited, data, reading)
+        lines = [validation.sentence, *notes, "Nothing has been sent."]
+        out.text("\n".join(lines), {**asdict(validation), "notes": list(notes)})
         return
     newcomer = Newcomer(invited, home, tell=lambda line: click.echo(line, err=True))
-    request = _made(target, invited)
+    request = _existing_request(target, invited)
     if request is None:
         invited.check_good(datetime.datetime.now().astimezone().date())
         if newcomer.needs_address and not host:
@@ -170,7 +170,7 @@ def join(
             file.write_text(request.text, encoding="utf-8")
     value = {"file": str(target), "words": request.words, "msp_id": request.entry.msp_id}
     sent = newcomer.send(request)
-    out.line(_asked(request, invited, target, sent=sent), value | {"sent": sent})
+    out.line(_request_instructions(request, invited, target, sent=sent), value | {"sent": sent})
     if no_wait:
         return
     newcomer.wait(request)
@@ -182,19 +182,19 @@ def join(
 
 
 def _serve_page(home: Path) -> None:
-    """Serve the newcomer's page until the command is ended, to whoever has the link alone."""
+    """Serve the newcomer's web page until the command is stopped. Only the printed secret link opens it."""
     from fabric_fl.cli.support.joinpage import FolderJoining
     from fabric_fl.web.server import serve, settle
     from fabric_fl.web.views.onboarding import create_join_app
 
-    word = secrets.token_urlsafe(16)
+    secret = secrets.token_urlsafe(16)
     listening = settle("127.0.0.1", 0)
-    click.echo(f"Open this in your browser; it works until you end this command:\n{listening.url}join/{word}")
-    serve(create_join_app(FolderJoining(Path.cwd(), home), word), listening)
+    click.echo(f"Open this in your browser; it works until you end this command:\n{listening.url}join/{secret}")
+    serve(create_join_app(FolderJoining(Path.cwd(), home), secret), listening)
 
 
-def _made(target: Path, invitation: Invitation) -> Request | None:
-    """Return the request that answers an invitation already, if there is one."""
+def _existing_request(target: Path, invitation: Invitation) -> Request | None:
+    """Return the join request that `target` already holds for this invitation, or None if there is no file."""
     from fabric_fl.network.errors import InvitationError
     from fabric_fl.network.membership.invitation import Request
 
@@ -208,7 +208,7 @@ def _made(target: Path, invitation: Invitation) -> Request | None:
     return request
 
 
-def _asked(request: Request, invitation: Invitation, target: Path, *, sent: bool) -> str:
+def _request_instructions(request: Request, invitation: Invitation, target: Path, *, sent: bool) -> str:
     contact = f" ({invitation.contact})" if invitation.contact else ""
     first = f"{invitation.host} has your request{contact}." if sent else f"Send {target} to {invitation.host}{contact}."
     return (

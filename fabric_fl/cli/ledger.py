@@ -1,4 +1,4 @@
-"""`fabric-fl ledger`: the records as they stand, and as they came about."""
+"""`fabric-fl ledger`: read the current records and their history."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def history(key: str, profile: Path, out: Output) -> None:
             value["creator"] = dataclasses.asdict(who)
             shown = _json(version.record) if version.record else "deleted"
             signed = f"{who.msp_id} ({who.subject})"
-            out.line(f"{version.transaction[:16]}  {_moment(version.timestamp_ms)}  {signed}  {shown}", value)
+            out.line(f"{version.transaction[:16]}  {_format_time(version.timestamp_ms)}  {signed}  {shown}", value)
 
 
 @ledger.command()
@@ -78,10 +78,10 @@ def describe(profile: Path, out: Output) -> None:
         out.value(session.ledger.describe())
 
 
-def _moment(timestamp_ms: int) -> str:
+def _format_time(timestamp_ms: int) -> str:
     try:
         return datetime.fromtimestamp(timestamp_ms / 1000, UTC).isoformat(timespec="milliseconds")
-    except (OverflowError, ValueError, OSError):  # a client can say anything
+    except (OverflowError, ValueError, OSError):  # Clients choose their timestamps, which can be out of range.
         return f"{timestamp_ms} ms"
 
 

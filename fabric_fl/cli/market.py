@@ -1,4 +1,4 @@
-"""`fabric-fl market`: tokens for money. The ledger moves the tokens, the parties the money."""
+"""`fabric-fl market`: trade tokens for money. The ledger transfers the tokens; money is paid outside it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`fabric-fl masks`: find out who masks wrongly before a round does."""
+"""`fabric-fl masks`: check, before a round, that a group's secure aggregation masks cancel."""
 
 from __future__ import annotations
 
@@ -34,18 +34,18 @@ def rehearse(task: str, wait: int, profile: Path, out: Output) -> None:
     from hlf.profile import ConnectionProfile
 
     deadline = time.monotonic() + wait
-    told: set[str] = set()
+    reported: set[str] = set()
 
-    def again(missing: str) -> bool:
-        if missing not in told:
+    def keep_waiting(missing: str) -> bool:
+        if missing not in reported:
             click.echo(f"waiting for {missing}", err=True)
-            told.add(missing)
+            reported.add(missing)
         time.sleep(0.5)
         return time.monotonic() < deadline
 
     private = ConnectionProfile.load(profile).participant.private
     with open_session(profile) as session:
-        rehearsal = rehearsed(session.ledger, Journal(private, task), task, session.msp_id, again)
+        rehearsal = rehearsed(session.ledger, Journal(private, task), task, session.msp_id, keep_waiting)
     value = {
         "task": task,
         "rehearsal": rehearsal.number,

@@ -1,4 +1,4 @@
-"""`fabric-fl models`: what was committed, the bytes of it, and what it predicts."""
+"""`fabric-fl models`: list, fetch and export committed models, and predict with them."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def export(task: str, number: int | None, form: str | None, target: Path, profil
             if not is_chosen:  # Several kinds write safetensors.
                 form = _form_of(target, kind_of(record.model.kind).exports, form)
             exported = export_of(record.model.kind, form)
-            if exported.state and number is None:  # people go on training from it
+            if exported.state and number is None:  # This format is for continuing the training.
                 number = session.ledger.latest_model(task).j
             wanted = model_to_take(session.ledger, task, number)
             committed = CommittedModels(session.ledger, session.reader, record)
@@ -131,20 +131,20 @@ def export(task: str, number: int | None, form: str | None, target: Path, profil
 
 
 def _form_of(target: Path, forms: Mapping[str, Export], otherwise: str) -> str:
-    """Return the form that goes with a file's name."""
+    """Return the export format that matches the file's extension, or `otherwise`."""
     return next((name for name, form in forms.items() if form.suffix == target.suffix != ""), otherwise)
 
 
 def _require_fitting(target: Path, form: str) -> None:
-    """Refuse a name that the form does not go with, before anything is fetched.
+    """Reject an output path that does not suit the export format, before anything is fetched.
 
     Raises:
-        BadParameter: What is wrong with it.
+        BadParameter: The extension is wrong, or the parent folder does not exist.
     """
     wrong = None
     forms = export_forms()
     suffix = forms[form].suffix
-    if suffix and target.suffix != suffix:  # by it Keras chooses the format
+    if suffix and target.suffix != suffix:  # Keras chooses the format by the extension.
         wrong = f"the file's name ends in {suffix}"
     elif not suffix and target.suffix and target.suffix in {other.suffix for other in forms.values()}:
         wrong = f"with --as {form} it is a folder, not a {target.suffix} file"
@@ -197,22 +197,22 @@ def predict(
         table, predictions = predict_table(TrainingTask.from_spec(record), model, data, reading, usual)
         schema, reading = read_as(TrainingTask.from_spec(record), data, reading, usual)
         layout, header, rows = numbered_rows(data, schema, reading)
-        # as a spreadsheet writes that has commas before decimals
+        # Spreadsheets that use decimal commas separate fields with semicolons.
         separator, mark = (";", ",") if layout.has_commas else (",", ".")
         names = [f"{schema.target}: {'predicted' if name == schema.target else name}" for name in predictions]
-        places = {number: index for index, number in enumerate(table.rows.tolist())}
+        indices = {number: index for index, number in enumerate(table.rows.tolist())}
         is_workbook = target.suffix.lower() == ".xlsx"
         written = _rounded if is_workbook else partial(_shown, mark=mark)
         records = (
-            [*row, *(written(values[places[number]]) for values in predictions.values())]
+            [*row, *(written(values[indices[number]]) for values in predictions.values())]
             for number, row in rows
-            if number in places
+            if number in indices
         )
         cells = chain([[*header, *names]], records)
         if is_workbook:
             write_workbook(file, {"predictions": cells})
         else:
-            with file.open("w", encoding="utf-8-sig", newline="") as text:  # the mark tells Excel that it is UTF-8
+            with file.open("w", encoding="utf-8-sig", newline="") as text:  # Excel needs the BOM to detect UTF-8.
                 text.writelines(csv_line(*row, separator=separator) for row in cells)
     lacking = int(np.isnan([*predictions.values()]).any(axis=0).sum())
     lines = [f"{target} has the predictions of model {wanted} of {task} for {len(table)} records.", *table.notes]

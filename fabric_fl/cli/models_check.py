@@ -1,4 +1,4 @@
-"""`fabric-fl models check`: does a committed model hold for patients of whom it has not learnt?"""
+"""`fabric-fl models check`: external validation of a committed model on the organisation's own patients."""
 
 from __future__ import annotations
 
@@ -52,15 +52,15 @@ def check(
         model, committed = models.read(wanted), models.record(wanted)
         warn_revoked(session.ledger, task, wanted)
         usual = None if own is None else own.reading
-        made, notes = check_model(TrainingTask.from_spec(record), model, data, reading, usual)
-        signed = sign_check(session.ledger, session.msp_id, committed, made) if sign else None
+        validation, notes = check_model(TrainingTask.from_spec(record), model, data, reading, usual)
+        signed = sign_check(session.ledger, session.msp_id, committed, validation) if sign else None
         others = checked_by_others(record, committed.digest, session.ledger.validations(task))
-    lines = [made.sentence, *notes, others]
+    lines = [validation.sentence, *notes, others]
     if signed is None:
         lines.append(f"Nothing has been sent. --sign publishes the result on the ledger. {SIGNED}")
     elif session.msp_id in record.trainers:
         lines.append("It is signed. You have trained this model, so this does not count as an independent check.")
     else:
         lines.append("It is signed.")
-    value = {"task": task, "model": wanted, "digest": committed.digest, **asdict(made), "seen": made.seen}
+    value = {"task": task, "model": wanted, "digest": committed.digest, **asdict(validation), "seen": validation.seen}
     out.text("\n".join(lines), value | {"notes": list(notes), "signed": None if signed is None else signed.to_json()})

@@ -1,4 +1,4 @@
-"""`fabric-fl network`: a network to run on, whatever ledger stands below."""
+"""`fabric-fl network`: start, inspect and stop a network on Hyperledger Fabric or devnet."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ def up(
 
 
 def _way_to_fabric(place: Home) -> str:
-    """Return the last line of an `up` that ends in devnet although nobody asked for devnet."""
+    """Return advice on switching to Fabric, for an `up` that used devnet without being asked to."""
     from fabric_fl.network.engine import GET_FABRIC, missing_programs
 
     wipe = f"{place.command('network', 'down', '--wipe')}, which deletes this ledger"
@@ -175,7 +175,7 @@ def install(
 
 
 def _progress_lines() -> Callable[[str, int, int | None], None]:
-    """Return what prints a line when an archive begins to arrive, after every 10 MB, and at its end."""
+    """Return a download callback that prints a line at an archive's start, after every 10 MB, and at its end."""
     printed: dict[str, int] = {}
 
     def report(name: str, done: int, size: int | None) -> None:
@@ -187,10 +187,10 @@ def _progress_lines() -> Callable[[str, int, int | None], None]:
 
 
 def first_commands(profile: str, channel: str) -> list[str]:
-    """Return what an organisation can do as soon as its network is up; each runs as it stands.
+    """Return the commands that an organisation can run, unchanged, as soon as its network is up.
 
     Args:
-        profile: Its folder.
+        profile: The organisation's folder.
         channel: The channel's name.
     """
     commands = (("todo",), ("participant", "list"), ("coordinator", "serve", "--sign"))

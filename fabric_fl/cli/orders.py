@@ -1,4 +1,4 @@
-"""`fabric-fl orders`: compute that is ordered at a listed price and paid into a lock."""
+"""`fabric-fl orders`: order compute at a listed price, with the tokens held in escrow."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`fabric-fl paper`: what a journal asks for of a study, in one folder."""
+"""`fabric-fl paper`: export an analysis's tables, figures and methods for a journal."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`fabric-fl participant`: who takes part, and taking part."""
+"""`fabric-fl participant`: register and list organisations, and take part in a task."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from fabric_fl.workspace.approval_requests import Permission
     from fl_chaincode.records import Task
 
-_LOOK_S = 0.5
+_POLL_S = 0.5
 _SOURCES = "Name the data: a table with --data, a log of decisions with --log, or machines with --devices."
 _LEFT = "{} has permanently stopped taking part."
 _NO_TASK = "Check its ID; `fabric-fl task list` shows the tasks. With --wait, this command waits until it is created."
@@ -192,7 +192,7 @@ def run(
     part = Part(settings, file, held_out, reading, log is not None, words)
     lines = LiveLines(sys.stderr)
 
-    def tell(step: str, of: str, number: int) -> None:
+    def show_step(step: str, of: str, number: int) -> None:
         lines.show((of, number), f"{of}, round {number}: {step}")
 
     with (
@@ -215,7 +215,9 @@ def run(
         def join(kind: str) -> tuple[Participant, Permission]:
             permission = Permission(Desk(loaded.folder), part)
             trainer = trainer_of(kind)
-            me = Participant.connect(profile, trainer=trainer, on_step=tell, on_wait=lines.say, masked_only=masked_only)
+            me = Participant.connect(
+                profile, trainer=trainer, on_step=show_step, on_wait=lines.say, masked_only=masked_only
+            )
             return resources.enter_context(me), permission
 
         kind = _kind_of(task, profile, wait=wait)
@@ -251,11 +253,12 @@ def run(
                 f"{task} has ended: the initial counts are complete. To train, run this command for {follows}.", value
             )
             return
-        said = _worth(me, task, lines)  # without a holdout, too: the others wait for all
-        value |= {"worth": said} if said else {}
-        out.text("\n".join((f"Model {model.number} of {task}: {model.digest}{text}", *filter(None, [said]))), value)
+        # Also without a holdout, because the others wait for every member.
+        benefit = _benefit_sentence(me, task, lines)
+        value |= {"worth": benefit} if benefit else {}
+        out.text("\n".join((f"Model {model.number} of {task}: {model.digest}{text}", *filter(None, [benefit]))), value)
         if sys.stderr.isatty() and sys.stdout.isatty() and not out.is_json:
-            _conclude(me, model, own)
+            _print_conclusion(me, model, own)
 
 
 @contextmanager
@@ -267,8 +270,8 @@ def _interruptible(task: str) -> Iterator[None]:
         sys.exit(130)
 
 
-def _conclude(me: Participant, model: CommittedModel, own: OwnData | None) -> None:
-    """Say on a terminal what a study has found, or which model is the best, and whether taking part was worth it."""
+def _print_conclusion(me: Participant, model: CommittedModel, own: OwnData | None) -> None:
+    """Print an analysis's result or the best model, and the comparison with the organisation's own model."""
     from fabric_fl.learning import TrainingTask
     from fabric_fl.learning.registry import kind_of, part_of
     from fabric_fl.reporting.best_model import best_model
@@ -296,8 +299,8 @@ def _conclude(me: Participant, model: CommittedModel, own: OwnData | None) -> No
         _say(f"Not compared: {error.message}")
 
 
-def _worth(me: Participant, task: str, lines: LiveLines) -> str:
-    """Return what all together have learnt about the worth of a task's models; "" where that is not known."""
+def _benefit_sentence(me: Participant, task: str, lines: LiveLines) -> str:
+    """Compute a task's benefit with the other organisations, and return it as a sentence; "" if it is unknown."""
     try:
         return me.benefit(task)
     except KeyboardInterrupt:
@@ -308,27 +311,27 @@ def _worth(me: Participant, task: str, lines: LiveLines) -> str:
 
 
 def _kind_of(task: str, profile: Path, *, wait: bool) -> str | None:
-    """Return the kind of the task's model; None where only the task exists that counts its data."""
+    """Return the kind of the task's model, or None if only the task for its initial counts exists."""
     from fabric_fl.jobs.retry import LedgerOutage
     from fabric_fl.ledger.client import LONGEST_ID
     from fabric_fl.tasks.taskgroup import Question
 
-    told = False
+    is_reported = False
     with open_session(profile) as session:
         outage = LedgerOutage(session.ledger, _say)
 
-        def asked() -> Task | None:
+        def find_record() -> Task | None:
             question = Question(session.ledger, task)
             return question.task or question.counts
 
-        while (record := outage.call_with_retry(asked)) is None:
+        while (record := outage.call_with_retry(find_record)) is None:
             if not wait or len(task) > LONGEST_ID:
-                remedy = f"{_meant(task, session.ledger)}{_NO_TASK}"
+                remedy = f"{_hint(task, session.ledger)}{_NO_TASK}"
                 raise FabricFLError(f"there is no task {task}", code="FL-TASK-UNKNOWN", remedy=remedy)
-            if not told:
-                _say(f"{task} does not exist yet. Waiting until it is created. {_meant(task, session.ledger)}".rstrip())
-                told = True
-            time.sleep(_LOOK_S)
+            if not is_reported:
+                _say(f"{task} does not exist yet. Waiting until it is created. {_hint(task, session.ledger)}".rstrip())
+                is_reported = True
+            time.sleep(_POLL_S)
     return _usable_kind(record) if record.id == task else None
 
 
@@ -341,17 +344,17 @@ def _take_part(
     *,
     without_noise: bool = False,
 ) -> CommittedModel:
-    """Say who will read this organisation's updates, then take part, where somebody has approved that."""
+    """Print who will read this organisation's updates, check any required approval, and take part."""
     from fabric_fl.ledger.masked_weights import MaskedTasks
     from fabric_fl.reporting.validators import trust
     from fabric_fl.reporting.visibility import who_reads
 
     record = me.ledger.task(task)
     if me.msp_id in record.trainers:
-        told = "; ".join(who_reads(record, me.msp_id, MaskedTasks(me.ledger) if record.masking else None))
-        lines.say(f"{task}: {told}. {trust(record)}")
-    given = permission.require(record, partial(_load, me, record))
-    approval = None if given is None else given.asked.digest
+        readers = "; ".join(who_reads(record, me.msp_id, MaskedTasks(me.ledger) if record.masking else None))
+        lines.say(f"{task}: {readers}. {trust(record)}")
+    decision = permission.require(record, partial(_load, me, record))
+    approval = None if decision is None else decision.asked.digest
     return me.run(task, accept=accept, without_noise=without_noise, approval=approval)
 
 
@@ -368,7 +371,7 @@ def _load(me: Participant, task: Task) -> None:
 
 
 def _ask_about_answers(me: Participant, task: str) -> None:
-    """Ask at a terminal before joining with a table that leaves a question open; elsewhere it is logged."""
+    """On a terminal, ask for confirmation if the table raises an open question."""
     from fabric_fl.tasks.taskgroup import Question
 
     record = Question(me.ledger, task).current
@@ -379,7 +382,7 @@ def _ask_about_answers(me: Participant, task: str) -> None:
 
 
 def _ask_about_corrections(me: Participant, task: str, private: Path) -> None:
-    """Ask at a terminal before others are left out of a study for a few corrected values; elsewhere it is logged."""
+    """On a terminal, ask for confirmation if a few corrected values would cause records to be excluded."""
     from fabric_fl.analyses.jobs.disclosure_preview import own_part
     from fabric_fl.learning import TrainingTask
     from fabric_fl.learning.registry import kind_of
@@ -394,23 +397,23 @@ def _ask_about_corrections(me: Participant, task: str, private: Path) -> None:
 
 
 def _ask_about_spending(me: Participant, task: str) -> None:
-    """Ask at a terminal what was spent of privacy budgets, where only a ledger says it that may have been restored."""
+    """On a terminal, ask how much of a privacy budget is spent if only the ledger, perhaps restored, records it."""
     from fabric_fl.ledger.budgets import spent_of
 
     record = me.ledger.find_task(task)
     if record is None or record.privacy is None or not sys.stdin.isatty():
         return
     for budget in me.spending.unknown():
-        said = f"{spent_of(budget)} of {budget.epsilon}"
+        on_ledger = f"{spent_of(budget)} of {budget.epsilon}"
         question = (
-            f"How much is spent of the privacy budget for {budget.purpose}? The ledger says {said}, "
+            f"How much is spent of the privacy budget for {budget.purpose}? The ledger says {on_ledger}, "
             "which is too little if it was restored from a backup."
         )
         me.spending.answer(budget, click.prompt(question, default=float(spent_of(budget)), type=float, err=True))
 
 
-def _meant(task: str, ledger: FLLedger) -> str:
-    """Return a question where a task has a similar name; "" where none has."""
+def _hint(task: str, ledger: FLLedger) -> str:
+    """Return "Did you mean …?" if a task has a similar ID, else ""."""
     similar = difflib.get_close_matches(task, [known.id for known in ledger.tasks()], n=1, cutoff=0.75)
     return f"Did you mean {similar[0]}? " if similar else ""
 
@@ -418,11 +421,11 @@ def _meant(task: str, ledger: FLLedger) -> str:
 def _kind_when_counted(
     me: Participant, task: str, accept: tuple[str, ...], lines: LiveLines, permission: Permission
 ) -> str | None:
-    """Count, and return the kind of the task's model once that is there; None where the organisation has left."""
+    """Take part in the initial counts, wait for the task, and return its model's kind; None after leaving."""
     from fabric_fl.tasks.taskgroup import Question
 
     counting = Question(me.ledger, task).counts
-    assert counting is not None  # or its kind would not have been None
+    assert counting is not None  # Otherwise the task's kind would have been known.
     _take_part(me, counting.id, accept, lines, permission)
     return _usable_kind(me.ledger.task(task)) if me.await_task(task, counting) else None
 

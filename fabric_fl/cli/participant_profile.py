@@ -1,4 +1,4 @@
-"""`fabric-fl participant …`: the organisation's own profile and status, and what it declares to train on."""
+"""`fabric-fl participant …`: change an organisation's profile, status, data declarations and privacy budgets."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def withdraw(yes: bool, profile: Path, out: Output) -> None:
         if not yes:
             click.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
         done = actions.withdraw(session.ledger, session.msp_id, settings.private, settings.store)
-    _tell(done, out)
+    _print_outcome(done, out)
 
 
 @click.command()
@@ -109,7 +109,7 @@ def declare(
     private = ConnectionProfile.load(profile).participant.private
     with open_session(profile) as session:
         done = actions.declare(session, purpose, data, last_round, reading, private)
-    _tell(done, out)
+    _print_outcome(done, out)
 
 
 @click.command()
@@ -176,11 +176,11 @@ def revoke(purpose: str, number: int, profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         done = actions.revoke(session.ledger, purpose, number)
-    _tell(done, out)
+    _print_outcome(done, out)
 
 
-def _tell(done: Done[Record], out: Output) -> None:
-    """Say what was done, and what follows from it, with a command where there is one."""
+def _print_outcome(done: Done[Record], out: Output) -> None:
+    """Print an action's outcome and its consequences, each with its follow-up command if it has one."""
     lines = [str(done.said)]
     for sentence, command in done.follows:
         lines += [sentence] if sentence else []

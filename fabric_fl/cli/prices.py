@@ -1,4 +1,4 @@
-"""`fabric-fl prices`: what an organisation takes for compute, in tokens."""
+"""`fabric-fl prices`: publish and show price lists for compute, in tokens."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`fabric-fl results`: what a study has found, as people and programs read it."""
+"""`fabric-fl results`: print the result of an analysis as a table, CSV, JSON or a spreadsheet formula."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
             click.echo(f"For your organisation only: {own.sentence}", err=True)
     elif form == "csv" and decimal == "comma":
         rows = [[*report.records[0]], *([*record.values()] for record in report.records)]
-        click.echo("\ufeff" + csv_with_decimal_commas(rows), nl=False)  # the mark tells Excel that it is UTF-8
+        click.echo("\ufeff" + csv_with_decimal_commas(rows), nl=False)  # Excel needs the BOM to detect UTF-8.
     elif form == "csv":
         click.echo(report.to_csv(), nl=False)
     elif form == "formula":
@@ -91,7 +91,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
 
 
 def as_json(report: Report) -> dict[str, Any]:
-    """Return a report for programs."""
+    """Return a report as a dict for JSON output."""
     from fabric_fl.data.participant_flow import Flow
 
     return {
@@ -106,7 +106,7 @@ def as_json(report: Report) -> dict[str, Any]:
 
 
 def printed(report: Report) -> Iterator[str]:
-    """Yield the lines of a report for people."""
+    """Yield the lines of a report for a terminal: title, table and notes."""
     yield report.title
     if not report.lines:
         return
@@ -116,9 +116,9 @@ def printed(report: Report) -> Iterator[str]:
 
 
 def table(header: Sequence[str], lines: Sequence[Sequence[str]]) -> Iterator[str]:
-    """Yield rows with their columns one below the other: numbers to the right, words to the left.
+    """Yield the lines of a table, with numbers aligned on the right and text on the left.
 
-    A sentence at the end of a row is not as wide as its column has to be.
+    A note that follows a "-" cell does not widen its column.
     """
     rows = [tuple(header), *lines]
     widths = [max(len(row[place]) for row in rows if not _is_sentence(row, place)) for place in range(len(header))]

@@ -1,4 +1,4 @@
-"""`fabric-fl round`: a task's rounds, at one moment or as they go on."""
+"""`fabric-fl round`: list a task's rounds, or watch them live."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def _row(progress: RoundProgress) -> tuple[object, ...]:
 
 
 def _short(progress: RoundProgress) -> str:
-    """Return what there is to say of a round in one line of a terminal."""
+    """Return a round's status in one short line, for a terminal."""
     from fl_chaincode.records import ABORTED, COMMITTED, OPEN, SEALED, WAITING
 
     if progress.status == COMMITTED:
@@ -106,10 +106,10 @@ def _short(progress: RoundProgress) -> str:
     if progress.status == WAITING:
         return f"round {progress.round}: " + progress.awaits
     if progress.status == OPEN:
-        told = f"{len(progress.submitted)} of {len(progress.selected)} have trained"
+        trained = f"{len(progress.submitted)} of {len(progress.selected)} have trained"
         missing = [trainer for trainer in sorted(progress.selected) if trainer not in progress.submitted]
         waits = "; waits for " + organisations(missing) if progress.submitted and missing else ""
-        return f"round {progress.round}: {told}" + waits
+        return f"round {progress.round}: {trained}" + waits
     if progress.status == ABORTED:
         return joined("; ", filter(None, (f"round {progress.round}: aborted, without a model", progress.refused)))
     state = "being checked" if progress.status == SEALED else progress.status
@@ -127,7 +127,7 @@ def _sentence(progress: RoundProgress) -> str:
 
 
 def _details(progress: RoundProgress) -> Iterator[str]:
-    """Yield what matters of a round in its present state."""
+    """Yield the phrases that describe a round in its current status."""
     from fl_chaincode.records import OPEN, WAITING
 
     if progress.status == WAITING:
@@ -153,7 +153,7 @@ def _metrics(progress: RoundProgress) -> str:
 
 
 def rounding_note(task: Task, names: Iterable[str]) -> str:
-    """Return how far these metrics are rounded; "" where they are exact."""
+    """Return a note on how a masked task rounds these metrics, or "" if they are exact."""
     exact = (*ERRORS, NUM_EXAMPLES, None if task.stop is None else task.stop.metric)
     shares = sorted(name for name in names if name not in exact)
     if task.masking is None or task.masking.v is None or not shares:
@@ -165,7 +165,7 @@ def rounding_note(task: Task, names: Iterable[str]) -> str:
 
 
 def metric_text(name: str, value: float) -> str:
-    """Return a metric, given as an ordinary number, as people read it. A capped one stands for any above."""
+    """Format a metric, given as a float and not in millionths. A capped value is shown as a lower bound."""
     from fabric_fl.reporting import history
 
     if name == NUM_EXAMPLES:

@@ -1,4 +1,4 @@
-"""`fabric-fl scores`: what each organisation contributed to a task, and why it was paid what it was paid."""
+"""`fabric-fl scores`: show each organisation's contribution to a task, and explain its payment."""
 
 from __future__ import annotations
 
@@ -77,25 +77,25 @@ def scores(
             return
         record, board = session.ledger.task(task), session.ledger.scores(task)
         settlements = [scored.settlement for scored in board.rounds if scored.settlement]
-        measured = _measured(session.ledger, task, settlements[-1]) if settlements else {}
+        measured = _scorer_metrics(session.ledger, task, settlements[-1]) if settlements else {}
         were_refused = any(participant.refused for participant in board.participants.values())
         refused = tuple(all_refusals(session.ledger, task)) if were_refused else ()
         findings = read_score_findings(session.ledger, record, settlements)
     from fabric_fl.reporting.contributions import contributions
     from fabric_fl.reporting.round_scores import worth
 
-    worths = [worth(record, settlement) for settlement in settlements]
+    round_scores = [worth(record, settlement) for settlement in settlements]
     if out.is_json:
-        out.value(with_decimals(_for_programs(record, board, worths, measured, refused, findings)))
+        out.value(with_decimals(_scores_json(record, board, round_scores, measured, refused, findings)))
         return
     contributed = contributions(record, settlements)
-    _show_totals(record, board, worths, contributed)
+    _show_totals(record, board, round_scores, contributed)
     if findings.notes:
         click.echo("\n" + "\n".join(findings.notes))
     _show_refusals(refused)
     _show_curves(contributed)
     if settlements:
-        _show_rounds(record, settlements, worths)
+        _show_rounds(record, settlements, round_scores)
     if measured:
         _show_metrics(record, settlements[-1].j, measured)
 
@@ -104,7 +104,7 @@ def _marks(worths: Sequence[Mapping[str, RoundScore]], msp_id: str) -> list[int]
     return [mark for settled in worths if msp_id in settled and (mark := settled[msp_id].mark) is not None]
 
 
-def _for_programs(
+def _scores_json(
     task: Task,
     board: ScoreBoard,
     worths: Sequence[Mapping[str, RoundScore]],
@@ -112,7 +112,7 @@ def _for_programs(
     refused: Sequence[Refusal],
     findings: ScoreFindings,
 ) -> dict[str, Any]:
-    """Return scores and grades as the ledger has them, and what follows from them."""
+    """Return the JSON output: the ledger's scores and grades, with payments, refusals and findings."""
     from fabric_fl.reporting.payments import split_payments
 
     participants = {}
@@ -167,7 +167,7 @@ def _show_totals(
 
 
 def _show_refusals(refused: Sequence[Refusal]) -> None:
-    """Say why updates were refused: the last time for each participant and reason."""
+    """Print the latest refusal of an update for each participant and reason."""
     last = {(refusal.participants, refusal.code): refusal for refusal in refused}
     if last:
         click.echo("\nRefused updates:")
@@ -208,7 +208,7 @@ def _show_rounds(task: Task, settlements: Sequence[Settlement], worths: Sequence
         click.echo(f"\nThe calculation: {runnable(command_line('scores', task.id, '--explain', task.trainers[0]))}")
 
 
-def _measured(ledger: FLLedger, task: str, settlement: Settlement) -> dict[str, dict[str, int]]:
+def _scorer_metrics(ledger: FLLedger, task: str, settlement: Settlement) -> dict[str, dict[str, int]]:
     """Return what each scorer measured of the newest settled model, as on the ledger."""
     return {
         attestation.organisation: dict(opening.metrics)

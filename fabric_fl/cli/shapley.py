@@ -1,4 +1,4 @@
-"""`fabric-fl scores TASK --shapley`: what each update of one round added, tried in every combination."""
+"""`fabric-fl scores TASK --shapley`: compute the Shapley value of each update in one round."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
     """Print the Shapley values of a round, measured on a file of examples.
 
     Raises:
-        FabricFLError: The round has not been committed, or has too many updates; blobs or examples are not to be had.
+        FabricFLError: The round is not committed or has too many updates, or blobs or examples cannot be read.
     """
     from fabric_fl.aggregation import AggregationWorker, ModelBlob
     from fabric_fl.audit.recomputation import Means, round_inputs

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from fl_chaincode.records import Task
 
 _COMMAND = "  fabric-fl "
-"""How a line with a command begins. In a command organisations have their MSP ids."""
+"""Prefix of a printed command. Such lines keep their MSP IDs, which other lines replace with names."""
 
 with_plain = click.option(
     "--plain", is_flag=True, help="Leave out the file's `masking`: validators read and score each update."
@@ -86,14 +86,14 @@ def create(file: Path, wait: bool, plain: bool, accept: tuple[str, ...], profile
     draft = _read(file, profile, plain)
     with open_session(profile) as session:
         draft, notes = checked_draft(session.ledger, session.msp_id, draft, accept=accept)
-        _tell_notes(notes)
+        _print_notes(notes)
 
         def count() -> TaskDraft | None:
             return count_data(session.ledger, session.store, session.reader, draft)
 
         ready = count()
-        made = Question(session.ledger, draft.spec["id"]).counts
-        counting = "" if made is None else made.id
+        counts_task = Question(session.ledger, draft.spec["id"]).counts
+        counting = "" if counts_task is None else counts_task.id
         waivers = [word for check in accept for word in ("--accept-only", check)]
         options = [*(["--plain"] if plain else []), *waivers, "--profile", str(profile)]
         again = command_line("task", "create", str(file), "--wait", *options)
@@ -106,26 +106,26 @@ def create(file: Path, wait: bool, plain: bool, accept: tuple[str, ...], profile
             ]
             out.text("\n".join(lines), session.ledger.task(counting).to_json())
             return
-        created = create_task(session.ledger, session.store, session.msp_id, ready, lambda note: _tell_notes([note]))
+        created = create_task(session.ledger, session.store, session.msp_id, ready, lambda note: _print_notes([note]))
         noise = noise_told(session.ledger, created)
         read = who_reads(created, known=MaskedTasks(session.ledger) if created.masking else None)
-    _tell_created(created, out, noise, read)
+    _print_created(created, out, noise, read)
 
 
-def _tell_notes(notes: Iterable[str]) -> None:
+def _print_notes(notes: Iterable[str]) -> None:
     for note in notes:
         click.echo(f"note: {note}", err=True)
 
 
-def _tell_created(created: Task, out: Output, noise: str = "", read: Iterable[str] = ()) -> None:
+def _print_created(created: Task, out: Output, noise: str = "", read: Iterable[str] = ()) -> None:
     from fabric_fl.reporting.validators import trust
     from fabric_fl.reporting.visibility import who_reads
 
-    told_reading = "; ".join(read or who_reads(created))
+    readers = "; ".join(read or who_reads(created))
     begins = "starts when these have joined:" if created.joined else "is open for"
-    told = f"Task {created.id} {begins} {', '.join(created.trainers)}. In this task, {told_reading}."
-    told += f" {trust(created)}. {noise}"
-    out.text(told.rstrip(), created.to_json())
+    text = f"Task {created.id} {begins} {', '.join(created.trainers)}. In this task, {readers}."
+    text += f" {trust(created)}. {noise}"
+    out.text(text.rstrip(), created.to_json())
 
 
 @task.command(name="next")
@@ -164,8 +164,8 @@ def next_(
     with open_session(profile) as session:
         done = actions.go_on(session, task, name, without=without, including=including, plain=plain, accept=accept)
         noise = noise_told(session.ledger, done.record)
-    _tell_notes(f"{sentence} {runnable(command)}".rstrip() for sentence, command in done.follows)
-    _tell_created(done.record, out, noise)
+    _print_notes(f"{sentence} {runnable(command)}".rstrip() for sentence, command in done.follows)
+    _print_created(done.record, out, noise)
 
 
 @task.command()
@@ -195,9 +195,12 @@ def replace(file: Path, plain: bool, accept: tuple[str, ...], profile: Path, out
         if ready is None:
             out.text("The organisations first share initial counts. Then run this command again.", {})
             return
-        made = replace_task(session.ledger, session.store, session.msp_id, ready, waits, accept=accept)
-    ends = f" {made.cancelled} ends with its round." if made.cancelled else ""
-    out.text(f"Task {made.task.id} exists: `me.run({made.task.id!r})` takes part.{ends}", made.task.to_json())
+        replacement = replace_task(session.ledger, session.store, session.msp_id, ready, waits, accept=accept)
+    ends = f" {replacement.cancelled} ends with its round." if replacement.cancelled else ""
+    out.text(
+        f"Task {replacement.task.id} exists: `me.run({replacement.task.id!r})` takes part.{ends}",
+        replacement.task.to_json(),
+    )
 
 
 @task.command(name="list")
@@ -217,8 +220,8 @@ def list_(profile: Path, out: Output) -> None:
         tasks = session.ledger.tasks()
         newer = [task for task in tasks if isinstance(task, NewerTask)]
         statuses = [session.ledger.status(task.id) for task in tasks if task not in newer]
-        learnt = [status.task.id for status in statuses if status.head.j]
-        wrong = {name for name in learnt if diverges(session.ledger.scores(name))}
+        with_models = [status.task.id for status in statuses if status.head.j]
+        diverging = {name for name in with_models if diverges(session.ledger.scores(name))}
         known = {status.task.id for status in statuses}
         waiting = (Question.of(session.ledger, each.task) for each in statuses if name_of(each.task) not in known)
         before_task = {question.counts.id: question.state for question in waiting if question.counts is not None}
@@ -228,15 +231,15 @@ def list_(profile: Path, out: Output) -> None:
         if record.id in before_task:
             rows.append((name_of(record), before_task[record.id], None, record.sponsor, None))
         elif name_of(record) == record.id:
-            state = f"{status.state}, diverges" if record.id in wrong else status.state
+            state = f"{status.state}, diverges" if record.id in diverging else status.state
             rows.append((record.id, state, f"{status.head.j}/{record.rounds}", record.sponsor, record.budget))
-    _tell_notes(f"{task.id} is not listed: a newer version has created it. Upgrade fabric-fl." for task in newer)
+    _print_notes(f"{task.id} is not listed: a newer version has created it. Upgrade fabric-fl." for task in newer)
     value = [
         {
             "task": status.task.to_json(),
             "head": status.head.to_json(),
             "state": status.state,
-            "diverges": status.task.id in wrong,
+            "diverges": status.task.id in diverging,
         }
         for status in statuses
     ]
@@ -270,14 +273,14 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
         noise = noise_told(session.ledger, status.task)
         pending = waits_or_stop(session.ledger, status)
         stop = next((wait for wait in pending if isinstance(wait, Stopped)), None)
-        stuck = () if every or out.is_json else tuple(_stuck(session.ledger, status, stop))
+        stuck = () if every or out.is_json else tuple(_stuck_round_advice(session.ledger, status, stop))
         revoked = [data.sentence for data in revoked_data(session.ledger, task)]
         left = declined(session.ledger, status)
     spec, head = status.task.to_json(), status.head.to_json()
     waits = {"waits for": ", ".join(status.absent)} if status.absent else {}
     waits |= {"does not take part": ", ".join(left)} if left else {}
-    told = awaited(status.round, status.submitted)
-    waits |= {"updates": privacy(status.task)} | ({"round": told} if told else {})
+    round_notice = awaited(status.round, status.submitted)
+    waits |= {"updates": privacy(status.task)} | ({"round": round_notice} if round_notice else {})
     waits |= {"noise": noise} if noise else {}
     waits |= {"ended": "too little privacy budget is left"} if status.head.stopped == "privacy" else {}
     waits |= {"stopped without": ", ".join(stop.organisations)} if stop else {}
@@ -299,7 +302,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
         click.echo(f"{question.name} is {state}. It has only its initial counts:")
     if left:
         stuck = (all_of(left) + (" does" if len(left) == 1 else " do") + " not take part.", *stuck)
-    for line in _told_of(status, best, noise, (*("It " + str(wait) + "." for wait in pending), *stuck), revoked):
+    for line in _summary_lines(status, best, noise, (*("It " + str(wait) + "." for wait in pending), *stuck), revoked):
         click.echo(line if line.startswith(_COMMAND) else named(line, names))
 
 
@@ -397,12 +400,12 @@ def _read(file: Path, profile: Path, plain: bool) -> TaskDraft:
             return fetch_model(session.ledger, session.reader, earlier, number)
 
     draft = read_task_file(file, fetch)
-    _tell_notes(draft.notes)
+    _print_notes(draft.notes)
     return draft.plain() if plain else draft
 
 
-def _stuck(ledger: FLLedger, status: TaskStatus, stop: Stopped | None) -> Iterator[str]:
-    """Yield since when a round waits that is not run again, because that would only ask the same, and a way out."""
+def _stuck_round_advice(ledger: FLLedger, status: TaskStatus, stop: Stopped | None) -> Iterator[str]:
+    """Yield how long a round has waited for organisations that cannot be replaced, and how to go on without them."""
     from fabric_fl.ledger import LedgerRefused
     from fabric_fl.reporting.series_names import disclosure, next_name, without_command
     from fl_chaincode.records import Round
@@ -411,7 +414,7 @@ def _stuck(ledger: FLLedger, status: TaskStatus, stop: Stopped | None) -> Iterat
     task, round_ = status.task, status.round
     if stop is not None:
         absent = stop.organisations
-    elif status.submitted and (absent := ledger.awaited(task.id, round_.number)):  # before, all are about to train
+    elif status.submitted and (absent := ledger.awaited(task.id, round_.number)):  # until then, all still train
         since = ""
         with suppress(LedgerRefused, EvaluateError):  # a peer may keep no history
             opened = next(ledger.history(Round.key_of(task.id, round_.number)))
@@ -430,17 +433,17 @@ def _stuck(ledger: FLLedger, status: TaskStatus, stop: Stopped | None) -> Iterat
         yield disclosed
 
 
-def _told_of(
+def _summary_lines(
     status: TaskStatus, best: BestModel | None, noise: str, stuck: Iterable[str] = (), revoked: Iterable[str] = ()
 ) -> Iterator[str]:
-    """Yield where a task stands, for whom it waits, what its models are worth, who reads updates, and its rules."""
+    """Yield a task's summary: its progress, what it waits for, its best model, who reads updates, and its rules."""
     from fabric_fl.reporting.masking_notice import privacy
     from fabric_fl.reporting.task_text import sentences
     from fabric_fl.reporting.validators import trust
 
     task, head = status.task, status.head
-    stands = f"{task.id} is {status.state}: {head.j} of {task.rounds} models are committed"
-    yield f"{stands}." if status.finished else f"{stands}, round {status.round.number} is {status.round.status}."
+    progress = f"{task.id} is {status.state}: {head.j} of {task.rounds} models are committed"
+    yield f"{progress}." if status.finished else f"{progress}, round {status.round.number} is {status.round.status}."
     yield from stuck
     if best is not None:
         yield f"{str(best).capitalize()}."

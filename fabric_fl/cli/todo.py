@@ -1,4 +1,4 @@
-"""`fabric-fl todo`, and the last line of other commands: what is to be done next, by whom and why."""
+"""`fabric-fl todo`: list the next steps, who takes them and why. Other commands print the first one."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ _VARIABLE = "FABRIC_FL_PROFILE"
 def todo(profile: Path, out: Output) -> None:
     """Show the next steps, who takes them, why, and the commands."""
     steps, names, me = _steps(profile)
-    click.get_current_context().find_root().meta.pop(ASKED, None)  # this is said already
+    click.get_current_context().find_root().meta.pop(ASKED, None)  # Do not repeat the first step as a last line.
     value = [asdict(step) | {"who": list(step.who)} for step in steps]
     out.text("\n".join(_lines(steps, names, me)) or "There is nothing to do.", value)
 
 
 def last_line(profile: Path) -> None:
-    """Print the most urgent step to stderr, where people read it."""
+    """Print the most urgent required step to stderr, if the output is a terminal."""
     if not (sys.stdout.isatty() and sys.stderr.isatty()):
         return
     try:
@@ -42,11 +42,13 @@ def last_line(profile: Path) -> None:
     except FabricFLError:  # the command itself has done its work
         return
     if steps and steps[0].must:
-        click.echo(f"Next{_whose(steps[0], names, me)}: {_named(steps[0].what, names)}. {steps[0].command}", err=True)
+        click.echo(
+            f"Next{_for_whom(steps[0], names, me)}: {_named(steps[0].what, names)}. {steps[0].command}", err=True
+        )
 
 
 def _steps(profile: Path) -> tuple[tuple[Step, ...], dict[str, str], str]:
-    """Return the steps with commands that run from here, everybody's names, and the own MSP id."""
+    """Return the next steps with runnable commands, all organisations' names, and this organisation's MSP ID."""
     from fabric_fl.jobs.lock import runs
     from fabric_fl.reporting.nextstep import next_steps, quiet_on
     from hlf.profile import ConnectionProfile
@@ -56,17 +58,24 @@ def _steps(profile: Path) -> tuple[tuple[Step, ...], dict[str, str], str]:
         me, ledger = session.msp_id, session.ledger
         steps = next_steps(ledger, me, runs=partial(runs, private), quiet_s=partial(quiet_on, ledger))
         names = {participant.msp_id: participant.name for participant in ledger.participants()}
-    return tuple(_own(step, private, profile) if me in step.who else _of_others(step) for step in steps), names, me
+    return (
+        tuple(
+            _complete_own_step(step, private, profile) if me in step.who else _complete_other_step(step)
+            for step in steps
+        ),
+        names,
+        me,
+    )
 
 
-def _of_others(step: Step) -> Step:
-    """Complete the command of other organisations: in this one's name it would do something else."""
+def _complete_other_step(step: Step) -> Step:
+    """Add `--profile FOLDER` to another organisation's command, so that it is not run as this one by mistake."""
     from dataclasses import replace
 
     return replace(step, command=f"{step.command} --profile FOLDER") if step.command.startswith("fabric-fl ") else step
 
 
-def _own(step: Step, private: Path, profile: Path) -> Step:
+def _complete_own_step(step: Step, private: Path, profile: Path) -> Step:
     """Complete the organisation's own command with its folder, and with the data that it took part with before."""
     from dataclasses import replace
 
@@ -86,12 +95,12 @@ def _own(step: Step, private: Path, profile: Path) -> Step:
 def _lines(steps: Sequence[Step], names: dict[str, str], me: str) -> list[str]:
     lines = []
     for step in steps:
-        begins = f"Next{_whose(step, names, me)}" if step.must else "You may"
+        begins = f"Next{_for_whom(step, names, me)}" if step.must else "You may"
         lines += [f"{begins}: {_named(step.what, names)}.", f"  {_named(step.why, names)}", f"  {step.command}"]
     return lines
 
 
-def _whose(step: Step, names: dict[str, str], me: str) -> str:
+def _for_whom(step: Step, names: dict[str, str], me: str) -> str:
     others = [msp_id for msp_id in step.who if msp_id != me]
     return "" if me in step.who else f", for {_named(' and '.join(others), names)}"
 

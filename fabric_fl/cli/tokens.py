@@ -1,4 +1,4 @@
-"""`fabric-fl balances` and `fabric-fl tokens`: who holds how much, issuing and transferring."""
+"""`fabric-fl balances` and `fabric-fl tokens`: show balances, and issue and transfer tokens."""
 
 from __future__ import annotations
 

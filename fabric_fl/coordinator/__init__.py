@@ -1,7 +1,7 @@
-"""The coordinator's side: creating tasks and watching them. It holds nothing; any organisation may be one.
+"""Functions to create and watch tasks. They keep no state, so any organisation can act as coordinator.
 
-Creating tasks needs numpy and much else. Its modules are loaded when somebody first uses them, so that commands which
-only watch a task need not wait for them.
+Creating tasks needs numpy and other large modules. They are imported on first use, so that commands which only watch a
+task start quickly.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Many machines that take part as one organisation: see `fabric-fl docs devices`.
+"""Cross-device federated learning: many machines train as one organisation. See `fabric-fl docs devices`.
 
 Importing this loads neither numpy nor a web server: names are loaded when they are first used.
 """

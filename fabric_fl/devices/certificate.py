@@ -1,7 +1,7 @@
-"""The service's own certificate authority: devices trust it, and nothing else.
+"""TLS certificates of the device service, from a private certificate authority, the only one that devices trust.
 
-It has nothing to do with the channel's. A device that was stolen can call the service until it is removed, and is not
-a member of the consortium.
+It is independent of the channel's authorities. A stolen device can call the service until it is removed, but it is
+never a member of the consortium.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 ROOT, CERTIFICATE = "root.pem", "service.pem"
-"""Each has a certificate and its key, so that whoever reads it gets what belongs together."""
+"""Each file holds a certificate together with its key, so a reader always gets a matching pair."""
 
 _BEGIN = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)
 _END = datetime.datetime(2120, 1, 1, tzinfo=datetime.UTC)
-"""Devices do not look at dates: their clocks may say 1970."""
+"""Devices do not check validity dates, because their clocks may show 1970."""
 
 
 def vouch_for(folder: Path, host: str) -> str:
     """Make sure that the service's certificate names this host; return the root certificate in PEM.
 
     Args:
-        folder: Where keys and certificates are kept.
-        host: By which devices call the service: a name or an address.
+        folder: The folder with the keys and certificates.
+        host: The host name or IP address at which devices call the service.
     """
     root, root_key = _root(folder)
     hosts = _hosts(folder / CERTIFICATE)
@@ -53,22 +53,22 @@ def _root(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
     """Return the root certificate and its key, which the first call makes."""
     file = folder / ROOT
     if not file.exists():
-        made = ec.generate_private_key(ec.SECP256R1())
+        new_key = ec.generate_private_key(ec.SECP256R1())
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "fabric-fl devices' root")])
         certificate = (
-            _builder("fabric-fl devices' root", name, made.public_key())
+            _builder("fabric-fl devices' root", name, new_key.public_key())
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-            .add_extension(_SIGNS, critical=True)
-            .sign(made, hashes.SHA256())
+            .add_extension(_CA_KEY_USAGE, critical=True)
+            .sign(new_key, hashes.SHA256())
         )
-        write_whole(file, _pem(certificate) + _key_pem(made), mode=PRIVATE, durable=True)
+        write_whole(file, _pem(certificate) + _key_pem(new_key), mode=PRIVATE, durable=True)
     content = file.read_bytes()
     key = serialization.load_pem_private_key(content, None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)
     return x509.load_pem_x509_certificate(content), key
 
 
-_SIGNS = x509.KeyUsage(
+_CA_KEY_USAGE = x509.KeyUsage(
     digital_signature=False,
     content_commitment=False,
     key_encipherment=False,

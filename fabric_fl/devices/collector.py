@@ -1,4 +1,4 @@
-"""Ask an organisation's devices, and decide when enough have answered."""
+"""Collect updates from an organisation's devices, and decide when a round has enough of them."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ logger = logging.getLogger(__name__)
 
 
 class Gathering:
-    """The devices that call, and the round that is open among them.
+    """Run the device service and the register, and manage the one round that is open to devices.
 
     Args:
-        folder: Where they are registered.
-        listen: Where they reach this process.
-        enough: A round ends when so many percent of the devices that were heard of within a day have sent.
-        within: After so many seconds it ends with fewer.
-        least: But never with fewer than these.
+        folder: The folder of the device register.
+        listen: The address to listen on, such as 0.0.0.0:8443.
+        enough: Percentage of the ready devices, which called within a day, whose updates end a round.
+        within: Seconds after which a round ends with fewer updates.
+        least: Minimum number of devices in a round, even after `within`.
 
     Raises:
         DeviceError: No device is registered, or the address cannot be listened on.
@@ -41,7 +41,7 @@ class Gathering:
             raise
 
     def can_begin(self, task: str, work: Mapping[str, Any]) -> bool:
-        """Return whether enough devices have data that fits, and tell those that wait what it will be needed for."""
+        """Return whether enough devices have suitable data, and announce the coming work to waiting devices."""
         self.service.expect(work)
         number = len(self.register.ready())
         if number >= self.least:
@@ -54,16 +54,16 @@ class Gathering:
         return False
 
     def is_open(self, name: str) -> bool:
-        """Return whether this round is the one that is open."""
+        """Return whether the open round has the ID `name`."""
         return self._round is not None and self._round.id == name
 
     def open(self, round_: Round) -> None:
-        """Ask the devices from now on."""
+        """Open a round for the devices' updates, and start its deadline."""
         self._round, self._deadline = round_, time.monotonic() + self._within
         self.service.open(round_)
 
     def ended(self) -> Round | None:
-        """Return the open round once enough devices have answered, and end it; None before."""
+        """End and return the open round if enough devices have answered; otherwise return None."""
         assert self._round is not None
         sent = len(self._round.shares)
         if sent < self.least:
@@ -71,7 +71,7 @@ class Gathering:
         awaited = len(self.register.ready())
         if time.monotonic() < self._deadline and sent * 100 < awaited * self._enough:
             return None
-        self.service.end()  # nobody adds anything from here on
+        self.service.end()  # No update is added after this.
         round_, self._round = self._round, None
         awaited = max(awaited, len(round_.shares))
         self.register.record(round_.id, round_.task, awaited, round_.shares)
@@ -80,7 +80,7 @@ class Gathering:
 
     @property
     def room(self) -> int:
-        """Return how many devices a round must have room for."""
+        """Return the number of devices for which a round's sums must not overflow."""
         return 2 * max(self.register.number, self.least)
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""What a task's columns mean, in a form that a device can use without knowing of schemas."""
+"""Convert a task's schema to plain column descriptions, which a device can use without the SDK."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from fabric_fl.tabular.local_table import learns_from_logs
 
 
 def columns_of(data: str, reading: ReadingOptions | None = None) -> list[dict[str, Any]]:
-    """Return a task's columns for `fl_device.table`, the one to be predicted last.
+    """Return the column descriptions for `fl_device.table`, with the target last.
 
     Args:
-        data: What the task says of everybody's tables.
-        reading: What the organisation says of its own: which words mean yes and no.
+        data: The task's data specification, as text.
+        reading: The organisation's reading options, for the words that mean yes and no.
 
     Raises:
-        DataError: A device cannot read one of them.
+        DataError: Devices cannot read one of the columns.
     """
     terms = DataSpec.from_text(data)
     if terms.policy is not None:

@@ -1,7 +1,7 @@
-"""Count what devices have, where a task counts everybody's tables first.
+"""Collect a task's initial counts from an organisation's devices.
 
-Devices send how many of their records fall into each cell. The organisation adds that up, and treats the sum as it
-would treat a table of its own: no count that leaves it is of few records.
+Each device sends a histogram of each column. The organisation adds them up and treats the total like its own table, so
+the same rules protect small counts before anything is sent.
 """
 
 from __future__ import annotations
@@ -23,37 +23,37 @@ from fl_chaincode.canonical import H
 
 Counts = npt.NDArray[np.int64]
 
-_LOOK_S = 0.1
+_POLL_S = 0.1
 
 
 class DeviceTable(OwnTable):
-    """The data of all devices as far as counts tell it: the rows of its columns do not belong together."""
+    """A synthetic table with the devices' combined histograms. Its rows are not real records."""
 
     def __init__(self, gathering: Gathering, reading: ReadingOptions | None = None) -> None:
         super().__init__(None, reading=reading)
         self._gathering = gathering
 
     def require_fitting(self, data: str) -> None:
-        """Refuse columns that devices do not read. Whether its data fits, each device finds out itself."""
+        """Reject columns that devices cannot read. Each device checks for itself whether its data fit."""
         columns_of(data, self.reading)
 
     def one_answer(self, data: str) -> None:
-        """Return nothing: a single machine may well have nothing but one answer."""
+        """Return None: it is normal for a single machine to have only one value of the target."""
 
     def parts(self, schema: Schema) -> tuple[Table, Table | None]:
-        """Ask the devices, and return a table that has the same counts as theirs together."""
+        """Collect the devices' counts, and return a table with the same histograms, and no held-out table."""
         data = DataSpec(schema).to_text()
         work = {"kind": "counts", "columns": columns_of(data, self.reading)}
         size = sum(map(_width, schema.columns))
         while not self._gathering.can_begin("counting", work):
-            time.sleep(_LOOK_S)
+            time.sleep(_POLL_S)
         self._gathering.open(Round(H("fl/devices/v1", data), "counting", work, b"", "", size, 0, MOST, 1))
         while (ended := self._gathering.ended()) is None:
-            time.sleep(_LOOK_S)
+            time.sleep(_POLL_S)
         return table_of(schema, ended.sums.total()), None
 
     def records(self, schema: Schema, *, held_out: bool = True) -> tuple[Table, Table | None]:
-        """Refuse: studies need whole records.
+        """Raise an error, because analyses need whole records, which stay on the devices.
 
         Raises:
             TableError: Always.
@@ -66,8 +66,8 @@ class DeviceTable(OwnTable):
 
 
 def table_of(schema: Schema, counts: Counts) -> Table:
-    """Return a table that has these counts: what all devices sent, added up."""
-    columns = (*schema.features, schema.column(schema.target))  # as devices have them
+    """Return a synthetic table whose histograms are `counts`, the sum of what all devices sent."""
+    columns = (*schema.features, schema.column(schema.target))  # in the devices' order
     parts = np.split(counts, np.cumsum([_width(column) for column in columns])[:-1])
     values = {column.name: _values(column, part) for column, part in zip(columns, parts, strict=True)}
     return Table(schema, values, np.arange(1, int(parts[0].sum()) + 1))
@@ -81,8 +81,8 @@ def _values(column: Column, counts: Counts) -> Integers:
     """Return values that have these counts: first those that are missing, then each cell's middle or each level."""
     if isinstance(column, Number):
         low, high = column.bounds
-        places = np.rint((2 * np.arange(CELLS) + 1) * ((high - low) / (2 * CELLS))).astype(np.int64) + low
+        bin_values = np.rint((2 * np.arange(CELLS) + 1) * ((high - low) / (2 * CELLS))).astype(np.int64) + low
     else:
-        places = np.arange(len(column.answers))
-    none = missing_in(places)
-    return np.repeat(np.concatenate([[none], places]), counts)
+        bin_values = np.arange(len(column.answers))
+    none = missing_in(bin_values)
+    return np.repeat(np.concatenate([[none], bin_values]), counts)

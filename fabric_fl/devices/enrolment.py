@@ -1,4 +1,4 @@
-"""The file with which a machine becomes one of an organisation's devices."""
+"""Enrol a device: register it, and write the credentials file that is copied to the machine."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 
 def add_device(folder: Path, name: str, url: str, file: Path) -> None:
-    """Register a device, and write the file that is copied to the machine: whoever has it is that device.
+    """Register a device, and write its credentials file. Anyone who has the file can act as that device.
 
     Args:
         folder: The organisation's folder for devices.
-        name: The device's.
-        url: How it reaches the service, such as https://plant.example:8443.
-        file: Where to write.
+        name: The device's name.
+        url: The URL at which the device reaches the service, such as https://plant.example:8443.
+        file: The credentials file to write.
 
     Raises:
         DeviceError: Name or address are not valid, there is such a device, or a file cannot be written.
@@ -31,7 +31,7 @@ def add_device(folder: Path, name: str, url: str, file: Path) -> None:
             fields = {"name": name, "secret": secret, "url": url.rstrip("/"), "root": vouch_for(folder, host)}
             write_whole(file, json.dumps(fields, indent=1), mode=PRIVATE, durable=True)
         except OSError as error:
-            register.remove(name)  # nobody has its secret
+            register.remove(name)  # The device's secret was not saved.
             raise DeviceError(
                 f"{error.filename or file} cannot be written: {error.strerror}", code="FL-DEVICE-OUT"
             ) from error

@@ -1,4 +1,4 @@
-"""What goes wrong with an organisation's devices."""
+"""The error for registering and serving devices, with a remedy for each code."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who an organisation's devices are, when each was last heard of, and what it had of the last round."""
+"""The SQLite register of an organisation's devices: their secrets, last contact and share of the last round."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from fabric_fl.devices.errors import DeviceError
 
 FILE = "register.sqlite"
 DAY_S = 86_400
-"""Devices that were heard of within a day are waited for; those that were not are silent."""
+"""A round waits for devices that called within this time. The others count as silent."""
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 _CODE = re.compile(r"FL-[A-Z-]{1,40}")
@@ -39,10 +39,10 @@ class Device:
     """One of the organisation's machines.
 
     Attributes:
-        seen: When it last called, in seconds since 1970; None where it never did.
-        examples: How many it last said that it has; 0 before it knows what a task reads.
-        problem: The code of what keeps it from training, such as FL-DATA-LABELS.
-        share: Of the last round's examples, 0 to 1; 0 where it had no part.
+        seen: Time of its last call, in seconds since 1970; None if it has never called.
+        examples: The number of examples that it last reported; 0 until it knows a task's columns.
+        problem: The code of the error that keeps it from training, such as FL-DATA-LABELS.
+        share: Its fraction of the last round's examples, 0 to 1; 0 if it did not take part.
     """
 
     name: str
@@ -52,7 +52,7 @@ class Device:
     share: float = 0.0
 
     def silent(self, now: float) -> bool:
-        """Return whether it was not heard of for a day."""
+        """Return whether the device has not called for a day."""
         return self.seen is None or now - self.seen > DAY_S
 
 
@@ -69,14 +69,14 @@ def ago(moment: float | None, now: float) -> str:
 
 @dataclass(frozen=True)
 class LastRound:
-    """The round that ended last.
+    """A summary of the devices' most recent round.
 
     Attributes:
-        task: The task's id.
-        ended: When, in seconds since 1970.
-        devices: How many had a part in it.
-        waited_for: How many there were to wait for.
-        examples: Of all devices in it together.
+        task: ID of the task.
+        ended: The time at which the round ended, in seconds since 1970.
+        devices: Number of devices that took part.
+        waited_for: Number of devices that were expected to.
+        examples: Total number of examples of the devices that took part.
     """
 
     task: str
@@ -87,8 +87,8 @@ class LastRound:
 
 
 @dataclass
-class _Known:
-    """What the register has of a device, and what was heard of it since."""
+class _CachedDevice:
+    """A device's row of the register, with changes that may not be written yet."""
 
     secret: bytes
     seen: float | None
@@ -97,20 +97,20 @@ class _Known:
 
 
 class Register:
-    """The file with an organisation's devices, which commands, service and page use at the same time.
+    """The database of an organisation's devices, shared by the commands, the service and the web interface.
 
     Args:
-        folder: The organisation's folder for devices, which is made where there is none.
+        folder: The organisation's folder for devices. It is created if necessary.
 
     Raises:
-        DeviceError: It cannot be read or written.
+        DeviceError: The database cannot be read or written.
     """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._lock = threading.RLock()
-        self._known: dict[str, _Known] = {}
-        self._heard: set[str] = set()  # of whom the file does not know yet that they have called
+        self._known: dict[str, _CachedDevice] = {}
+        self._heard: set[str] = set()  # devices whose last call is not in the file yet
         self._version = -1
         with _readable(folder):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -123,7 +123,7 @@ class Register:
                 raise
 
     def add(self, name: str) -> str:
-        """Register a device and return its secret, of which the register keeps the SHA-256 alone."""
+        """Register a device and return its secret. The register stores only the secret's SHA-256."""
         if not _NAME.fullmatch(name):
             raise DeviceError(f"{name!r} is not a device's name", code="FL-DEVICE-NAME")
         secret = secrets.token_hex(32)
@@ -135,13 +135,13 @@ class Register:
         return secret
 
     def remove(self, name: str) -> None:
-        """Forget a device: the service refuses it from its next request on."""
+        """Remove a device. The service rejects it from its next request on."""
         with self._writing() as base:
             if not base.execute("delete from devices where name = ?", (name,)).rowcount:
                 raise DeviceError(f"there is no device {name}", code="FL-DEVICE-UNKNOWN")
 
     def recognises(self, name: str, secret: str) -> bool:
-        """Return whether this is a device's secret; it takes as long for a device that is not there."""
+        """Return whether `secret` is the device's secret, in constant time even for an unknown device."""
         known = self._devices().get(name)
         return hmac.compare_digest(bytes(32) if known is None else known.secret, _digest(secret))
 
@@ -151,7 +151,7 @@ class Register:
         return len(self._devices())
 
     def hear(self, name: str, examples: int, problem: str | None = None) -> None:
-        """Remember that a device has called; `write` puts it into the file."""
+        """Note a device's call in memory; `write` saves it."""
         with self._lock:
             if known := self._devices().get(name):
                 known.seen, known.examples = time.time(), examples
@@ -159,7 +159,7 @@ class Register:
                 self._heard.add(name)
 
     def ready(self) -> dict[str, int]:
-        """Return the devices that can train, heard of within a day, and how many examples each has."""
+        """Return the number of examples of each device that can train and has called within a day."""
         now = time.time()
         with self._lock:
             return {
@@ -169,7 +169,7 @@ class Register:
             }
 
     def write(self) -> None:
-        """Write down which devices have called since the last time."""
+        """Save the calls that `hear` has noted since the last write."""
         with self._lock:
             if self._heard:
                 rows = [
@@ -182,7 +182,7 @@ class Register:
                 self._heard.clear()
 
     def record(self, round_id: str, task: str, waited_for: int, shares: Mapping[str, int]) -> None:
-        """Write down who had a part in a round, by its examples, in place of what is known of the one before."""
+        """Replace the stored last round with this one. `shares` has each device's number of examples."""
         with self._writing() as base:
             base.execute("delete from rounds")
             base.execute("delete from shares")
@@ -199,7 +199,7 @@ class Register:
                 "max(1, coalesce((select examples from rounds), 1)) from devices "
                 "left join shares on shares.device = name"
             ).fetchall()
-        return sorted((Device(*row) for row in rows), key=lambda device: _as_people_count(device.name))
+        return sorted((Device(*row) for row in rows), key=lambda device: _natural_sort_key(device.name))
 
     def last_round(self) -> LastRound | None:
         """Return the round that ended last; None before the first."""
@@ -210,7 +210,7 @@ class Register:
         return None if row is None else LastRound(*row)
 
     def close(self) -> None:
-        """Write what is still to be written, and close the file."""
+        """Save pending changes, and close the database."""
         self.write()
         self._base.close()
 
@@ -220,16 +220,18 @@ class Register:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _devices(self) -> dict[str, _Known]:
-        """Return what is known of all devices, read anew when somebody else has written."""
+    def _devices(self) -> dict[str, _CachedDevice]:
+        """Return the cached devices by name, and reload them if the database has changed."""
         with self._lock, _readable(self._folder):
             (version,) = self._base.execute("pragma data_version").fetchone()
             if version != self._version:
                 rows = self._base.execute("select name, secret, seen, examples, problem from devices")
-                before, self._known = self._known, {name: _Known(*facts) for name, *facts in rows}
+                before, self._known = self._known, {name: _CachedDevice(*facts) for name, *facts in rows}
                 for name in self._heard & self._known.keys():
                     known = before[name]
-                    self._known[name] = _Known(self._known[name].secret, known.seen, known.examples, known.problem)
+                    self._known[name] = _CachedDevice(
+                        self._known[name].secret, known.seen, known.examples, known.problem
+                    )
                 self._version = version
             return self._known
 
@@ -237,11 +239,11 @@ class Register:
     def _writing(self) -> Iterator[sqlite3.Connection]:
         with self._lock, _readable(self._folder), self._base:
             yield self._base
-            self._version = -1  # which tells of others' changes alone
+            self._version = -1  # data_version changes only when another connection writes.
 
 
-def _as_people_count(name: str) -> list[tuple[int, str]]:
-    """Return by what names are sorted, so that press-10 follows press-9."""
+def _natural_sort_key(name: str) -> list[tuple[int, str]]:
+    """Return a sort key by which press-10 follows press-9."""
     return [(int(part), "") if part.isdecimal() else (-1, part) for part in re.split("([0-9]+)", name)]
 
 

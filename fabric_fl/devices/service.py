@@ -1,4 +1,4 @@
-"""Serve devices over HTTPS: what to do, the model, and taking their updates.
+"""The HTTPS service from which devices get their work and the model, and to which they send updates.
 
 Bodies are bytes, and answers are JSON. Each request has `Authorization: Bearer NAME:SECRET`.
 
@@ -19,8 +19,8 @@ An update's body has all tensors in the model's order, as little-endian int32.
 | 422 | a value is beyond `bound`, or the number of examples is missing |
 | 503 | try again after `Retry-After` seconds |
 
-An update is checked, added to the round's sums, and gone. Nothing of it reaches a disk or a log. If the service dies,
-the same round is opened again, and devices send again what they still have.
+An update is checked, added to the round's sums, and discarded. It never reaches a disk or a log. If the service
+crashes, it opens the same round again, and the devices send their updates again.
 """
 
 from __future__ import annotations
@@ -52,32 +52,32 @@ from hlf.osutil.portability import allow_most_files
 
 logger = logging.getLogger(__name__)
 
-_BODIES = 8  # are read at once, each as large as the model
-_SLOWEST = 10_000  # bytes a second: whoever sends more slowly would keep others out
+_MAX_CONCURRENT_UPLOADS = 8  # Each needs as much memory as the model.
+_MIN_BYTES_PER_S = 10_000  # A slower device would block the others.
 _PATIENCE_S = 30
-_PART = 1 << 16
-_CALLS_A_SECOND = 20  # of devices that wait
+_CHUNK_BYTES = 1 << 16
+_CALLS_A_SECOND = 20  # the target rate of polls from all waiting devices
 _LONGEST_WAIT_S = 600
-_WRITING_S = 2.0
+_SAVE_INTERVAL_S = 2.0
 _RANGE = re.compile(r"bytes=([0-9]{1,15})-")
-_MOST = 1 << 53  # examples that a device may say it has
+_MAX_EXAMPLES = 1 << 53  # the largest number that a device may report
 
 
 @dataclass
 class Round:
-    """What devices are asked for.
+    """One round of work for the devices, with the sums of the updates received so far.
 
     Attributes:
-        id: The same after a restart, because it follows from what is asked.
-        task: The task's id.
-        work: What a device has to know of the task.
+        id: The round's ID. It is derived from the work, so it is the same after a restart.
+        task: ID of the task.
+        work: The settings of the task that a device needs.
         model: The model's blob.
-        digest: Its SHA-256.
-        size: Elements of the model.
+        digest: SHA-256 of the model's blob.
+        size: Number of elements in the model.
         f: Fraction bits of an update's integers.
-        bound: Their largest magnitude.
-        most: A device weighs no more than with so many examples.
-        shares: By device, with how many examples it was counted.
+        bound: The largest magnitude allowed for these integers.
+        most: The cap on a device's weight, in examples.
+        shares: The weight, in examples, of each device whose update was counted.
     """
 
     id: str
@@ -105,12 +105,12 @@ class Round:
 
 
 class Service:
-    """Listen for devices in a thread of its own.
+    """The HTTPS server for devices, which runs in a separate thread.
 
     Args:
-        folder: With the register, and the certificate that the first `device add` makes.
-        register: The register in it.
-        listen: Where to listen, such as 0.0.0.0:8443.
+        folder: The folder with the register and the certificate, which the first `device add` creates.
+        register: The open register of that folder.
+        listen: The address to listen on, such as 0.0.0.0:8443.
 
     Raises:
         DeviceError: It cannot listen there, or there is no device yet.
@@ -123,10 +123,10 @@ class Service:
             raise DeviceError(f"no device is registered in {folder}", code="FL-DEVICE-NONE")
         self._round: Round | None = None
         self._expected: Mapping[str, Any] | None = None
-        self._bodies = asyncio.Semaphore(_BODIES)
+        self._bodies = asyncio.Semaphore(_MAX_CONCURRENT_UPLOADS)
         self.patience_s = 20.0
-        """How long a device waits until others have sent. Then it is asked to come back later."""
-        self._adding = threading.Lock()  # held while the round, or what it has, changes
+        """Seconds that an upload waits for a free slot, before the device is asked to retry later."""
+        self._adding = threading.Lock()  # held while the open round or its sums change
         self._socket = _listen(listen)
         config = webserver.configuration(
             Starlette(
@@ -140,7 +140,7 @@ class Service:
             timeout_keep_alive=20,
         )
         config.load()
-        allow_most_files()  # each device that calls is one
+        allow_most_files()  # Each device's connection needs a file descriptor.
         self._tls, self._stamp = config.ssl, self._certificate.stat().st_mtime_ns
         self._server = _Server(config)
         self._thread = threading.Thread(target=self._run, name="devices", daemon=True)
@@ -148,12 +148,12 @@ class Service:
 
     @property
     def address(self) -> tuple[str, int]:
-        """Where it listens."""
+        """The host and port on which the service listens."""
         host, port = self._socket.getsockname()[:2]
         return str(host), int(port)
 
     def expect(self, work: Mapping[str, Any]) -> None:
-        """Tell devices that wait what will be trained, so that they look whether their data fits."""
+        """Announce the coming work to waiting devices, so that they can check their data against it."""
         self._expected = work
 
     def open(self, round_: Round) -> None:
@@ -167,7 +167,7 @@ class Service:
             self._round = None
 
     def renew(self) -> None:
-        """Show a newer certificate, if a device was added under another address."""
+        """Reload the TLS certificate if it has changed, as it does when a device is added with another address."""
         stamp = self._certificate.stat().st_mtime_ns
         if stamp != self._stamp and self._tls is not None:
             self._tls.load_cert_chain(self._certificate)
@@ -188,9 +188,9 @@ class Service:
         keeping.cancel()
 
     async def _keep(self) -> None:
-        """Write down who has called, now and then."""
+        """Periodically save the devices' calls to the register, and reload the certificate."""
         while True:
-            await asyncio.sleep(_WRITING_S)
+            await asyncio.sleep(_SAVE_INTERVAL_S)
             try:
                 self._register.write()
                 self.renew()
@@ -198,7 +198,7 @@ class Service:
                 logger.warning("%s", error)
 
     def _device(self, request: Request) -> str | None:
-        """Return which device calls; None where its secret is wrong."""
+        """Authenticate a request, and return the device's name; None if the credentials are wrong."""
         scheme, _, credentials = request.headers.get("authorization", "").partition(" ")
         name, _, secret = credentials.partition(":")
         return name if scheme == "Bearer" and self._register.recognises(name, secret) else None
@@ -232,7 +232,7 @@ class Service:
         headers = {"Content-Length": str(whole - first)}
         if start is not None:
             headers["Content-Range"] = f"bytes {first}-{whole - 1}/{whole}"
-        parts = _parts(memoryview(round_.model)[first:])
+        parts = _chunks(memoryview(round_.model)[first:])
         return StreamingResponse(parts, 200 if start is None else 206, headers, "application/octet-stream")
 
     async def _update(self, request: Request) -> Response:
@@ -250,13 +250,13 @@ class Service:
         if request.headers.get("content-length") != str(4 * round_.size):
             return JSONResponse({"error": f"an update has {4 * round_.size} bytes"}, 413)
         try:
-            async with asyncio.timeout(self.patience_s):  # a device keeps what was not read
+            async with asyncio.timeout(self.patience_s):  # The device keeps its update, and can retry.
                 await self._bodies.acquire()
         except TimeoutError:
             return JSONResponse({"error": "busy"}, 503, headers=self._later(self.patience_s))
         try:
-            async with asyncio.timeout(_PATIENCE_S + 4 * round_.size / _SLOWEST):
-                body = await _whole(request, 4 * round_.size)
+            async with asyncio.timeout(_PATIENCE_S + 4 * round_.size / _MIN_BYTES_PER_S):
+                body = await _read_body(request, 4 * round_.size)
         except (ClientDisconnect, TimeoutError):
             return JSONResponse({"error": "the update is incomplete"}, 408)
         finally:
@@ -274,21 +274,21 @@ class Service:
                 return _OVER
             if name not in round_.shares:
                 weight = min(examples, round_.most)
-                if (round_.sums.weight + weight) * round_.bound >= 1 << 63:  # more devices came than there was room for
+                if (round_.sums.weight + weight) * round_.bound >= 1 << 63:  # The sums could overflow.
                     return _OVER
                 round_.sums.add(values, weight)
                 round_.shares[name] = weight
         return _COUNTED
 
     def _later(self, seconds: float | None = None) -> dict[str, str]:
-        """Return when to call again, spread by chance: devices that were switched on together call apart."""
+        """Return a Retry-After header with jitter, so that devices that started together do not call together."""
         if seconds is None:
             seconds = min(_LONGEST_WAIT_S, max(2.0, self._register.number / _CALLS_A_SECOND))
         return {"Retry-After": str(max(1, round(seconds * random.uniform(0.5, 1.5))))}  # noqa: S311 - no secret
 
 
 class _Server(uvicorn.Server):
-    """A server that ends at once: devices call again."""
+    """A uvicorn server that aborts its connections on shutdown, because devices retry."""
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         for connection in list(self.server_state.connections):
@@ -302,14 +302,14 @@ _OVER = JSONResponse({"error": "the round is over"}, 409)
 _COUNTED = JSONResponse({"state": "counted"})
 
 
-async def _parts(content: memoryview) -> AsyncIterator[memoryview]:
-    """Yield a few bytes at a time: what is sent at once is copied for each device."""
-    for start in range(0, len(content), _PART):
-        yield content[start : start + _PART]
+async def _chunks(content: memoryview) -> AsyncIterator[memoryview]:
+    """Yield the content in chunks, because whatever is sent at once is copied for each device."""
+    for start in range(0, len(content), _CHUNK_BYTES):
+        yield content[start : start + _CHUNK_BYTES]
 
 
-async def _whole(request: Request, size: int) -> bytearray:
-    """Return a body of this size, of which there is one copy alone."""
+async def _read_body(request: Request, size: int) -> bytearray:
+    """Read a request's body of `size` bytes into one buffer, without a second copy."""
     body, at = bytearray(size), 0
     async for chunk in request.stream():
         body[at : at + len(chunk)] = chunk
@@ -318,8 +318,8 @@ async def _whole(request: Request, size: int) -> bytearray:
 
 
 def _count(text: str) -> int | None:
-    """Return a number of examples as text has it; None where it is not a number, or too large for any device."""
-    return int(text) if re.fullmatch("[0-9]{1,16}", text) and int(text) <= _MOST else None
+    """Parse a number of examples; return None if the text is not a number or is too large."""
+    return int(text) if re.fullmatch("[0-9]{1,16}", text) and int(text) <= _MAX_EXAMPLES else None
 
 
 def _listen(address: str) -> socket.socket:

@@ -1,8 +1,9 @@
-"""Add up devices' updates exactly, so that the order in which they arrive changes no bit.
+"""Robust weighted mean of devices' updates, in exact integer sums that do not depend on the order of arrival.
 
-Nobody sees an update twice, and one device must not decide what all have learnt. So there is a sum for each class of
-lengths, each class twice as long as the one before. When all are in, what is more than twice as long as the updates in
-the middle is shortened to that. A liar then moves the sum by about its share.
+Updates are not stored, yet no single device may dominate the mean. So there is one sum for each class of L2 norms, and
+each class covers norms twice as large as the one before. At the end, classes more than one above the median class are
+scaled down by powers of two, which approximates clipping to twice the median norm. A malicious device then moves the
+mean by about its share of the weight.
 """
 
 from __future__ import annotations
@@ -23,10 +24,10 @@ class Sums:
     The sum of all weights times the largest magnitude of an element must stay below 2^63.
 
     Args:
-        size: Elements of a vector.
+        size: Number of elements in a vector.
 
     Attributes:
-        weight: Of all vectors together.
+        weight: The total weight of all vectors added so far.
     """
 
     def __init__(self, size: int) -> None:
@@ -51,25 +52,25 @@ class Sums:
         return np.asarray(sum(self._totals.values(), np.zeros(self._size, np.int64)))
 
     def mean(self) -> npt.NDArray[np.float64]:
-        """Return the weighted mean, float64."""
+        """Return the weighted mean as float64, with the vectors of very large norm scaled down."""
         longest = sorted(self._classes)[(len(self._classes) - 1) // 2] + 1
         mean = np.empty(self._size)
         for start in range(0, self._size, _BLOCK):
-            place = slice(start, start + _BLOCK)
-            exact = np.zeros(len(mean[place]), np.int64)
+            block = slice(start, start + _BLOCK)
+            exact = np.zeros(len(mean[block]), np.int64)
             for length, total in self._totals.items():
                 if length <= longest:
-                    exact += total[place]
-            mean[place] = exact
+                    exact += total[block]
+            mean[block] = exact
             for length in sorted(self._totals):
                 if length > longest:
-                    mean[place] += self._totals[length][place] * 2.0 ** (longest - length)
+                    mean[block] += self._totals[length][block] * 2.0 ** (longest - length)
         mean /= self.weight
         return mean
 
 
 def length_class(values: npt.NDArray[Any]) -> int:
-    """Return c where a vector's Euclidean length is at least 2^(c-1) and below 2^c, from an exact sum of squares."""
+    """Return c such that a vector's L2 norm is at least 2^(c-1) and below 2^c, from an exact sum of squares."""
     squares = 0
     for start in range(0, len(values), _BLOCK):
         part = values[start : start + _BLOCK].astype(np.int64)

@@ -1,4 +1,4 @@
-"""Take part with an organisation's devices: their mean is the organisation's update.
+"""A trainer that delegates to an organisation's devices, and returns the mean of their updates.
 
 Example::
 
@@ -32,24 +32,24 @@ from fl_chaincode.canonical import H
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 F, BOUND = 24, 1 << 30
-"""Devices send integers in these steps, up to this bound: changes up to 64, as exact as float32."""
+"""Fraction bits and bound of the devices' quantised updates: changes up to 64, about as precise as float32."""
 
-_LOOK_S = 0.1
-_HEAVIEST = 3  # times the device in the middle: none decides for all by the number of its examples
-_KEPT = 2  # rounds: the one before is asked for again while its model is not committed
+_POLL_S = 0.1
+_MAX_WEIGHT_FACTOR = 3  # times the median device's examples, so that no device dominates
+_KEPT_ROUNDS = 2  # The previous round is requested again until its model is committed.
 
 
 class DeviceTrainer:
-    """Train on devices, which call when they are awake.
+    """Train on an organisation's devices, which poll for work whenever they are online.
 
     Args:
         folder: The organisation's folder for devices, where `fabric-fl device add` registers them.
-        listen: Where devices reach this process, such as 0.0.0.0:8443.
-        holdout: What to score and evaluate on, as `NumpyTrainer` takes it. Without it the organisation scores nobody.
-        enough: A round ends when so many percent of the devices that were heard of within a day have sent.
-        within: After so many seconds it ends with fewer.
-        least: But never with fewer than these: the fewer, the more the mean tells of one.
-        reading: What the holdout's table leaves open; which words mean yes and no holds for the devices' tables, too.
+        listen: The address on which this process listens for devices, such as 0.0.0.0:8443.
+        holdout: Held-out data, as `NumpyTrainer` takes them. Without them, the organisation gives no scores.
+        enough: Percentage of the ready devices, which called within a day, whose updates end a round.
+        within: Seconds after which a round ends with fewer updates.
+        least: Minimum number of devices in a round. With fewer devices, the mean reveals more about each.
+        reading: Options for reading the held-out table. Its words for yes and no also apply to the devices' tables.
 
     Raises:
         DeviceError: No device is registered, or the address cannot be listened on.
@@ -72,31 +72,31 @@ class DeviceTrainer:
         self._holdout = None if holdout is None else NumpyTrainer(holdout, holdout, reading=reading)
         self._work: tuple[TrainingTask, dict[str, Any]] | None = None
         self._asked: tuple[TrainingTask, ModelBlob] | None = None
-        self._path = self._folder  # of the mean that was asked for last
+        self._path = self._folder  # the file of the most recently requested mean
         self._gathering = Gathering(self._folder, listen, enough, within, least)
         self.table = DeviceTable(self._gathering, reading)
 
     @property
     def address(self) -> tuple[str, int]:
-        """Where devices reach this process."""
+        """The host and port on which this process listens for devices."""
         return self._gathering.service.address
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Refuse a model that devices do not train, then wait until enough of them have data that fits."""
         while not self.answers_at_once(task, model):
-            time.sleep(_LOOK_S)
+            time.sleep(_POLL_S)
         require_number(self.num_examples(task), task.max_examples)
 
     def num_examples(self, _task: TrainingTask) -> int:
-        """Return how many examples the devices said they have, each within what one device may weigh."""
+        """Return the total number of examples that the devices reported, each limited by the weight cap."""
         examples = self._gathering.register.ready()
-        return sum(min(number, _most(examples)) for number in examples.values())
+        return sum(min(number, _weight_cap(examples)) for number in examples.values())
 
     def answers_at_once(self, task: TrainingTask, model: ModelBlob, seed: int | None = None) -> bool:
-        """Return whether `train` would answer at once, and without a seed whether enough devices can train.
+        """Return whether `train` would return without waiting; without a seed, whether enough devices can train.
 
-        If not, it asks the devices, and takes what they send. They are asked once for each model, whatever the seed:
-        of two means of nearly the same devices, the difference would be one device's update.
+        This also opens the devices' round, and ends it when enough have sent. They are asked only once for each model,
+        whatever the seed: the difference between two means of nearly the same devices would reveal one device's update.
         """
         if seed is None:
             return self._gathering.can_begin(task.id, self._work_for(task, model))
@@ -120,7 +120,7 @@ class DeviceTrainer:
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Return the mean of the devices' updates: the same bits for the same model, after a restart as well."""
         while not self.answers_at_once(task, model, seed):
-            time.sleep(_LOOK_S)
+            time.sleep(_POLL_S)
         content = np.frombuffer(self._path.read_bytes(), "<f8")
         parts, start = {}, 1
         for name, array in model.tensors.items():
@@ -137,7 +137,7 @@ class DeviceTrainer:
         return self._own().holdout_gradient(task, model)
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[npt.NDArray[Any], npt.NDArray[Any]]:
-        """Return what a model says of each held-out example, and the labels."""
+        """Return the model's predictions for the held-out examples, and their labels."""
         return self._own().holdout_answers(task, model)
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
@@ -145,7 +145,7 @@ class DeviceTrainer:
         return self._own().holdout_examples(task, model)
 
     def close(self) -> None:
-        """Stop listening. Devices go on calling, and find the next process."""
+        """Stop listening. Devices keep polling, and so reach the next process."""
         self._gathering.close()
 
     def _own(self) -> NumpyTrainer:
@@ -163,7 +163,7 @@ class DeviceTrainer:
         return self._work[1]
 
     def _take_over(self) -> bool:
-        """Take the mean that another task has kept of the same work, where too few devices have changed since."""
+        """Reuse another task's mean for the same work if too few devices have changed; return whether it did."""
         ready = self._gathering.register.ready()
         for other in sorted(self._folder.glob(f"*/{self._path.name}")):
             terms = other.with_suffix(".json").read_text(encoding="utf-8")
@@ -177,13 +177,13 @@ class DeviceTrainer:
         return False
 
     def _begin(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Ask the devices, in the same way as before a restart."""
+        """Open the devices' round, with the same weight cap as before a restart."""
         blob, terms = encode(model), self._path.with_suffix(".json")
         if terms.exists():
             most = json.loads(terms.read_text(encoding="utf-8"))["most"]
         else:
             room = (1 << 63) // BOUND // self._gathering.room  # so that no sum overflows
-            most = min(_most(self._gathering.register.ready()), room)
+            most = min(_weight_cap(self._gathering.register.ready()), room)
             terms.parent.mkdir(mode=0o700, exist_ok=True)
             write_whole(terms, json.dumps({"most": most}), mode=PRIVATE, durable=True)
         work = self._work_for(task, model)
@@ -192,7 +192,7 @@ class DeviceTrainer:
         )
 
     def _keep(self, ended: Round) -> None:
-        """Write down the mean, and delete what nobody asks for any more."""
+        """Save the round's mean, and delete the means of older rounds."""
         mean = ended.sums.mean()
         mean *= 2.0**-F
         content = np.concatenate([[sum(ended.shares.values())], mean]).astype("<f8", copy=False)
@@ -200,13 +200,13 @@ class DeviceTrainer:
         write_whole(self._path.with_suffix(".json"), terms, mode=PRIVATE, durable=True)
         write_whole(self._path, content.tobytes(), mode=PRIVATE, durable=True)
         means = [path for path in self._path.parent.iterdir() if not path.suffix and path.name[0] != "."]
-        for path in sorted(means, key=lambda path: path.stat().st_mtime_ns)[:-_KEPT]:
+        for path in sorted(means, key=lambda path: path.stat().st_mtime_ns)[:-_KEPT_ROUNDS]:
             path.unlink()
             path.with_suffix(".json").unlink(missing_ok=True)
 
 
 def _work(task: TrainingTask, model: ModelBlob, reading: ReadingOptions | None) -> dict[str, Any]:
-    """Return what a device has to know of a task.
+    """Return the settings of a task that a device needs for training.
 
     Raises:
         ModelError: Devices do not train such a model.
@@ -224,6 +224,6 @@ def _work(task: TrainingTask, model: ModelBlob, reading: ReadingOptions | None) 
     } | ({} if task.data is None else {"columns": columns_of(task.data, reading)})
 
 
-def _most(examples: dict[str, int]) -> int:
-    """Return how many examples a device may count for."""
-    return int(statistics.median(examples.values()) * _HEAVIEST) if examples else 0
+def _weight_cap(examples: dict[str, int]) -> int:
+    """Return the largest number of examples for which one device may count."""
+    return int(statistics.median(examples.values()) * _MAX_WEIGHT_FACTOR) if examples else 0

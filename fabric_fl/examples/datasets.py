@@ -1,4 +1,4 @@
-"""The four examples: whose data, in which terms, and what is to be predicted.
+"""The public data sets of the examples on tables: each organisation's records, the schema, and the target.
 
 Splits, seeds and training were fixed before anything was trained.
 """
@@ -32,15 +32,15 @@ class Site:
 
 @dataclass(frozen=True)
 class Trade:
-    """An example.
+    """The definition of one example, such as `hospital` or `bank`.
 
     Attributes:
-        question: What the common model answers.
-        credit: Whose data it is.
-        note: What the data stands for, where it is not what it was made of.
-        schema: What the columns mean, as a file says it.
-        load: Reads the data and gives each organisation its part.
-        model: Of a study, what its task file says under `model`. Other examples train a network.
+        question: The question that the common model answers.
+        credit: The source and licence of the data.
+        note: A remark for the user, such as how the data were divided among the organisations.
+        schema: The text of the schema file.
+        load: Reads the data, and returns each organisation's part.
+        model: For an analysis, the `model` field of its task file. Empty if the example trains a neural network.
     """
 
     question: str

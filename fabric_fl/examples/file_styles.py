@@ -1,4 +1,4 @@
-"""How an organisation saves its tables: each of an example's has its own habits."""
+"""File styles of the examples: each organisation writes its table with a different format and vocabulary."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ Record = Mapping[str, Any]
 
 @dataclass(frozen=True)
 class Habit:
-    """The way in which one program writes a file.
+    """The format and vocabulary in which one organisation writes its table.
 
     Attributes:
-        suffix: How the file's name ends.
-        separator: Between cells.
+        suffix: The file's extension.
+        separator: The character between cells.
         decimal: The decimal mark.
-        encoding: By Python's name.
-        yes_no: The two words, yes first.
-        missing: What stands for no value.
-        headers: What this organisation calls a column.
-        words: What it calls a category's levels.
-        units: By what it multiplies a number, for another unit than the schema's; the header says which.
+        encoding: Python's name of the text encoding.
+        yes_no: The words for yes and no, in this order.
+        missing: The text for a missing value.
+        headers: The organisation's header for each column of the schema.
+        words: The organisation's word for each level of a category.
+        units: By column, a function that converts a number from the schema's unit to the one that the header names.
         title: A line above the table.
     """
 

@@ -1,4 +1,4 @@
-"""Public loans cut by columns: three organisations with tables of the same people, and the joined analysis."""
+"""Data of the linked-analysis example: public loans split by columns among three organisations, and their joint fit."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ NOTE = (
     "people."
 )
 ALONE = "University"
-"""Who brings no columns, and computes along."""
+"""The organisation that has no columns and only helps to compute."""
 
-_LACKING = 0.05  # of the people are in a table of their own with this chance alone missing
+_MISSING_SHARE = 0.05  # the probability that a person is missing from a table
 _SEED = 1
 
 
@@ -33,10 +33,10 @@ class Holder:
     """An organisation that brings columns.
 
     Attributes:
-        file: Its table's name.
-        columns: The table's headers by those of the data.
-        number: How it writes insurance numbers.
-        part: What it sends to the sponsor, without its name and number of records.
+        file: The file name of its table.
+        columns: The table's header for each column of the original data.
+        number: The format string of its insurance numbers.
+        part: The text of the part file that it sends to the creator, without its name and number of records.
     """
 
     file: str
@@ -97,7 +97,7 @@ def write_files(home: Path) -> tuple[dict[str, Path | None], Path]:
     """Write each organisation's table and part, and the task file.
 
     Returns:
-        The tables by organisation, None for who has none; and the task file.
+        Each organisation's table, or None if it has none; and the task file.
 
     Raises:
         ExamplesMissingError: The data is not installed.
@@ -111,9 +111,9 @@ def write_files(home: Path) -> tuple[dict[str, Path | None], Path]:
         with (home / holder.file).open("w", newline="", encoding="utf-8") as file:
             writer = csv.writer(file)
             writer.writerow(["insurance number", *holder.columns.values()])
-            for place in people[name]:
-                row = [rows[place][column] for column in holder.columns]
-                writer.writerow([holder.number.format(place + 1), *("" if cell != cell else cell for cell in row)])  # noqa: PLR0124 - not a number
+            for index in people[name]:
+                row = [rows[index][column] for column in holder.columns]
+                writer.writerow([holder.number.format(index + 1), *("" if cell != cell else cell for cell in row)])  # noqa: PLR0124 - not a number
         part = f"from: {name}\nrecords: {len(frame)}\n{holder.part}"
         (home / _part(holder)).write_text(part, encoding="utf-8")
     parts = ", ".join(map(_part, HOLDERS.values()))
@@ -127,12 +127,12 @@ def _part(holder: Holder) -> str:
 
 
 def _people(count: int) -> dict[str, Sequence[int]]:
-    """Return whom each table has, in an order of its own."""
+    """Return the indices of the people in each organisation's table, each in a different random order."""
     generator = np.random.default_rng(_SEED)
     known = {}
     for name in HOLDERS:
         order = generator.permutation(count)
-        known[name] = order[generator.random(count) >= _LACKING].tolist()
+        known[name] = order[generator.random(count) >= _MISSING_SHARE].tolist()
     return known
 
 
@@ -156,7 +156,7 @@ def joined_odds() -> tuple[int, list[Pooled]]:
     columns += _levels(frame["Age"], (28, 36, 45))
     values = np.stack([np.asarray(column, np.float64) for column in columns], axis=1)
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # it calls what numpy 1.25 discourages
+        warnings.simplefilter("ignore")  # statsmodels uses calls that numpy 1.25 deprecates.
         try:
             from statsmodels.discrete.discrete_model import Logit
         except ImportError as error:

@@ -1,7 +1,7 @@
-"""Six plants learn from their logs when a machine is due for service. All of it is simulated.
+"""A simulated example of offline reinforcement learning: six plants learn when to service a machine.
 
-A machine wears by chance, and faster where much work is planned. A worn one breaks down at times, which costs far more
-than a service. The rule sees the wear and the day's planned work; plants have serviced by the calendar so far.
+A machine wears at random, and faster when much work is planned. A worn machine may break down, which costs far more
+than a service. The policy sees the wear and the day's planned work. So far, the plants have used fixed schedules.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ policy: {{actions: [work, service], state: [wear, planned work], discount: "0.9"
 rounds: {ROUNDS}
 training: {{optimizer: sgd, learning_rate: "0.1", epochs: 2, batch_size: 60}}
 """
-_NEW = 0.023  # wear of a day in a plant that has no log yet
+_NEW_PLANT_WEAR = 0.023  # mean daily wear in the plant where the policies are tested
 _F, _BOUND = 24, 1 << 30  # as task files have them
 
 Rule = Callable[[Array, Array], Array]
-"""Says of each machine whether it is serviced today, from states `[n, 2]` and days since the last time `[n]`."""
+"""A policy: from states `[n, 2]` and days since the last service `[n]`, whether to service each machine today."""
 
 
 @dataclass(frozen=True)
@@ -49,7 +49,7 @@ class Plant:
     """One of the plants.
 
     Attributes:
-        wear: Of a day, on average; at about 1 a machine hardly runs.
+        wear: A machine's mean wear per day. At a total wear of about 1, it hardly runs.
         every: Days between two services.
     """
 
@@ -68,11 +68,11 @@ PLANTS = tuple(
 
 @dataclass(frozen=True)
 class Days:
-    """What machines did.
+    """The simulated history of some machines.
 
     Attributes:
         log: A step for each machine and day.
-        breakdowns: How many there were.
+        breakdowns: The total number of breakdowns.
     """
 
     log: Log
@@ -80,17 +80,17 @@ class Days:
 
     @property
     def earned(self) -> float:
-        """EUR a day and machine."""
+        """Mean earnings in EUR per machine and day."""
         return float(self.log.reward.mean())
 
     @property
     def broken(self) -> float:
-        """Breakdowns a year and machine."""
+        """Mean number of breakdowns per machine and year."""
         return 365 * self.breakdowns / len(self.log.reward)
 
 
 def run(wear: float, rule: Rule, machines: int, days: int, seed: int | Sequence[int]) -> Days:
-    """Run machines that begin as new."""
+    """Simulate new machines for some days under a policy."""
     random = np.random.default_rng(seed)
     worn, age, work = np.zeros(machines), np.zeros(machines), random.random(machines)
     steps, breakdowns = [], 0
@@ -108,7 +108,7 @@ def run(wear: float, rule: Rule, machines: int, days: int, seed: int | Sequence[
 
 
 def _risk(worn: Array) -> Array:
-    """Return the chance that a machine breaks down today."""
+    """Return the probability that each machine breaks down today."""
     return np.asarray(np.clip((worn - 0.6) / 0.8, 0, 1) ** 2)
 
 
@@ -117,7 +117,7 @@ def _state(worn: Array, work: Array) -> Array:
 
 
 def by_calendar(every: int) -> Rule:
-    """Return the rule that services after so many days."""
+    """Return the policy that services a machine after a fixed number of days."""
     return lambda _state, age: age >= every
 
 
@@ -127,10 +127,10 @@ def by_model(task: TrainingTask, model: ModelBlob) -> Rule:
 
 
 def training_task(policy: Policy = POLICY) -> TrainingTask:
-    """Return what a trainer has to know of the task, as `task_file` says it."""
+    """Return the `TrainingTask` that corresponds to the task file `TASK`."""
     return TrainingTask(
         kind=KIND,
-        architecture=_first().architecture,
+        architecture=_initial_model().architecture,
         loss="mean_squared_error",
         optimizer="sgd",
         learning_rate="0.1",
@@ -141,14 +141,14 @@ def training_task(policy: Policy = POLICY) -> TrainingTask:
     )
 
 
-def _first() -> ModelDescription:
+def _initial_model() -> ModelDescription:
     return describe_mlp([len(POLICY.state), 16, len(POLICY.actions)], "mean_squared_error")
 
 
 def learnt(task: TrainingTask, logs: Sequence[Log], rounds: int = ROUNDS) -> ModelBlob:
-    """Return the model after so many rounds, with the arithmetic by which validators commit one."""
+    """Train with FedAvg on the logs in memory, with the validators' quantised arithmetic, and return the model."""
     trainers = [LogTrainer(log) for log in logs]
-    model = _first().initial
+    model = _initial_model().initial
     weights = [array.astype(np.float64) for array in model.tensors.arrays()]
     for number in range(1, rounds + 1):
         results = [
@@ -167,12 +167,12 @@ def learnt(task: TrainingTask, logs: Sequence[Log], rounds: int = ROUNDS) -> Mod
 
 @dataclass(frozen=True)
 class Tried:
-    """What a rule was worth on machines of a new plant.
+    """The performance of one policy on the machines of a new plant.
 
     Attributes:
-        rule: Whose it is.
-        earned: EUR a day and machine.
-        breakdowns: A year and machine.
+        rule: The policy's name.
+        earned: Mean earnings in EUR per machine and day.
+        breakdowns: Mean number of breakdowns per machine and year.
     """
 
     rule: str
@@ -181,7 +181,7 @@ class Tried:
 
 
 def logs_of(seed: int) -> list[Days]:
-    """Return what the plants have logged, each by its own calendar."""
+    """Simulate each plant's log under its own fixed schedule."""
     return [
         run(plant.wear, by_calendar(plant.every), MACHINES, DAYS, (seed, number)) for number, plant in enumerate(PLANTS)
     ]
@@ -200,7 +200,7 @@ def write_files(home: Path) -> list[Path]:
 
 
 def trial(seed: int, rounds: int = ROUNDS) -> list[Tried]:
-    """Return what the common rule, each plant's own and each calendar earn, in this order."""
+    """Return the performance of the common policy, each plant's own policy and each schedule, in this order."""
     task, logs = training_task(), [days.log for days in logs_of(seed)]
     rules = {COMMON: by_model(task, learnt(task, logs, rounds))}
     rules |= {
@@ -208,5 +208,5 @@ def trial(seed: int, rounds: int = ROUNDS) -> list[Tried]:
         for plant, log in zip(PLANTS, logs, strict=True)
     }
     rules |= {f"{plant.name}, every {plant.every} days as today": by_calendar(plant.every) for plant in PLANTS}
-    tried = {name: run(_NEW, rule, 100, 365, 2**32) for name, rule in rules.items()}
+    tried = {name: run(_NEW_PLANT_WEAR, rule, 100, 365, 2**32) for name, rule in rules.items()}
     return [Tried(name, days.earned, days.broken) for name, days in tried.items()]

@@ -1,4 +1,4 @@
-"""The analysis that needs everybody's records in one place, to compare a study with: Cox regression by statsmodels."""
+"""Cox regression on the pooled records with statsmodels, as a reference for the federated analysis."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ class Pooled:
     """A coefficient of the pooled analysis.
 
     Attributes:
-        coefficient: The logarithm of the hazard ratio.
-        standard_error: Of it.
+        coefficient: The log hazard ratio, or the log odds ratio of a logistic regression.
+        standard_error: The coefficient's standard error.
     """
 
     coefficient: float
@@ -31,7 +31,7 @@ def pooled_hazards(sites: Sequence[Site], time: str, event: str, columns: Sequen
         ExamplesMissingError: statsmodels is not installed.
     """
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # it calls what numpy 1.25 discourages
+        warnings.simplefilter("ignore")  # statsmodels uses calls that numpy 1.25 deprecates.
         try:
             from statsmodels.duration.hazard_regression import PHReg
         except ImportError as error:

@@ -1,4 +1,4 @@
-"""Three clinics learn to read scans of handwriting, each of which mostly sees some of the digits.
+"""Data of the image example: handwritten digits, divided unevenly (non-IID) among three clinics.
 
 Splits, seeds and training were fixed before anything was trained.
 """
@@ -25,7 +25,7 @@ CREDIT = (
 )
 NOTE = "Digits stand for findings: each clinic often sees some of them, and the others seldom."
 FACTORY = "take_part:network"
-"""In the clinics' script, which lies beside the task file."""
+"""The function that builds the network. It is in the clinics' script, in the task file's folder."""
 ROUNDS, RATE = 10, "0.05"
 TASK = f"""\
 id: scans
@@ -47,7 +47,7 @@ OFTEN: Mapping[str, tuple[int, ...]] = {
 }
 """The digits that each clinic often sees."""
 
-_SELDOM = 0.04  # the share of a digit's scans that lie in each of the other clinics
+_RARE_SHARE = 0.04  # the share of a digit's scans that each of the other clinics has
 _HELD_OUT = 500
 _COLUMNS, _PIXEL = 10, 5
 
@@ -60,12 +60,12 @@ class Scans:
     y: Array = field(repr=False)
 
     def take(self, chosen: Array) -> Scans:
-        """Return those with these numbers."""
+        """Return the scans with these indices."""
         return Scans(self.x[chosen], self.y[chosen])
 
 
 def load() -> tuple[dict[str, Scans], Scans]:
-    """Return each clinic's scans to train on, and those on which all are compared.
+    """Return each clinic's training scans, and the held-out scans on which all models are compared.
 
     Raises:
         ExamplesMissingError: scikit-learn is not installed.
@@ -80,7 +80,7 @@ def load() -> tuple[dict[str, Scans], Scans]:
     scans = Scans((x[order] / 16).astype(np.float32).reshape(-1, 1, 8, 8), y[order].astype(np.int64))
     rest = scans.take(np.arange(_HELD_OUT, len(x)))
     shares = np.array(
-        [[1 - 2 * _SELDOM if digit in often else _SELDOM for often in OFTEN.values()] for digit in range(10)]
+        [[1 - 2 * _RARE_SHARE if digit in often else _RARE_SHARE for often in OFTEN.values()] for digit in range(10)]
     )
     owner = (random.random(len(rest.y))[:, np.newaxis] > shares[rest.y].cumsum(axis=1)).sum(axis=1)
     clinics = {name: rest.take(np.flatnonzero(owner == number)) for number, name in enumerate(OFTEN)}
@@ -88,41 +88,41 @@ def load() -> tuple[dict[str, Scans], Scans]:
 
 
 def picture(scans: Scans, common: Array, own: Mapping[str, Array]) -> str:
-    """Draw, for each clinic, scans that its own network reads wrongly and the common one rightly, as SVG.
+    """Return an SVG of the scans that each clinic's own model misclassifies and the common model gets right.
 
     Args:
-        scans: Those on which all were compared.
-        common: What the common network reads `[n]`.
-        own: What each clinic's own network reads `[n]`, by the clinic's name.
+        scans: The held-out scans.
+        common: The common model's predicted digits `[n]`.
+        own: The predicted digits `[n]` of each clinic's own model, by the clinic's name.
     """
     side = 8 * _PIXEL
     step, height = side + 12, side + 58
     parts = []
-    for row, (name, read) in enumerate(own.items()):
-        wrong = np.flatnonzero((read != scans.y) & (common == scans.y))
+    for row, (name, predicted) in enumerate(own.items()):
+        wrong = np.flatnonzero((predicted != scans.y) & (common == scans.y))
         top = row * height + 24
-        told = f"{name}: {len(wrong)} of {len(scans.y)} scans are read correctly only by the common model"
-        parts.append(f'<text x="8" y="{top}" font-weight="bold">{escape(told)}</text>')
+        caption = f"{name}: {len(wrong)} of {len(scans.y)} scans are read correctly only by the common model"
+        parts.append(f'<text x="8" y="{top}" font-weight="bold">{escape(caption)}</text>')
         for column, number in enumerate(wrong[:_COLUMNS]):
             left = 8 + column * step
             parts.append(f'<rect x="{left}" y="{top + 8}" width="{side}" height="{side}"/>')
             parts += _pixels(scans.x[number, 0], left, top + 8)
             parts.append(
                 f'<text x="{left}" y="{top + side + 22}">{common[number]}, '
-                f'<tspan text-decoration="line-through">{read[number]}</tspan></text>'
+                f'<tspan text-decoration="line-through">{predicted[number]}</tspan></text>'
             )
-    width, whole = 8 + _COLUMNS * step, len(own) * height + 28
+    width, total_height = 8 + _COLUMNS * step, len(own) * height + 28
     legend = "Below each scan: the true digit and, struck through, the prediction of the clinic's own model."
-    parts.append(f'<text x="8" y="{whole - 10}">{escape(legend)}</text>')
+    parts.append(f'<text x="8" y="{total_height - 10}">{escape(legend)}</text>')
     style = "font-family='sans-serif' font-size='12'"
     return (
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{whole}" {style}>'
-        f'<rect width="{width}" height="{whole}" fill="white"/>{"".join(parts)}</svg>\n'
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{total_height}" {style}>'
+        f'<rect width="{width}" height="{total_height}" fill="white"/>{"".join(parts)}</svg>\n'
     )
 
 
 def _pixels(scan: Array, left: int, top: int) -> Sequence[str]:
-    """Draw what is bright in a scan on its black ground."""
+    """Return SVG rectangles for a scan's non-zero pixels."""
     return [
         f'<rect x="{left + column * _PIXEL}" y="{top + row * _PIXEL}" width="{_PIXEL}" height="{_PIXEL}" '
         f'fill="white" fill-opacity="{scan[row, column]:.2f}"/>'
@@ -134,7 +134,7 @@ def write_files(home: Path, clinics: Mapping[str, Scans], held_out: Scans) -> li
     """Write a file for each clinic, the task and the clinics' script, and return the clinics' files.
 
     Raises:
-        FabricFLError: One of them is there and was changed. Nothing is written.
+        FabricFLError: One of the files exists with different content. Nothing is written.
     """
     contents = {
         home / "scans.yaml": TASK.encode(),

@@ -1,4 +1,4 @@
-"""How to add an extra, such as TensorFlow Federated, to the environment in which fabric-fl is installed."""
+"""Build the pip commands that install optional dependencies (extras), such as TensorFlow Federated."""
 
 from __future__ import annotations
 
@@ -29,5 +29,5 @@ def pip_arguments(extra: str) -> tuple[str, ...]:
 
 
 def install_command(extra: str) -> str:
-    """Return the command that adds one of `EXTRAS` to the environment that runs, as a person types it."""
+    """Return the shell command that installs one of `EXTRAS` into the current environment."""
     return package_command(*pip_arguments(extra))

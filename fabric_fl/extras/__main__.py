@@ -1,4 +1,4 @@
-"""`python -m fabric_fl.extras EXTRA…`: add extras to the environment that runs."""
+"""`python -m fabric_fl.extras EXTRA…`: install optional dependencies into the current environment."""
 
 from __future__ import annotations
 

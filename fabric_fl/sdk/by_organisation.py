@@ -1,4 +1,4 @@
-"""The options of `LocalNetwork.train`, each for all organisations or as a dict by organisation."""
+"""Distribute the options of `LocalNetwork.train`, which are single values or dicts by organisation."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ def options_by_organisation(
     """Return each organisation's options. A model is never shared, because it is trained in place.
 
     Args:
-        options: As they were passed.
-        trainers: The names of those that train. An option by organisation must name all of them.
-        others: The names of those that only validate, and have data or held-out data.
+        options: The keyword arguments of `LocalNetwork.train`.
+        trainers: Names of the organisations that train. A dict by organisation must name all of them.
+        others: Names of the organisations that only validate, and have data or held-out data.
         name_of: Returns an organisation's name for its name or MSP ID, or raises `UnknownNameError`.
 
     Raises:
@@ -45,7 +45,7 @@ def options_by_organisation(
 
 
 def _by_name(option: str, value: Any, name_of: Callable[[str], str]) -> dict[str, Any] | None:
-    """Return a dict by organisation under their names; None for any other value."""
+    """Return a dict by organisation with registered names as its keys, or None if `value` is no such dict."""
     if not isinstance(value, Mapping):
         return None
     names, unknown = {}, []
@@ -78,7 +78,7 @@ def _for_all(option: str, value: Any, trainers: Sequence[str]) -> Any:
 
 
 def _warning_of_equal_data(fit: Callable[[Any, Any], object]) -> Callable[[Any, Any], object]:
-    """Return a `fit` for all organisations that warns once if it cannot tell them apart."""
+    """Wrap a shared `fit` so that it warns once if it reads neither `job.data` nor `job.organisation`."""
     from fabric_fl.learning.own_code.job import watched
 
     is_checked = False

@@ -1,4 +1,4 @@
-"""Open what an organisation's folder names: its peer, the contract, and the stores."""
+"""Connect to the peer, the contract and the blob stores that an organisation's profile names."""
 
 from __future__ import annotations
 

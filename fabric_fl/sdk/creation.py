@@ -1,4 +1,4 @@
-"""Creating tasks from a program."""
+"""Create tasks from Python: the implementation of `Participant.create_task`."""
 
 from __future__ import annotations
 

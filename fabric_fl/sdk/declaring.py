@@ -25,7 +25,7 @@ def declare(
     delta: float | None,
     reading: ReadingOptions | None,
 ) -> Declaration:
-    """Do what `Participant.declare` describes."""
+    """Implement `Participant.declare` for one organisation."""
     if epsilon is None and delta is not None:
         raise OptionError("delta has no effect without epsilon", remedy="Add for example epsilon=3.")
     limits = [

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 
 class Printed(ABC):
-    """Something whose `repr` is a table, followed by notes."""
+    """Base class of objects that print as a table with notes, as text and as HTML."""
 
     note: str = ""
 

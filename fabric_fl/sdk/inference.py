@@ -1,4 +1,4 @@
-"""Use a committed model: predict, decide, and read the table of an analysis."""
+"""Inference with a committed model: predictions, a policy's best action, and the table of an analysis."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def predictions(model: CommittedModel, record: Any, trainer: Trainer, module: Ca
             remedy="Predict with `result.model`, or with `me.module(model)`.",
         )
     if takes_arrays(task, record):
-        own = {"net": module()} if task.kind == TORCH else {}  # which may have no factory
+        own = {"net": module()} if task.kind == TORCH else {}  # A PyTorch task may name no factory for its module.
         return predict_arrays(task, model.weights, record, **own)
     reading = table.reading if table is not None else None
     if isinstance(record, Mapping):

@@ -45,7 +45,7 @@ __all__ = ["LocalNetwork", "local_network"]
 
 logger = logging.getLogger(__name__)
 
-_LOOK_S = 0.25
+_POLL_S = 0.25
 _READY_S = 300.0  # Fabric's own programs need a minute on a busy computer.
 _GUARD = """\
 import os, select, sys
@@ -61,7 +61,7 @@ if not (has_input(0) and os.read(0, 1)):
     for temporary in sys.argv[2:]:
         shutil.rmtree(temporary, ignore_errors=True)
 """
-"""A program that ends the network if this process ends without a word, as it does when it is killed.
+"""A watchdog program that stops the network if this process ends without closing it, as when it is killed.
 
 It does not wait for the end of its input, which forked workers keep open.
 """
@@ -108,7 +108,7 @@ class LocalNetwork(Mapping[str, Participant]):
         self._resources = resources
         modules: dict[str, Any] = {}
         for me in members.values():
-            me.creator.modules = modules  # On one computer, all have the PyTorch module that one of them brought.
+            me.creator.modules = modules  # All organisations share the creator's PyTorch module.
 
     def __getitem__(self, name: str) -> Participant:
         """Return an organisation by its name or MSP ID."""
@@ -197,7 +197,7 @@ class LocalNetwork(Mapping[str, Participant]):
     def _chosen(
         self, options: dict[str, Any], task: Task, data: Mapping[str, Any], held_out: Mapping[str, Any]
     ) -> tuple[dict[str, dict[str, Any]], CallerThread | None]:
-        """Return each organisation's options, and what runs their `on_round` if any has one."""
+        """Return each organisation's options, and the `CallerThread` for `on_round` if any organisation has one."""
         from fabric_fl.sdk.by_organisation import options_by_organisation
         from fabric_fl.sdk.rounds import CallerThread
 
@@ -228,8 +228,8 @@ class LocalNetwork(Mapping[str, Participant]):
                 futures = {name: pool.submit(job) for name, job in jobs.items()}
                 while True:
                     if caller is not None:
-                        caller.serve(_LOOK_S)
-                    ended, running = wait(futures.values(), _LOOK_S if caller is None else 0, FIRST_EXCEPTION)
+                        caller.serve(_POLL_S)
+                    ended, running = wait(futures.values(), _POLL_S if caller is None else 0, FIRST_EXCEPTION)
                     _raise_first_error({name: future for name, future in futures.items() if future in ended})
                     if shown:
                         with suppress(FabricFLError):  # The task may not exist until the records are counted.
@@ -271,14 +271,14 @@ class LocalNetwork(Mapping[str, Participant]):
 
 
 class _Notices:
-    """Log what several organisations report only once, and not that they wait for each other."""
+    """A callback that logs each notice once across organisations. Notices about waiting are logged only as INFO."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._seen: set[str] = set()
 
     def forget(self) -> None:
-        """Let the next call report what an earlier one has reported."""
+        """Clear the notices seen so far, so that the next `train` logs them again."""
         with self._lock:
             self._seen.clear()
 

@@ -1,4 +1,4 @@
-"""Which organisation a name in a call or a command means."""
+"""Resolve an organisation's registered name or MSP ID to its MSP ID."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def organisation_id(ledger: FLLedger, given: str, *, unregistered: bool = False)
     A member's ID always means that member, even if another organisation has registered it as its name.
 
     Args:
-        ledger: Has the registered names.
+        ledger: The contract, which holds the registered names.
         given: A name or an MSP ID.
         unregistered: Also accept what could be the ID of an organisation that has not registered.
 

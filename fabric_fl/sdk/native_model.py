@@ -1,4 +1,4 @@
-"""A committed model as an object of its own library."""
+"""Convert a committed model to a native object, such as a Keras model or a `torch.nn.Module`."""
 
 from __future__ import annotations
 

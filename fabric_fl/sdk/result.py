@@ -1,4 +1,4 @@
-"""What a task has yielded: the committed model, each organisation's contribution and payment, and the rounds."""
+"""The result of a task: its committed model, each organisation's contribution and payment, and its history."""
 
 from __future__ import annotations
 
@@ -63,8 +63,8 @@ class Scores(Printed, Mapping[str, Score]):
 
     Attributes:
         note: A sentence that says why no organisation was scored; empty if any was.
-        findings: Sentences that name members whose updates were zero, copies or harmful, and that say if the scorers
-            could not tell the members apart.
+        findings: Sentences that name members whose updates were zero, copies or harmful, and that warn if the scores do
+            not distinguish the members.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""`on_round`: a function of the caller's that sees each committed model."""
+"""The `on_round` callback, which `train` calls for each committed model."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from fabric_fl.ledger.status import TaskStatus
 logger = logging.getLogger(__name__)
 
 _NO_METRICS = ("model", "round")
-_LOOK_S = 0.1
+_POLL_S = 0.1
 
 
 @dataclass(frozen=True)
 class CommittedRound:
-    """What `on_round` is given.
+    """The argument of `on_round`: a committed model and its metrics.
 
     Attributes:
         number: Number of the committed model, from 1.
@@ -113,13 +113,13 @@ class CallerThread:
         def relay(round_: CommittedRound) -> None:
             done = threading.Event()
             self._calls.put((on_round, round_, done))
-            while not self._is_closed and not done.wait(_LOOK_S):
+            while not self._is_closed and not done.wait(_POLL_S):
                 pass
 
         return relay
 
     def serve(self, seconds: float) -> None:
-        """Wait for a call, and make it. It raises whatever that raises."""
+        """Wait up to `seconds` for a queued `on_round` call, and run it. Its exceptions propagate."""
         try:
             on_round, round_, done = self._calls.get(timeout=seconds)
         except queue.Empty:
@@ -144,7 +144,7 @@ def _call(on_round: OnRound, round_: CommittedRound) -> None:
 
 
 def require_function(on_round: Any) -> OnRound:
-    """Return `on_round`.
+    """Return `on_round` after checking that it is callable.
 
     Raises:
         OptionError: It cannot be called.

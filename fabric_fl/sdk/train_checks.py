@@ -1,4 +1,4 @@
-"""Checks of the arguments of both `train` calls."""
+"""Validate the arguments of `Participant.train` and `LocalNetwork.train`."""
 
 from __future__ import annotations
 

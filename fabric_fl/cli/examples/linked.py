@@ -19,15 +19,15 @@ from fabric_fl.tasks.resolve import resolve
 
 
 def run_crossed(home: Path, tell: Tell, engine: str | None = "devnet") -> tuple[Report, int, list[Pooled]]:
-    """Let the four compute, each in a process of its own.
+    """Run the linked analysis with one process for each of the four organisations.
 
     Args:
-        home: Where files and network lie.
-        tell: Is given lines for people.
-        engine: As `network.up` takes it.
+        home: Folder for the files and the network.
+        tell: Receives progress messages.
+        engine: The ledger engine, as for `network.up`.
 
     Returns:
-        What they have found; and of the joined table how many people it has, and the same coefficients.
+        The report of the analysis, the number of people in the joined table, and the coefficients fitted to that table.
 
     Raises:
         ExamplesMissingError: The data is not installed.

@@ -35,15 +35,15 @@ from fabric_fl.tabular.benefit.local_baseline import trainer_alone
 
 Tell = Callable[[str], None]
 Processes = dict[Path, subprocess.Popen[str]]
-"""By the organisation's folder; what each says while it works goes into a log beside it."""
+"""Each organisation's process, by its folder. The process's stderr goes to a log file in the example's folder."""
 
 HOLDOUT = 0.25
 HIDDEN = 8
 _EPOCHS, _BATCH = 2, 16
 BUDGET = 10_000
-_SAME = 0.01  # a difference below this share of the error does not count
-_LIMIT_S = 600
-_LOOK_S = 0.1
+_NEGLIGIBLE_CHANGE = 0.01  # a difference below this share of the error does not count
+_TIMEOUT_S = 600
+_POLL_S = 0.1
 SCHEMA = "schema.yaml"
 
 
@@ -56,15 +56,15 @@ class ExampleError(FabricFLError):
 
 @dataclass(frozen=True)
 class Outcome:
-    """What the common model is worth to one organisation, on records that nobody trained on.
+    """One organisation's held-out error with its own model and with the common model, and its payment.
 
     Attributes:
-        records: In its file.
-        measure: What the two errors are.
-        alone: The error of the model that it trained by itself.
-        common: The error of the common one.
+        records: Number of records in the organisation's file.
+        measure: Name of the error measure, such as "log loss".
+        alone: Error of the model that was trained only on the organisation's data.
+        common: Error of the common model.
         paid: Tokens for training and for checking.
-        checking: The part of them that was for checking.
+        checking: The part of `paid` that was for checking.
     """
 
     name: str
@@ -78,7 +78,7 @@ class Outcome:
     @property
     def verdict(self) -> str:
         change = 1 - self.common / self.alone
-        if abs(change) < _SAME:
+        if abs(change) < _NEGLIGIBLE_CHANGE:
             return "no difference"
         return f"{abs(change):.0%} {'better' if change > 0 else 'worse: its own model is the better one'}"
 
@@ -87,9 +87,9 @@ class RunningExample:
     """An example whose files are written and whose network is up.
 
     Attributes:
-        task: The id of its task.
-        engine: On which its network runs.
-        organisations: Their names, by the folder that each connects with.
+        task: ID of the example's task.
+        engine: The ledger engine that runs the network.
+        organisations: Each organisation's name, by its folder.
     """
 
     def __init__(
@@ -113,27 +113,27 @@ class RunningExample:
 
     @property
     def measure(self) -> str:
-        """Return what `error` gives: the typical error in the target's unit, or the log loss."""
+        """Return the name of the measure that `error` computes: typical error in the target's unit, or log loss."""
         if not isinstance(self._target, Number):
             return "log loss"
         return f"typical error in {self._target.unit}" if self._target.unit else "typical error"
 
     def error(self, data: str, loss: float) -> float:
-        """Return a model's loss as people read it, in the terms that the `data` of the task says."""
+        """Convert a loss to the error in `measure`. `data` is the task's data specification, with the scaling."""
         if not isinstance(self._target, Number):
             return loss
         return float(loss**0.5 * float(DataSpec.from_text(data).scaling[self._target.name][1]))
 
     @contextmanager
     def training(self, *, plain: bool = False, kind: str = "numpy-mlp") -> Iterator[Processes]:
-        """Have everybody register, count and train, each in a process of its own; those end on the way out.
+        """Register the organisations, create the task, and yield their training processes, which end on exit.
 
         Args:
-            plain: Whether validators read each update, and pay for what each is worth by itself.
-            kind: Of the network that is trained; a study has its own.
+            plain: Whether to train without masks, so that validators read and score each update.
+            kind: The kind of neural network. It is ignored for an analysis.
 
         Raises:
-            ExampleError: A process failed before the task was there.
+            ExampleError: A process failed before the task was created.
         """
         with ExitStack() as resources:
             sessions = [resources.enter_context(open_session(profile)) for profile in self._files]
@@ -148,12 +148,12 @@ class RunningExample:
             processes = resources.enter_context(self._processes())
             while (ready := count_data(sponsor.ledger, sponsor.store, sponsor.reader, draft)) is None:
                 require_running(processes)
-                time.sleep(_LOOK_S)
+                time.sleep(_POLL_S)
             create_task(sponsor.ledger, sponsor.store, sponsor.msp_id, ready)
             yield processes
 
     def outcomes(self, processes: Processes) -> list[Outcome]:
-        """Wait until all have ended, and return what the common model is worth to each.
+        """Wait until all processes have ended, and return each organisation's `Outcome`.
 
         Raises:
             ExampleError: A process failed.
@@ -163,25 +163,25 @@ class RunningExample:
         )
 
     def compared(self, losses: Mapping[Path, float]) -> list[Outcome]:
-        """Return the common model beside each organisation's own, given its held-out loss by the folder."""
+        """Train each organisation's own model, and compare it with `losses`, the common model's loss by folder."""
         with open_session(next(iter(self._files))) as session:
             task = session.ledger.task(self.task)
             initial = CommittedModels(session.ledger, session.reader, task).read(0)
             payments = split_payments(task, session.ledger.scores(self.task).rounds)
         self._tell("each also trains a model on its own data, for as many epochs and with the same scaling")
         training = replace(TrainingTask.from_spec(task), epochs=_EPOCHS * self._example.rounds)
-        reached = []
+        outcomes = []
         for (profile, (site, file)), member in zip(self._files.items(), task.trainers, strict=True):
-            alone = self.error(task.data or "", _alone(file, training, task.id, member, initial))
+            own_error = self.error(task.data or "", _local_model_loss(file, training, task.id, member, initial))
             common = self.error(task.data or "", losses[profile])
             paid = payments[member]
-            reached.append(
-                Outcome(site.name, len(site.records), self.measure, alone, common, paid.total, paid.checking)
+            outcomes.append(
+                Outcome(site.name, len(site.records), self.measure, own_error, common, paid.total, paid.checking)
             )
-        return reached
+        return outcomes
 
     def findings(self, processes: Processes) -> Report:
-        """Wait until all have ended, and return what a study has found.
+        """Wait until all processes have ended, and return the report of the analysis.
 
         Raises:
             ExampleError: A process failed.
@@ -215,11 +215,11 @@ class RunningExample:
 
 @contextmanager
 def running_processes(commands: Mapping[Path, Sequence[str]], **variables: str) -> Iterator[Processes]:
-    """Run a command for each organisation, by its folder; they end on the way out.
+    """Start a process for each organisation, and kill them all on exit.
 
     Args:
-        commands: By the organisation's folder.
-        variables: Of their environment, besides this process's own.
+        commands: Each organisation's command, by its folder.
+        variables: Extra environment variables for the processes.
     """
     processes: Processes = {}
     try:
@@ -244,14 +244,14 @@ def running_processes(commands: Mapping[Path, Sequence[str]], **variables: str) 
 def started(
     trade: str, home: Path, tell: Tell, engine: str | None = "devnet", model: Mapping[str, Any] | None = None
 ) -> Iterator[RunningExample]:
-    """Write everybody's file and start a network for them, which ends on the way out.
+    """Write each organisation's file, and run a network for them until the context exits.
 
     Args:
-        trade: Which example.
-        home: Where files and network lie.
-        tell: Is given lines for people.
-        engine: As `network.up` takes it.
-        model: Another one than the example's own, as a task file says it.
+        trade: Name of the example, a key of `TRADES`.
+        home: Folder for the files and the network.
+        tell: Receives progress messages.
+        engine: The ledger engine, as for `network.up`.
+        model: The `model` field of a task file, to replace the example's own.
 
     Raises:
         ExamplesMissingError: The data is not installed.
@@ -284,12 +284,12 @@ def write_files(example: Trade, home: Path, tell: Tell) -> dict[Path, tuple[Site
 
 @contextmanager
 def network_in(home: Path, members: int, tell: Tell, engine: str | None = "devnet") -> Iterator[str]:
-    """Start an example's own network in a folder's `.network`, and give the engine on which it runs.
+    """Run a network in `home/.network` until the context exits, and yield the name of its engine.
 
-    On the way out it ends. Of one in memory nothing is left that the next example could go on from, so it is deleted.
+    An in-memory network cannot be continued, so its folder is deleted on exit.
 
     Raises:
-        ExampleError: There is a network already, which may be somebody's.
+        ExampleError: The folder already has a network, which may be in use.
     """
     folder = home / ".network"
     if folder.exists():
@@ -303,17 +303,17 @@ def network_in(home: Path, members: int, tell: Tell, engine: str | None = "devne
 
 
 def require_running(processes: Processes) -> None:
-    """Refuse to wait for an organisation whose process has failed.
+    """Check that no organisation's process has failed.
 
     Raises:
-        ExampleError: One has.
+        ExampleError: A process has failed.
     """
     for profile, process in processes.items():
         if process.poll():
             _result(profile, process)
 
 
-def _alone(file: Path, task: TrainingTask, name: str, member: str, initial: ModelBlob) -> float:
+def _local_model_loss(file: Path, task: TrainingTask, name: str, member: str, initial: ModelBlob) -> float:
     with closing(trainer_alone(task.kind, file, HOLDOUT)) as trainer:
         return trainer.evaluate(task, train_alone(trainer, task, name, member, initial, times=1))["loss"]
 
@@ -355,10 +355,10 @@ def finished(profile: Path, process: subprocess.Popen[str]) -> str:
     Raises:
         ExampleError: It failed.
     """
-    output, _ = process.communicate(timeout=_LIMIT_S)
+    output, _ = process.communicate(timeout=_TIMEOUT_S)
     if process.returncode:
-        said = _log(profile).read_text(errors="replace").strip()[-500:]
-        raise ExampleError(f"the process of {profile.name} ended with {process.returncode}: {said}")
+        log_tail = _log(profile).read_text(errors="replace").strip()[-500:]
+        raise ExampleError(f"the process of {profile.name} ended with {process.returncode}: {log_tail}")
     return output
 
 

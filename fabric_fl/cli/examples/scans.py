@@ -1,4 +1,4 @@
-"""Run `fabric-fl example scans`: three clinics, each with a PyTorch script of its own."""
+"""Run `fabric-fl example scans`: three clinics classify images, each with its own PyTorch script."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ from fabric_fl.models import CommittedModels
 
 
 def run_scans(home: Path, tell: Tell, *, plain: bool) -> list[dict[str, Any]]:
-    """Let the clinics train together, and each by itself.
+    """Train a common model and each clinic's own model, and return their accuracies.
 
     Args:
-        home: Where files and network lie.
-        tell: Is given lines for people.
+        home: Folder for the files and the network.
+        tell: Receives progress messages.
         plain: Whether validators read each update.
 
     Returns:
-        For each clinic its name, its number of scans, and which share of the compared scans is read rightly: `alone` by
-        its own model, `common` by the common one.
+        A dict for each clinic with its `name`, its number of `scans`, and the accuracy on held-out scans of its own
+        model (`alone`) and of the common model (`common`).
 
     Raises:
         LearningUnavailableError: PyTorch is not installed.
-        ExamplesMissingError: The scans are not.
+        ExamplesMissingError: The package with the scans is not installed.
         ExampleError: A clinic's script failed.
     """
     require_torch()
@@ -44,24 +44,27 @@ def run_scans(home: Path, tell: Tell, *, plain: bool) -> list[dict[str, Any]]:
     for (name, theirs), file in zip(clinics.items(), files, strict=True):
         tell(f"{name}: {len(theirs.y)} scans in {file.name}, mostly of {', '.join(map(str, scans.OFTEN[name]))}")
     with network_in(home, len(files), tell):
-        common = _common(home / ".network", dict(zip(clinics, files, strict=True)), tell, plain=plain)
+        common = _train_common_model(home / ".network", dict(zip(clinics, files, strict=True)), tell, plain=plain)
     tell("each also trains the same network on its own data, for as many epochs")
-    read = {name: _read(_alone(file), held_out) for name, file in zip(clinics, files, strict=True)}
-    (home / "scans.svg").write_text(scans.picture(held_out, _read(common, held_out), read), encoding="utf-8")
-    together = float(np.mean(_read(common, held_out) == held_out.y))
+    predicted = {
+        name: _predict_digits(_train_local_model(file), held_out) for name, file in zip(clinics, files, strict=True)
+    }
+    (home / "scans.svg").write_text(
+        scans.picture(held_out, _predict_digits(common, held_out), predicted), encoding="utf-8"
+    )
+    together = float(np.mean(_predict_digits(common, held_out) == held_out.y))
     return [
         {
             "name": name,
             "scans": len(theirs.y),
-            "alone": float(np.mean(read[name] == held_out.y)),
+            "alone": float(np.mean(predicted[name] == held_out.y)),
             "common": together,
         }
         for name, theirs in clinics.items()
     ]
 
 
-def _common(folder: Path, files: dict[str, Path], tell: Tell, *, plain: bool) -> Any:
-    """Return the network that all have trained together."""
+def _train_common_model(folder: Path, files: dict[str, Path], tell: Tell, *, plain: bool) -> Any:
     profiles = {folder / f"org{number}": file for number, file in enumerate(files.values(), 1)}
     for profile, name in zip(profiles, files, strict=True):
         with open_session(profile) as session:
@@ -97,22 +100,20 @@ def _wait(processes: Processes) -> None:
         finished(profile, process)
 
 
-def _alone(file: Path) -> Any:
-    """Return the network that a clinic trains by itself."""
+def _train_local_model(file: Path) -> Any:
     import torch
 
     from fabric_fl.examples.take_part import dataset, train
     from fabric_fl.examples.take_part import network as make
 
-    torch.set_num_threads(1)  # the network is too small to be shared out
+    torch.set_num_threads(1)  # The network is too small to gain from more threads.
     torch.manual_seed(0)
     net = make()
     train(net, dataset(str(file), ""), scans.ROUNDS, float(scans.RATE))
     return net
 
 
-def _read(net: Any, held_out: scans.Scans) -> Any:
-    """Return the digit that a network reads in each scan."""
+def _predict_digits(net: Any, held_out: scans.Scans) -> Any:
     import torch
 
     with torch.no_grad():

@@ -1,4 +1,4 @@
-"""The option by which an organisation allows the code that makes a task's model."""
+"""The option `--allow`, which permits importing the function that builds a task's model."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def with_allow(command: F) -> F:
-    """Give the command the option `--allow`, which holds as long as it runs."""
+    """Add `--allow` to a command. The permission lasts while the command runs."""
 
     @wraps(command)
     def permitted(allow: tuple[str, ...], **others: Any) -> Any:

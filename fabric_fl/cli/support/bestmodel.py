@@ -1,4 +1,4 @@
-"""Which model a command takes where people do not name one: the best, and they are told if it is not the newest."""
+"""Choose the model that a command uses when `--number` is not given."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ if TYPE_CHECKING:
 
 
 def model_to_take(ledger: FLLedger, task: str, number: int | None) -> int:
-    """Return the number of the model to take.
+    """Return `number`, or else the best model's number, with a note on stderr if that is not the newest.
 
     Args:
         ledger: The contract.
-        task: Whose model.
-        number: What people said; None for the best one.
+        task: ID of the task.
+        number: The value of `--number`; None for the best model.
     """
     from fabric_fl.reporting.best_model import number_to_use
 

@@ -1,4 +1,4 @@
-"""An organisation's examples from a file, and the trainer that the task's model needs."""
+"""Build the trainer that a task's model needs, from an organisation's data files or devices."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Files that a command reads, which it opens before it does anything else, and files that it writes."""
+"""Check a command's input files early, and write its output files atomically."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ _OUT = "fabric_fl.out"
 
 
 def require_files(*paths: Path | None) -> None:
-    """Open each file that people have named, so that a mistyped name is found at once and not after hours of waiting.
+    """Check that each input file can be opened, so that a mistyped name fails at once and not after hours.
 
-    A folder is a packed one.
+    A folder must be one that `data pack` wrote.
 
     Raises:
-        FabricFLError: One cannot be opened (FL-DATA-FILE).
+        FabricFLError: A file cannot be opened (FL-DATA-FILE).
     """
     for path in paths:
         if path is None:
@@ -57,7 +57,7 @@ def _remedy(path: Path) -> str:
 
 
 def output_argument(name: str, kind: click.Path) -> Callable[[F], F]:
-    """Return a command's last argument, which says where to write. As elsewhere, --out can say that too."""
+    """Return a decorator that adds the output path as a command's last argument, with `--out` as an alternative."""
 
     def chosen(context: click.Context, argument: click.Parameter, value: Path | None) -> Path:
         given: list[Path] = [path for path in (value, context.meta.get(_OUT)) if path is not None]
@@ -82,23 +82,23 @@ def output_argument(name: str, kind: click.Path) -> Callable[[F], F]:
 
 @contextmanager
 def new_file(path: Path) -> Iterator[Path]:
-    """Give the name of an empty file to write to; when that was done it is synced and gets its own name.
+    """Write a file atomically: yield a temporary path, then sync it and rename it to `path`.
 
-    What stood there before stays until then. Enter it before any work: whether there is a place to write to is found
-    out at once.
+    An existing file is kept until the rename. Enter the context before any long work, so that an unwritable path fails
+    at once.
 
     Raises:
         FabricFLError: The file cannot be written (FL-OUTPUT-FILE). Nothing was changed.
     """
-    target = Path(os.path.realpath(path))  # what a link leads to is written, and not the link
-    temporary = target.with_name(f".{secrets.token_hex(8)}-{target.name}")  # Keras goes by how a name ends
+    target = Path(os.path.realpath(path))  # Write to a symbolic link's target, and keep the link.
+    temporary = target.with_name(f".{secrets.token_hex(8)}-{target.name}")  # Keras reads the format from the extension.
     try:
         _check_plain(target)
         temporary.touch(exist_ok=False)
         yield temporary
         sync(temporary)
         temporary.replace(target)
-        sync(target.parent)  # without it the rename itself may be lost with the power
+        sync(target.parent)  # Otherwise a power failure could undo the rename.
     except OSError as error:
         raise FabricFLError(
             f"cannot write {path}: {error.strerror or error}",
@@ -106,7 +106,7 @@ def new_file(path: Path) -> Iterator[Path]:
             remedy="Choose a folder that exists, is writable and has free space. Nothing was changed.",
         ) from error
     finally:
-        with suppress(OSError):  # it was told already, or is there under its own name
+        with suppress(OSError):  # The file was renamed, or the error is already being reported.
             temporary.unlink()
 
 

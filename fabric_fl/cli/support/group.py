@@ -1,4 +1,4 @@
-"""A group of commands that can be guessed: singular and plural both work, and a near miss gets a suggestion."""
+"""A click group that accepts singular and plural command names, and suggests a command after a typing error."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _SENTENCE_END = re.compile(r"(?<=\.) (?=[A-Z`])")
 
 
 class Group(click.Group):
-    """A group whose help shows whole summaries.
+    """A command group with aliases and headings, whose help does not truncate the commands' summaries.
 
     Args:
         headings: The names of the commands below each heading of the help. Other commands follow them.

@@ -1,4 +1,4 @@
-"""An icon that opens the coordinator's page, and the address that the page was started at."""
+"""Desktop launcher for the web interface, and the saved address that `fabric-fl login` uses by default."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ _ADDRESS = "address"
 
 
 def remember_address(profile: Path, public: str, local: str) -> None:
-    """Write down how browsers call the page that starts now, where that is known.
+    """Save the web interface's address for `fabric-fl login`, if it is known.
 
     Args:
         profile: The organisation's folder.
-        public: Its public address; "" where it has none.
-        local: Where it listens on this machine; "" where others reach it.
+        public: The public URL of the web interface; "" if it has none.
+        local: The URL on this machine; "" if the interface also serves other machines.
     """
     if public or local:
-        # by this name browsers have passkeys for it, and by its number they have none
+        # Passkeys work for the host name localhost, but not for an IP address.
         address = public or f"http://localhost:{urlsplit(local).port}"
         write_whole(profile / "coordinator" / _ADDRESS, address, mode=PRIVATE)
 
 
 def started(profile: Path) -> str:
-    """Return the address of the page that was started last."""
+    """Return the saved address of the web interface that was last started with this profile."""
     try:
         return (profile / "coordinator" / _ADDRESS).read_text(encoding="utf-8")
     except FileNotFoundError as error:
@@ -51,7 +51,7 @@ def forwarding_file(profile: Path, link: str) -> str:
 
 
 def write_icon(msp_id: str, profile: Path, url: str | None, ca: Path | None) -> Path:
-    """Write a file by which desktops show a program, and return it.
+    """Write a freedesktop.org desktop entry that logs in and opens the web interface, and return its path.
 
     References:
         https://specifications.freedesktop.org/desktop-entry-spec/latest/

@@ -18,7 +18,7 @@ from fabric_fl.network.membership.invitation import Invitation
 def try_model(
     invitation: Invitation, data: Path, reading: ReadingOptions | None = None
 ) -> tuple[Checked, tuple[str, ...]]:
-    """Return how well the invitation's model does on a table of one's own, and notes about the table.
+    """Validate the invitation's model on a local table, and return the result and notes about the table.
 
     Raises:
         FabricFLError: There is no model, or the table does not fit it.

@@ -1,4 +1,4 @@
-"""What the newcomer's page does: the steps of `fabric-fl join`, one at a time, in a folder."""
+"""Back end of the newcomer's web page, which runs the steps of `fabric-fl join` one at a time."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ logger = logging.getLogger(__name__)
 
 
 class FolderJoining:
-    """Join from a folder, in which invitation and request lie.
+    """The steps of joining a network, with their state in a folder's invitation.fl and request.fl.
 
     Args:
-        folder: Whose files say how far the newcomer is.
-        home: The directory for its part of the network.
+        folder: The folder for these two files. If they exist, joining resumes from them.
+        home: The directory for the newcomer's part of the network.
     """
 
     def __init__(self, folder: Path, home: Path) -> None:
@@ -46,7 +46,7 @@ class FolderJoining:
 
     @property
     def state(self) -> str:
-        """How far the newcomer is."""
+        """The current step: "new", "invited", "preparing", "asked" or "member"."""
         if self._profile is not None:
             return "member"
         if self._request is not None:
@@ -55,7 +55,7 @@ class FolderJoining:
 
     @property
     def needs(self) -> Sequence[str]:
-        """What the newcomer must name beside itself."""
+        """The form fields that the newcomer must fill in besides its name: "host", "blobs", both or none."""
         if self.invitation is None or self.invitation.engine != "fabric":
             return ()
         return ("host", "blobs") if self._newcomer().needs_address else ("blobs",)
@@ -72,19 +72,21 @@ class FolderJoining:
         return f"fabric-fl coordinator serve --sign --profile {profile}"
 
     def take(self, content: str) -> None:
-        """Take an invitation, unless it has ended."""
+        """Save an invitation, after checking that it has not expired."""
         invitation = Invitation.from_bytes(content.encode())
         invitation.check_good(datetime.datetime.now().astimezone().date())
         write_whole(self._invitation_file, invitation.to_bytes())
         self.invitation = invitation
 
     def tried(self, table: Path) -> str:
-        """Return how well the invitation's model does on a table."""
-        made, notes = run_in_subprocess(try_model, self._invited(), table, seconds=seconds_for(table.stat().st_size))
-        return " ".join([made.sentence, *notes, "Nothing has been sent."])
+        """Validate the invitation's model on a table, and return the result as text."""
+        validation, notes = run_in_subprocess(
+            try_model, self._invited(), table, seconds=seconds_for(table.stat().st_size)
+        )
+        return " ".join([validation.sentence, *notes, "Nothing has been sent."])
 
     def ask(self, name: str, contact: str, host: str, blobs: str) -> None:
-        """Begin to prepare the own part; then wait for the members."""
+        """In a thread, prepare the newcomer's part of the network, send the request, and wait for the vote."""
         self._invited()
         if self._preparing or self._request is not None:
             return
@@ -100,7 +102,7 @@ class FolderJoining:
         self._start(prepare)
 
     def request(self) -> bytes:
-        """Return the file for the member who has invited."""
+        """Return the content of request.fl, for the member that sent the invitation."""
         return self._request_file.read_bytes()
 
     def _invited(self) -> Invitation:

@@ -34,8 +34,8 @@ class LazyGroup(Group):
     """A group that knows its commands by name, module and one line of help.
 
     Args:
-        lazy: The commands below each heading of the help: by name "module:attribute", and the line that is shown.
-        aliases: Other words for commands.
+        lazy: For each heading of the help, a dict from a command's name to its "module:attribute" and summary.
+        aliases: The command's name for each alias.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Lines on a terminal that are written anew when there is more to say; elsewhere one line after the other."""
+"""Progress lines that are updated in place on a terminal, and appended in other output."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ _UP, _DOWN, _CLEAR = "\x1b[{}A", "\x1b[{}B", "\r\x1b[K"
 
 
 class LiveLines:
-    """One line for each thing that goes on, such as a round.
+    """A block of progress lines, with one line for each ongoing item, such as a round.
 
     Args:
-        stream: Where they are written; stdout unless given.
+        stream: The output stream; stdout by default.
     """
 
     def __init__(self, stream: TextIO | None = None) -> None:
@@ -23,7 +23,7 @@ class LiveLines:
         self.is_live = self._stream.isatty()
 
     def show(self, name: object, text: str) -> None:
-        """Write the newest line about something, in place of the line before.
+        """Write the line of the item `name`, replacing its previous line.
 
         A line that has left the terminal's screen is written again at the end.
         """
@@ -42,6 +42,6 @@ class LiveLines:
         self._stream.flush()
 
     def say(self, text: str) -> None:
-        """Write a text that stays on the screen, however long it is. Later news appears below it."""
+        """Write a permanent message without truncating it. Later progress lines appear below it."""
         print(text, file=self._stream, flush=True)
         self._lines.clear()

@@ -1,4 +1,4 @@
-"""What a program says while it runs: lines for people, or JSON for those who collect it."""
+"""Configure the command line's logging to stderr, as text or as JSON lines."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import logging
 from typing import Any
 
 _FIELDS = ("task", "round", "function", "organisation", "transaction")
-"""What a record may carry beside its text."""
+"""Optional attributes of a log record that the JSON output includes."""
 
 
 class JSONFormatter(logging.Formatter):
@@ -20,14 +20,14 @@ class JSONFormatter(logging.Formatter):
             "logger": record.name,
             "message": record.getMessage(),
         }
-        value |= {name: said for name in _FIELDS if (said := getattr(record, name, None)) is not None}
+        value |= {name: attribute for name in _FIELDS if (attribute := getattr(record, name, None)) is not None}
         if record.exc_info:
             value["exception"] = self.formatException(record.exc_info)
         return json.dumps(value, ensure_ascii=False)
 
 
 def configure(form: str, *, verbose: bool) -> None:
-    """Send what is logged to stderr."""
+    """Send log records to stderr, in the format "text" or "json"."""
     handler = logging.StreamHandler()
     text = logging.Formatter("%(asctime)s %(name)s %(levelname)s %(message)s")
     handler.setFormatter(JSONFormatter() if form == "json" else text)

@@ -1,4 +1,4 @@
-"""What commands print to stdout: a table for people, or JSON for programs."""
+"""Print a command's result to stdout as a table, as text or as JSON."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ F = TypeVar("F", bound=Callable[..., Any])
 _JSON = "fabric_fl.json"
 _GAP = 2
 """Blanks between two columns."""
-_LEAST = 12
-"""No column is made narrower to fit a terminal."""
+_MIN_COLUMN_WIDTH = 12
+"""Columns are not narrowed below this width to fit a terminal."""
 _COMMA = re.compile(r",(?=\S)")
 """Where a list may be broken into lines."""
 _LABELS = {"j": "number", "sponsor": "creator", "worth": "benefit", "crossing": "linked"}
@@ -58,12 +58,12 @@ class Output:
 
 
 def aligned(rows: Sequence[Sequence[object]], width: int | None = None) -> list[str]:
-    """Return the rows as lines with their columns one below the other.
+    """Format rows as lines of text with aligned columns.
 
     Args:
-        rows: The first one holds the headings.
-        width: So many characters are in a line at most; that of the terminal, or any number where there is none. What
-            is longer goes on below, in its column.
+        rows: The table's rows, beginning with the headings.
+        width: The maximum length of a line. By default, the terminal's width, or no limit without a terminal. Longer
+            cells wrap within their column.
     """
     cells = [[_cell(value) for value in row] for row in rows]
     widths = [max(len(row[index]) for row in cells) for index in range(len(cells[0]))]
@@ -75,12 +75,12 @@ def aligned(rows: Sequence[Sequence[object]], width: int | None = None) -> list[
 
 
 def _narrow(widths: list[int], room: int) -> None:
-    """Take from the widest columns until all of them have room, or none is left that can give any."""
-    while sum(widths) > room and max(widths) > _LEAST:
+    """Narrow the widest columns in place, until their total fits `room` or all have the minimum width."""
+    while sum(widths) > room and max(widths) > _MIN_COLUMN_WIDTH:
         widest = max(widths)
-        following = max([width for width in widths if width < widest], default=_LEAST)
+        following = max([width for width in widths if width < widest], default=_MIN_COLUMN_WIDTH)
         many = widths.count(widest)
-        less = min(widest - max(following, _LEAST), -(-(sum(widths) - room) // many))
+        less = min(widest - max(following, _MIN_COLUMN_WIDTH), -(-(sum(widths) - room) // many))
         for index, width in enumerate(widths):
             if width == widest:
                 widths[index] = width - max(1, less)
@@ -111,7 +111,7 @@ def label(field: str) -> str:
 
 
 def with_output(command: F) -> F:
-    """Give the command the options --format and --json, and `out` to print with."""
+    """Add `--format` and `--json` to a command, and pass it an `Output` as `out`."""
     option = click.option(
         "--format",
         "out",
@@ -147,9 +147,9 @@ def chosen_format(context: click.Context, option: click.Parameter, form: str) ->
 
 
 def with_decimals(value: Any) -> Any:
-    """Return a record for programs with a decimal beside each number in millionths: `loss` 0.5 beside 500000.
+    """Return a JSON value with a decimal copy of each field in millionths, such as 0.5 for 500000.
 
-    The decimals of a field such as `metrics` stand in one called `metrics_decimal`.
+    The copy of a field such as `metrics` is called `metrics_decimal`.
     """
     if isinstance(value, (list, tuple)):
         return [with_decimals(part) for part in value]

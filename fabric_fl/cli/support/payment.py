@@ -1,4 +1,4 @@
-"""What the commands that move tokens share: the name of a request, and the organisation's wallet."""
+"""Shared by the commands that move tokens: the option `--request-id`, and the organisation's wallet."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def with_request_id(command: F) -> F:
-    """Give the command the option --request-id, a new name if none is given."""
+    """Add `--request-id`, an idempotency key, to a command. By default it is a new random ID."""
     option = click.option(
         "--request-id",
         callback=lambda _context, _option, given: given or uuid.uuid4().hex,

@@ -1,4 +1,4 @@
-"""Which patients a drafted task is about: the answer to `--population` or to a prompt."""
+"""Choose the patient population of a drafted task, from `--population` or a prompt."""
 
 from __future__ import annotations
 

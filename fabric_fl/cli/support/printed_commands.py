@@ -1,4 +1,4 @@
-"""Commands that are printed run as they stand: they name the folders, task and file that the present one was given."""
+"""Make suggested commands ready to paste, by filling in the current command's folders, task and file."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ _COMMAND = re.compile(r"`(fabric-fl [^`]+)`")
 
 
 def remember_arguments(context: click.Context) -> None:
-    """Keep all that a command was given."""
+    """Save the current command's arguments in the root context, for `runnable`."""
     context.find_root().meta[_ARGUMENTS] = context.params
 
 
 def remember(context: click.Context, parameter: click.Parameter, value: Path | None) -> Path | None:
-    """Keep what was named on the command line, above all this folder; the callback of --profile and --home."""
-    remember_arguments(context)  # click adds the others to them
+    """Save a folder that was named on the command line, for `runnable`. The callback of --profile and --home."""
+    remember_arguments(context)  # click adds the remaining arguments to the same dict later.
     if parameter.name and context.get_parameter_source(parameter.name) == ParameterSource.COMMANDLINE:
         context.find_root().meta.setdefault(_GIVEN, {})[parameter.name] = str(value)
     return value
@@ -83,7 +83,7 @@ def _home_of_profile(context: click.Context, parameter: click.Parameter, home: P
 
 
 def runnable(command: str) -> str:
-    """Return a `fabric-fl` command with the folders that it needs, and with what it shares with the present one."""
+    """Return a `fabric-fl` command with the current command's folders, task and file filled in."""
     context = click.get_current_context(silent=True)
     if context is None:
         return command
@@ -104,7 +104,7 @@ def runnable(command: str) -> str:
 
 
 def _filled_in(command: str, arguments: Mapping[str, Any]) -> str:
-    """Return a command that names the present task instead of TASK, and a table of one's own instead of FILE."""
+    """Replace placeholders such as TASK and FILE in a command with the current command's arguments."""
     known = {"TASK": arguments.get("task"), "PURPOSE": arguments.get("purpose")}
     if command.startswith("fabric-fl data "):
         known |= {"FILE": arguments.get("data") or arguments.get("file"), "SCHEMA": arguments.get("schema")}
@@ -114,5 +114,5 @@ def _filled_in(command: str, arguments: Mapping[str, Any]) -> str:
 
 
 def with_runnable(text: str) -> str:
-    """Return a text whose commands, between backquotes, run as they stand."""
+    """Apply `runnable` to each `fabric-fl` command between backquotes in a text."""
     return _COMMAND.sub(lambda match: f"`{runnable(match[1])}`", text)

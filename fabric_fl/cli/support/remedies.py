@@ -1,4 +1,4 @@
-"""Which of our commands help with an error of the client of Fabric, which knows none of them."""
+"""Add `fabric-fl` commands to the remedies of errors from `hlf`, the Fabric client, which does not know them."""
 
 from __future__ import annotations
 

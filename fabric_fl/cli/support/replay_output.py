@@ -1,4 +1,4 @@
-"""What `fabric-fl audit TASK` prints of a replay, and the status that it exits with."""
+"""Format the result of `fabric-fl audit TASK`, and choose its exit status."""
 
 from __future__ import annotations
 
@@ -11,15 +11,19 @@ from fabric_fl.audit.replay_result import DIFFERS, NOT_RECOMPUTED
 from fabric_fl.reporting.caveat import NOT_PROVEN
 
 COLUMNS = ("ROUND", "MODEL", "COMMITTED", "RECOMPUTED", "RESULT")
-_STATUS = {DIFFERS: 1, NOT_RECOMPUTED: 3}  # 2 is what a wrong call exits with
+_STATUS = {DIFFERS: 1, NOT_RECOMPUTED: 3}  # click exits with 2 after a usage error.
 
 
 def status(replay: TaskReplay) -> int:
-    """Return 0 where all that was committed follows, 1 where something does not, 3 where not all can be said.
+    """Return the exit status: 0 if all committed results are reproduced, 1 if one differs, 3 if undecided.
 
-    Rounds past the task's horizon count for nothing, as long as others were recomputed.
+    Rounds past the task's horizon are ignored, provided that other rounds were recomputed.
     """
-    if replay.outcome == NOT_RECOMPUTED and any(round_.recomputed for round_ in replay.rounds) and not _lost(replay):
+    if (
+        replay.outcome == NOT_RECOMPUTED
+        and any(round_.recomputed for round_ in replay.rounds)
+        and not _lost_rounds(replay)
+    ):
         return 0
     return _STATUS.get(replay.outcome, 0)
 
@@ -40,13 +44,13 @@ def rows(replay: TaskReplay) -> Iterator[tuple[object, ...]]:
 
 
 def value(replay: TaskReplay) -> dict[str, Any]:
-    """Return the same for programs."""
+    """Return the replay's result as a dict for JSON output."""
     return {
         "task": replay.task,
         "identical": replay.identical,
         "outcome": replay.outcome,
         "first": first(replay),
-        "not_recomputed": [*_past(replay), *_lost(replay)],
+        "not_recomputed": [*_expired_rounds(replay), *_lost_rounds(replay)],
         "rounds": [
             {**dataclasses.asdict(replayed), "identical": replayed.identical, "outcome": replayed.outcome}
             for replayed in replay.rounds
@@ -57,16 +61,16 @@ def value(replay: TaskReplay) -> dict[str, Any]:
 
 
 def sentences(replay: TaskReplay) -> Iterator[str]:
-    """Yield what a reader must not miss: what differs, what could not be recomputed, that there is nothing."""
+    """Yield notes on the first difference, on rounds that were not recomputed, and on a task without commits."""
     differs = first(replay)
     if differs:
         yield differs
-    lost = _lost(replay)
+    lost = _lost_rounds(replay)
     if lost:
         numbers = ", ".join(map(str, lost))
         rest = "" if differs else "; nothing is known to differ"
         yield f"not recomputed, because blobs have expired or cannot be read: round {numbers}{rest}"
-    past = _past(replay)
+    past = _expired_rounds(replay)
     if past:
         rounds = f"round {past[0]}" if len(past) == 1 else f"{len(past)} rounds, the last of them round {past[-1]},"
         yield f"past the task's horizon: the updates of {rounds} are not kept any more"
@@ -75,14 +79,14 @@ def sentences(replay: TaskReplay) -> Iterator[str]:
 
 
 def verdict(replay: TaskReplay) -> str:
-    """Return in a sentence what came of it all."""
+    """Return the audit's verdict as a sentence."""
     if replay.outcome == DIFFERS:
         return f"Verdict: {replay.task} does not hold."
     count = len(replay.rounds)
     if not count:
         return "Verdict: there is nothing to verify yet."
     if replay.outcome == NOT_RECOMPUTED:
-        done = count - len(_lost(replay)) - len(_past(replay))
+        done = count - len(_lost_rounds(replay)) - len(_expired_rounds(replay))
         if status(replay) == 0:
             kept = "the one round" if done == 1 else f"each of the {done} rounds"
             same = f"{kept} whose updates are kept gives the same model, to the last bit"
@@ -95,7 +99,7 @@ def verdict(replay: TaskReplay) -> str:
 
 
 def first(replay: TaskReplay) -> str | None:
-    """Return the first round that does not agree, and whose records it is; the task's account comes last."""
+    """Describe the first round that differs and who caused it, or else a difference in the task's account."""
     for replayed in _rounds(replay):
         findings = [finding for finding in replayed.findings if finding.what != "blob"]
         if findings or (isinstance(replayed, RoundReplay) and replayed.outcome == DIFFERS):
@@ -105,13 +109,13 @@ def first(replay: TaskReplay) -> str | None:
     return f"the task's account differs: {replay.findings[0]}" if replay.findings else None
 
 
-def _lost(replay: TaskReplay) -> list[int]:
-    """Return the rounds that lack a blob which somebody should still have."""
+def _lost_rounds(replay: TaskReplay) -> list[int]:
+    """Return the numbers of the rounds within the task's horizon that lack a blob."""
     lacking = [round_ for round_ in replay.rounds if any(finding.what == "blob" for finding in round_.findings)]
     return [round_.number for round_ in lacking if not round_.past]
 
 
-def _past(replay: TaskReplay) -> list[int]:
+def _expired_rounds(replay: TaskReplay) -> list[int]:
     """Return the rounds past the task's horizon whose blobs are gone."""
     return [round_.number for round_ in replay.rounds if round_.past]
 

@@ -1,4 +1,4 @@
-"""The warnings of a command that hands out a model or a result."""
+"""Warn about a withdrawn result, or a model that was trained on revoked data."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 def warn_revoked(ledger: FLLedger, task: str, number: int) -> None:
-    """Warn if a result was withdrawn or replaced, and of each piece of revoked data from which a model has learnt."""
+    """Print a warning if a result was withdrawn or replaced, and one for each revoked data set that it used."""
     from fabric_fl.ledger.display_names import named
     from fabric_fl.reporting.retraction import warnings_about
 

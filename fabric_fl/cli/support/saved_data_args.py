@@ -1,6 +1,6 @@
-"""How an organisation's data were named when it took part in a task, kept in its private folder.
+"""Save the data options of `participant run` in the private folder, and load them again.
 
-What comes after the training, such as a comparison of models, then reads the same records in the same way.
+Later commands, such as `compare`, then read the same records in the same way.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ _FILE = "data.json"
 
 @dataclass(frozen=True)
 class OwnData:
-    """What `participant run` was told.
+    """The data options that `participant run` was given for a task.
 
     Attributes:
         data: The file to train on.
-        holdout: A share of it, or another file, that is kept for scoring; None where nothing is.
-        reading: What the file leaves open.
+        holdout: The held-out records, as a share of `data` or as another file; None if there are none.
+        reading: The options for reading the file.
         is_log: Whether the file is a log of decisions.
     """
 
@@ -38,7 +38,7 @@ class OwnData:
     is_log: bool = False
 
     def keep(self, private: Path, task: str) -> None:
-        """Write it into the private folder.
+        """Save the options for a task in the private folder.
 
         Raises:
             JournalError: It cannot be written.
@@ -62,7 +62,7 @@ class OwnData:
 
     @classmethod
     def kept(cls, private: Path, task: str) -> Self | None:
-        """Return what was kept for a task; None where nothing was, or it cannot be read."""
+        """Load the options that were saved for a task; None if there are none or they cannot be read."""
         from fabric_fl.data.options import reading_of
 
         try:

@@ -1,4 +1,4 @@
-"""The organisation in whose name a command speaks to the ledger."""
+"""A command's connection to the ledger and the blob stores, as the organisation of `--profile`."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 ASKED = "fabric_fl.asked"
-"""The key of a command's context under which the profile is that was used to ask the ledger."""
-_PATIENCE_SECONDS = 15.0  # a person waits for the answer
+"""Key in click's context of the profile with which the command has queried the ledger."""
+_PATIENCE_SECONDS = 15.0  # short, because a person is waiting
 
 
 @dataclass(frozen=True)
@@ -40,7 +40,7 @@ class Session:
     def msp_id_of(self, given: str) -> str:
         """Return the MSP ID of an organisation, given that ID or its registered name.
 
-        What can be the ID of an organisation that has not registered is left for the contract to judge.
+        A possible MSP ID of an unregistered organisation is returned unchanged, for the contract to check.
 
         Raises:
             UnknownNameError: No organisation has this name, or several have.
@@ -62,7 +62,7 @@ class Session:
 class _ConnectedSession(Session):
     """A session that opens the blob stores when a command first uses them.
 
-    Most commands never do, and loading the stores' modules takes as long as all else.
+    Most commands never do, and importing the stores' modules would double their start-up time.
     """
 
     _profile: ConnectionProfile
@@ -70,7 +70,7 @@ class _ConnectedSession(Session):
 
     def __init__(self, network: Network, ledger: FLLedger, profile: ConnectionProfile) -> None:
         settings = profile.participant
-        # a Session is frozen, and its own __init__ wants the stores
+        # Session is frozen, and its __init__ would need the stores at once.
         vars(self).update(msp_id=settings.msp_id, network=network, ledger=ledger, _profile=profile, _settings=settings)
 
     @cached_property
@@ -115,7 +115,7 @@ def open_session(profile: Path) -> Iterator[Session]:
 
 
 class _Folder(click.Path):
-    """An organisation's folder, which says what it is when the option is missing."""
+    """The type of `--profile`, with a helpful message when the option is missing."""
 
     def get_missing_message(self, param: click.Parameter, ctx: click.Context | None = None) -> str:
         return "Which organisation is this for? Pass its folder, such as `--profile .network/org1`."

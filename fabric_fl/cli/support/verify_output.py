@@ -1,4 +1,4 @@
-"""How `fabric-fl audit verify` says what it has found, and no more than that."""
+"""Format the result of `fabric-fl audit verify` as table rows or JSON."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ Row = tuple[object, object, object, object]
 
 
 def verified_rows(verification: Verification, *, compare: bool) -> Iterator[Row]:
-    """Yield the lines of the table, the verdict last. What a file says in them cannot steer a terminal.
+    """Yield the table's rows, with the verdict last. Control characters from the export are escaped.
 
     Args:
-        verification: What checking gave.
+        verification: The result of verifying an export.
         compare: Whether the reader must still compare the root certificates, because none were given.
     """
     for row in _rows(verification):
-        yield tuple(_shown(cell) if isinstance(cell, str) else cell for cell in row)  # type: ignore[misc]
+        yield tuple(_escape_controls(cell) if isinstance(cell, str) else cell for cell in row)  # type: ignore[misc]
     yield (
         _verdict(verification),
         f"{verification.blocks} blocks",
@@ -32,7 +32,7 @@ def verified_rows(verification: Verification, *, compare: bool) -> Iterator[Row]
 
 
 def verified_value(verification: Verification) -> dict[str, Any]:
-    """Return the same for programs."""
+    """Return the verification's result as a dict for JSON output."""
     return {
         "holds": verification.holds,
         "recomputed": bool(verification.tip) and not verification.unchecked,
@@ -61,13 +61,13 @@ def _rows(verification: Verification) -> Iterator[Row]:
         yield "finding", finding.where, finding.organisation, finding.message
     for round_ in verification.rounds:
         yield f"round {round_.number}", str(round_.committed)[:16], "", round_.told
-        yield from map(_beside, round_.beside)
+        yield from map(_dissent_row, round_.beside)
     for unchecked in verification.unchecked:
         yield f"round {unchecked.number}", str(unchecked.committed)[:16], "", f"not recomputed: {unchecked.why}"
-        yield from map(_beside, unchecked.dissents)
+        yield from map(_dissent_row, unchecked.dissents)
     for other in verification.uncommitted:
         yield f"round {other.number}", "", "", other.told
-        yield from map(_beside, other.beside)
+        yield from map(_dissent_row, other.beside)
     for (chaincode, why), count in verification.unjudged.items():
         yield "not judged", f"{count} tx", "", f"who endorsed {chaincode}: {why}"
     if verification.tip:
@@ -79,12 +79,12 @@ def _rows(verification: Verification) -> Iterator[Row]:
             yield "root", "", msp_id, digest
 
 
-def _beside(finding: Finding) -> Row:
+def _dissent_row(finding: Finding) -> Row:
     """Return the line of an attestation that differs from what was committed."""
     return finding.what, finding.where, finding.organisation, finding.message
 
 
-def _shown(text: str) -> str:
+def _escape_controls(text: str) -> str:
     return "".join(character if character.isprintable() else repr(character)[1:-1] for character in text)
 
 
@@ -95,14 +95,14 @@ def _verdict(verification: Verification) -> str:
 
 
 def _extent(verification: Verification, compare: bool) -> str:
-    """Return what the verdict is about, and what it leaves to the reader."""
+    """Return how many rounds the verdict covers, and what the reader must still check."""
     count = len(verification.rounds) + len(verification.unchecked)
-    if not verification.tip or not (verification.holds or count):  # it was not judged to its end
+    if not verification.tip or not (verification.holds or count):  # The verification stopped early.
         return ""
-    said = [
+    clauses = [
         f"{len(verification.rounds)} of {count} committed rounds were recomputed" if count else "no round was committed"
     ]
     if compare:
-        said.append("compare the roots above with those that you know")
+        clauses.append("compare the roots above with those that you know")
     proven = f". {NOT_PROVEN}" if verification.holds and count else ""
-    return "; ".join(said) + proven
+    return "; ".join(clauses) + proven

@@ -1,4 +1,4 @@
-"""`fabric-fl task create --wait`: says for whom the counting waits, and what each of them runs."""
+"""`fabric-fl task create --wait`: wait for the initial counts, and show who is missing and what they must run."""
 
 from __future__ import annotations
 
@@ -15,33 +15,35 @@ if TYPE_CHECKING:
     from fabric_fl.ledger import FLLedger
     from fl_chaincode.records import Task
 
-_LOOK_S = 0.5
+_POLL_S = 0.5
 
 
 def await_counts(
     counted: Callable[[], TaskDraft | None], ledger: FLLedger, msp_id: str, name: str, profile: Path, again: str
 ) -> TaskDraft:
-    """Return the draft once everybody's data is counted. On stderr stands who is still missing.
+    """Wait until all organisations have counted their records, and return the draft with the counts.
+
+    The organisations that are still missing are printed to stderr.
 
     Args:
-        counted: Returns the draft with everybody's counts, or None; the first call begins the counting.
+        counted: Returns the draft with all counts, or None before. Its first call creates the counting task.
         ledger: The contract.
-        msp_id: The sponsor.
-        name: The counting task.
-        profile: The sponsor's folder.
-        again: The command that goes on where this one was interrupted.
+        msp_id: MSP ID of the task's creator.
+        name: ID of the counting task.
+        profile: The creator's folder.
+        again: The command that resumes after an interruption.
     """
     from fabric_fl.jobs.retry import LedgerOutage
 
-    told: str | None = None
+    last_printed: str | None = None
     outage = LedgerOutage(ledger, lambda text: click.echo(text, err=True))
     try:
         while (ready := outage.call_with_retry(counted)) is None:
             now = outage.call_with_retry(lambda: "\n".join(missing_lines(ledger, msp_id, name, profile)))
-            if now != told:
+            if now != last_printed:
                 click.echo(now, err=True)
-                told = now
-            time.sleep(_LOOK_S)
+                last_printed = now
+            time.sleep(_POLL_S)
     except KeyboardInterrupt:
         click.echo(
             "\nThe initial counts continue without this command. "
@@ -53,7 +55,7 @@ def await_counts(
 
 
 def missing_lines(ledger: FLLedger, msp_id: str, name: str, profile: Path) -> Iterator[str]:
-    """Yield for whom a counting task waits, with the command that each of them runs."""
+    """Yield lines that name the organisations for which a counting task waits, and their commands."""
     from fabric_fl.ledger.waiting import missing
 
     status = ledger.status(name)
@@ -68,7 +70,7 @@ def missing_lines(ledger: FLLedger, msp_id: str, name: str, profile: Path) -> It
 def commands(
     counting: Task, missing: Collection[str], msp_id: str, profile: Path | None, names: Mapping[str, str]
 ) -> Iterator[str]:
-    """Yield what the participants of a task run who are still missing: the sponsor's own in full."""
+    """Yield the command that each missing organisation must run; the creator's own includes its folder."""
     from fabric_fl.ledger.display_names import named
     from fabric_fl.reporting.actions import run_command
     from fabric_fl.tasks.taskgroup import name_of

@@ -1,4 +1,4 @@
-"""What a coordinator's page has its organisation do: recompute, export, create."""
+"""Back end of the web interface: recompute rounds, export evidence and create tasks as one organisation."""
 
 from __future__ import annotations
 
@@ -32,21 +32,21 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-_LOOK_S = 2.0
+_POLL_S = 2.0
 _PATIENCE_S = 300.0
-"""How long to wait while no store that answers has the counts."""
+"""Seconds to wait for the initial counts while no reachable store has them."""
 
 
 class ConnectedOrganisation:
-    """An organisation at its own gateway, with its own blob store.
+    """The organisation for which the web interface acts, with its ledger connection and blob stores.
 
     Args:
         session: The connection.
         chaincode: The contract's name.
-        signs: Whether people who are logged in may have it sign: create tasks, vote, declare.
-        private: The organisation's private folder; None where the pages do not show what it holds.
-        register: Where its devices are registered; None where the pages do not show them.
-        members: Changes who belongs to the network; None where it was not started from here.
+        signs: Whether logged-in users may sign as the organisation, to create tasks, vote and declare data.
+        private: The organisation's private folder; None to keep its contents off the pages.
+        register: The folder of its device register; None to keep devices off the pages.
+        members: The membership manager; None if the network was not started from this machine.
     """
 
     def __init__(
@@ -69,11 +69,11 @@ class ConnectedOrganisation:
 
     @property
     def connected(self) -> Session:
-        """Return its connection, for what people decide."""
+        """Return the ledger session that carries out the users' actions."""
         return self._session
 
     def recompute(self, task: str, number: int | None) -> Iterator[Recomputed]:
-        """Compute one round again, or all of them, and say of each what came out."""
+        """Recompute round `number`, or all rounds if it is None, and yield the result of each."""
         with tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
             replay = Replay(self._session.ledger, self._session.reader, task, Path(folder))
             if number is not None:
@@ -84,7 +84,7 @@ class ConnectedOrganisation:
                 yield Recomputed(0, "", "", "differs", tuple(map(str, replay.left)))
 
     def export(self, task: str, file: Path, *, blobs: bool) -> None:
-        """Write all that an audit of the task needs."""
+        """Write the evidence for an audit of the task to `file`."""
         reader = self._session.reader if blobs else None
         export(self._session.network, self._chaincode, task, file, reader, self._session.msp_id)
 
@@ -98,7 +98,7 @@ class ConnectedOrganisation:
         return CommittedModels(self._session.ledger, self._session.reader, task, patience=0).read(number)
 
     def compared(self, task: str) -> str:
-        """Return what the organisation found when it compared a task's model with its own; "" where it has not."""
+        """Return the stored comparison of the common model with the organisation's own; "" if there is none."""
         comparison = Comparison.kept(self.private, task) if self.private else None
         return comparison.sentence if comparison else ""
 
@@ -108,20 +108,20 @@ class ConnectedOrganisation:
         return self._register is not None and (self._register / FILE).exists()
 
     def devices(self) -> Devices:
-        """Return these machines."""
+        """Return the organisation's devices and their last round."""
         if self._register is None or not self.has_devices:
             return Devices()
         with Register(self._register) as register:
             return Devices(register.devices(), register.last_round())
 
     def decline(self, task: str) -> str:
-        """Tell the others that the organisation does not take part in a task. Return what they know now."""
+        """Record on the ledger that the organisation declines a task, and return a sentence for the user."""
         return decline(self._session.ledger, task)
 
     def create(self, draft: TaskDraft) -> Task:
-        """Create a task in the organisation's name; where its data is to be counted first, the task that counts it.
+        """Create a task as the organisation; if it needs initial counts, create and return the counting task.
 
-        The task itself then follows by itself, as long as this process runs.
+        A background thread then creates the task itself, provided that this process still runs.
         """
         session = self._session
         ready = count_data(session.ledger, session.store, session.reader, draft)
@@ -135,7 +135,7 @@ class ConnectedOrganisation:
     def _create_when_counted(self, draft: TaskDraft) -> None:
         name, outage = draft.spec["id"], Outage(_PATIENCE_S, logger.warning)
         while True:
-            time.sleep(_LOOK_S)
+            time.sleep(_POLL_S)
             try:
                 if outage.call_with_retry(lambda: self._create_if_counted(draft), None):
                     return
@@ -165,7 +165,7 @@ class ConnectedOrganisation:
 
 
 def _recomputed(replayed: RoundReplay | UncommittedRound) -> Recomputed:
-    said = tuple(map(str, (*replayed.findings, *replayed.beside)))
+    findings = tuple(map(str, (*replayed.findings, *replayed.beside)))
     if isinstance(replayed, UncommittedRound):
-        return Recomputed(replayed.number, "", "", "differs" if replayed.findings else replayed.status, said)
-    return Recomputed(replayed.number, replayed.committed, replayed.recomputed or "", replayed.outcome, said)
+        return Recomputed(replayed.number, "", "", "differs" if replayed.findings else replayed.status, findings)
+    return Recomputed(replayed.number, replayed.committed, replayed.recomputed or "", replayed.outcome, findings)

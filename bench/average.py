@@ -6,7 +6,7 @@ PYTHON is the interpreter of an environment with fabric-fl, torch, scikit-learn,
 unequal shares of scikit-learn's digits and train a small convolutional network for twelve rounds. Each seed has its own
 split, weights and order of images, and all methods start from the same weights. The masked method is that of a task:
 quantised, weighted and masked updates, aggregated as every validator does it. `last bits` is Flower's average plus
-noise as small as the quantisation error in each round, which shows the effect of such errors alone. All networks of a
+noise as small as the quantisation error in each round, which shows the effect of only such errors. All networks of a
 method are computed in one batch, on one thread. It prints Markdown.
 """
 

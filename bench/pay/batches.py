@@ -58,7 +58,7 @@ class View(NamedTuple):
 
 @dataclass(frozen=True)
 class Case:
-    """Who takes part, and how they behave.
+    """The organisations of a simulation, and how they behave.
 
     Attributes:
         sizes: The organisations' relative numbers of records.

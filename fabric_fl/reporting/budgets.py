@@ -42,7 +42,7 @@ def _balance(task: Task, budget: Budget, running: Sequence[tuple[Task, Mapping[s
         return f"{begins}."
     together = f", together with {' and '.join(others)}, which uses the same privacy budget" if others else ""
     if len(others) > 1:
-        together = together.replace("which takes", "which take")
+        together = together.replace("which uses", "which use")
     lacks = "" if after.fits else ": more than the budget, so tasks end before their last round"
     return f"{begins}. After all rounds of {task.id} it will be {spent_of(after)}{together}{lacks}."
 

@@ -25,7 +25,7 @@ def before_joining(task: Task) -> str:
 def kept_apart(task: Task) -> str:
     """Return in a sentence who can see the columns of a task."""
     schema, crossing = _linked_schema(task)
-    together = _collusion_warning(schema, crossing).replace(". One who", "; one who")
+    together = _collusion_warning(schema, crossing)
     return f"columns are encrypted: no single organisation can read another's. {together}"
 
 

@@ -48,8 +48,6 @@ _RENAMED = {"InputLayer": ("batch_input_shape", "batch_shape"), "LeakyReLU": ("a
 """What the same setting is called in Keras 2.14 and in Keras 3."""
 _GROUPED = {"Conv1D", "Conv2D", "Conv3D", "GroupNormalization"}
 _SHAPES = ("query_shape", "key_shape", "value_shape")
-_OWN_WORDS = {"InputLayer", "MultiHeadAttention", "Sequential"}
-"""Layers whose saved configuration only Keras 2.14 can read."""
 _ATTENDED = ("value", "key")
 """What the second and third input of MultiHeadAttention are called."""
 _ACTIVATIONS = ("activation", "recurrent_activation")

@@ -120,7 +120,7 @@ def _task_fields() -> Pages:
 def _contract() -> Pages:
     # This long page would otherwise come first in many searches, before the guides.
     text = (
-        "---\nsearch: {boost: 0.3}\n---\n"
+        "---\nsearch: {boost: 0.001}\n---\n"
         + render().partition("\n## Codes\n")[0]
         + "\n## Codes\n\nSee [all error codes](errors/index.md).\n"
     )

@@ -18,9 +18,9 @@ from bench.contract_calls import specification
 from bench.results import Result
 from bench.usage import peak, processor
 from fabric_fl import Participant
-from fabric_fl import participant as participant_loop
 from fabric_fl.aggregation import AggregationWorker, write
 from fabric_fl.blobs import BlobStore
+from fabric_fl.jobs import runner
 from fabric_fl.learning import ModelDescription, NumpyTrainer, describe_mlp
 from fabric_fl.ledger import FLLedger
 from fabric_fl.tasks.validator_draw import drawn_validators
@@ -91,7 +91,7 @@ class Taken:
 @contextmanager
 def _organisations(count: int) -> Iterator[Callable[[str, int], Taken]]:
     """Start `count` organisations in this process, and yield a function `run(task, number of validators)`."""
-    participant_loop._POLL_S = _LOOK_S
+    runner.POLL_S = _LOOK_S
     described = describe_mlp([FEATURES, 50, 1])
     with ExitStack() as resources:
         folder = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-bench-")))

@@ -71,6 +71,7 @@ IN = {
     "audit export": {"FILE": "again.tar"},
     "audit verify": {"FILE": "task-1.tar"},
     "participant register": {"NAME": "Hospital", "FOLDER": ".network/org1"},
+    "doctor": {"FOLDER": ".network/org1"},
     "device remove": {"NAME": "press-8"},
     "network logs": {"NAME": "devnet"},
     "participant privacy": {"X": "credit"},

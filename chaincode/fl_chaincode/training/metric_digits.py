@@ -39,7 +39,7 @@ def value_of(metrics: Mapping[str, int], name: str) -> int | None:
     if name not in metrics:
         return None
     millionths, number = metrics[name], metrics.get(name + SUFFIX, 0)
-    places, digits = divmod(abs(number), 10**DIGITS)
+    places, digits = abs(number) // 10**DIGITS, abs(number) % 10**DIGITS
     if not 0 < places <= 2 * EXPONENT + 1 or FINE <= abs(millionths) < CAP:
         return millionths * MILLIONTH
     value: int = (digits if number > 0 else -digits) * 10**places

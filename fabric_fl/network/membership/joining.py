@@ -7,6 +7,7 @@ import re
 import tempfile
 import time
 import unicodedata
+import urllib.error
 import urllib.request
 from collections.abc import Callable
 from contextlib import suppress
@@ -145,6 +146,8 @@ class Newcomer:
             with http_client.open_url(asked, _SEND_S):
                 return True
         except OSError as error:
+            if isinstance(error, urllib.error.HTTPError):
+                error.close()  # It holds the connection open.
             reason = http_client.reason(error) or error
             self._tell(f"{self._invitation.host}'s web interface did not accept the request: {reason}")
             return False

@@ -36,8 +36,8 @@ class LatestPayment:
 
 def latest_payments(reading: Snapshot, msp_id: str, limit: int) -> list[LatestPayment]:
     """Return the latest payments, the newest first. An order or an offer counts once it is settled."""
-    found = [*islice(_from_tasks(reading, msp_id), limit), *islice(_from_trades(reading, msp_id), limit)]
-    return sorted(found, key=lambda payment: -payment.block)[:limit]
+    payments = [*islice(_from_tasks(reading, msp_id), limit), *islice(_from_trades(reading, msp_id), limit)]
+    return sorted(payments, key=lambda payment: -payment.block)[:limit]
 
 
 def _from_tasks(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:

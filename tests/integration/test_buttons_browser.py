@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from browser import browser, needs_chromium
+from browser import browser, needs_chromium, serious_findings
 from contract.contract_scenario import ORG1, ORG2, ORG3
 from node_programs import needs_node, node_environment
 from scenes import consortium
@@ -87,9 +87,5 @@ def test_axe_finds_nothing_serious_where_somebody_is_logged_in(pages, page):
         page.goto(pages.url + path)
         page.evaluate("document.querySelectorAll('details').forEach((part) => { part.open = true; })")
         page.evaluate(axe)
-        serious += [
-            (path, rule["id"], [node["html"][:120] for node in rule["nodes"]][:3])
-            for rule in page.evaluate("axe.run()")["violations"]
-            if rule["impact"] in ("serious", "critical")
-        ]
+        serious += [(path, *finding) for finding in serious_findings(page)]
     assert serious == []

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 import pytest
-from browser import browser, needs_chromium
+from browser import browser, needs_chromium, serious_findings
 from contract.contract_scenario import ORG1, ORG2, ORG3
 from node_programs import needs_node, node_environment
 from scenes import LONG, RUNNING, RecordedScenario, consortium
@@ -126,15 +126,9 @@ def test_axe_finds_nothing_serious(pages, window):
         page.goto(pages.url + path)
         page.evaluate(axe)
         # the second light changes the colours alone
-        for light, asked in {"light": "axe.run()", "dark": "axe.run({runOnly: ['color-contrast']})"}.items():
+        for light, options in {"light": {}, "dark": {"runOnly": ["color-contrast"]}}.items():
             page.emulate_media(color_scheme=light)
-            result = page.evaluate(asked)
-            serious += [
-                (name, light, rule["id"], [node["html"][:120] for node in rule["nodes"]][:3])
-                for rule in result["violations"]
-                if rule["impact"] in ("serious", "critical")
-            ]
-            assert result["passes"]
+            serious += [(name, light, *finding) for finding in serious_findings(page, **options)]
     page.close()
 
     assert serious == []

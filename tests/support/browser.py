@@ -41,6 +41,19 @@ def browser(profile: Path) -> Iterator[Any]:
             context.close()
 
 
+def serious_findings(page: Any, **options: Any) -> list[tuple[str, list[str]]]:
+    """Run axe, which the page has loaded; return each rule that is seriously broken, with its first three elements."""
+    # Every element is judged. Describing those that pass, and handing that over, would take longer than judging them.
+    run = "options => axe.run(options).then(({violations, passes}) => ({violations, passes: passes.length}))"
+    result = page.evaluate(run, {"resultTypes": ["violations"], **options})
+    assert result["passes"]
+    return [
+        (rule["id"], [node["html"][:120] for node in rule["nodes"]][:3])
+        for rule in result["violations"]
+        if rule["impact"] in ("serious", "critical")
+    ]
+
+
 def unnamed_fields(page: Any) -> list[str]:
     """Return the roles of the fields, buttons and links for which a screen reader has no name."""
     roles = {"textbox", "searchbox", "combobox", "checkbox", "radio", "button", "link"}

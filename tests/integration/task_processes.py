@@ -12,14 +12,15 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from organisations import ORGANISATIONS, Consortium, task_specification
+import devnet_tasks
+from organisations import ORGANISATIONS, task_specification
 from soaking import SOAKING
 from waiting import wait_for
 
 from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger
 from fabric_fl.network import lifecycle
-from fabric_fl.network.consortium import Consortium as NetworkConsortium
+from fabric_fl.network.consortium import Consortium
 from hlf.gateway import connect
 from hlf.profile import ConnectionProfile
 
@@ -91,7 +92,7 @@ _READY_SECONDS = 300.0
 
 
 @contextmanager
-def running_network(home: Path, consortium: NetworkConsortium, engine: str) -> Iterator[Network]:
+def running_network(home: Path, consortium: Consortium, engine: str) -> Iterator[Network]:
     """Start a network with its organisations registered, and end it with all that was started on it."""
     try:
         running = lifecycle.up(consortium, home=home, engine=engine, timeout_s=_READY_SECONDS)
@@ -112,11 +113,7 @@ def running_network(home: Path, consortium: NetworkConsortium, engine: str) -> I
 
 def undisturbed(task: str, folder: Path, **changes: Any) -> list[str]:
     """Return the digests of the same task on a ledger in memory, where nothing is killed."""
-    consortium = Consortium(folder, task)
-    consortium.create_task(**({"rounds": 2, "k": 3, "min_updates": 3, "patience_s": 30} | changes))
-    consortium.run()
-    ledger = consortium.ledgers["Org1MSP"]
-    return [ledger.model(task, j).digest for j in range(ledger.latest_model(task).j + 1)]
+    return devnet_tasks.undisturbed(task, folder, **({"rounds": 2, "patience_s": 30} | changes))
 
 
 def each_or_all(steps: Sequence[str]) -> list[tuple[str, ...]]:

@@ -13,6 +13,7 @@ import sys
 from collections.abc import Callable, Sequence
 from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
@@ -41,6 +42,19 @@ NUDGE = 2.0**-10  # far above what float32 rounds, far below what the model lear
 def process_of(step: str) -> Any:
     """TFF's process, which full and partial participation share: it is the same, over other clients."""
     return learning_process(task_of(step, 3)[0])
+
+
+@cache
+def both_runs(step: str, k: int) -> tuple[Sequence[Committed], Sequence[Any]]:
+    """Our rounds, and TFF's states when it runs by itself over the same clients: the initial one, then each round's."""
+    task, description = task_of(step, k)
+    with TemporaryDirectory() as folder:
+        rounds = run_rounds(task, description.initial, Path(folder), ROUNDS)
+    process = process_of(step)
+    free = [learning_process_state(task, process, description.initial, None)]
+    for round_ in rounds:
+        free.append(process.next(free[-1], datasets(task, round_.number, round_.selected)).state)
+    return rounds, free
 
 
 def tolerance(task: Task, committed: Committed) -> np.ndarray:
@@ -88,35 +102,34 @@ CASES = EVERY_CASE if SOAKING else [("fedavg", 2), ("fedavg", 3), ("fedadagrad",
 @pytest.mark.soak
 @pytest.mark.parametrize(("step", "k"), CASES)
 def test_ten_rounds_are_tffs_within_the_tolerance_and_reach_its_accuracy(
-    step: str, k: int, tmp_path: Path, record_property: Callable[[str, object], None]
+    step: str, k: int, record_property: Callable[[str, object], None]
 ) -> None:
     record_property("count", ROUNDS)
     task, description = task_of(step, k)
-    rounds = run_rounds(task, description.initial, tmp_path, ROUNDS)
+    rounds, free = both_runs(step, k)
     process = process_of(step)
-    own = learning_process_state(task, process, description.initial, None)
-    for round_ in rounds:
-        given = datasets(task, round_.number, round_.selected)
+    from_ours = [free[1]]  # the free run has begun where we began
+    for round_ in rounds[1:]:
         state = learning_process_state(task, process, round_.before, round_.state_before)
-        theirs = flat(process.next(state, given).state.global_model_weights.trainable)
-        distance = np.abs(flat(round_.after.tensors.arrays()) - theirs)
+        from_ours.append(process.next(state, datasets(task, round_.number, round_.selected)).state)
+    for round_, theirs in zip(rounds, from_ours, strict=True):
+        distance = np.abs(flat(round_.after.tensors.arrays()) - flat(theirs.global_model_weights.trainable))
         assert np.all(distance <= tolerance(task, round_)), (
             round_.number,
             distance.max(),
             tolerance(task, round_).min(),
         )
-        own = process.next(own, given).state
     moved = flat(rounds[-1].after.tensors.arrays()) - flat(description.initial.tensors.arrays())
     assert np.abs(moved).max() > 0.005 * ROUNDS
     ours = accuracy(task, rounds[-1].after.tensors.arrays())
-    assert abs(ours - accuracy(task, own.global_model_weights.trainable)) <= 0.005
+    assert abs(ours - accuracy(task, free[-1].global_model_weights.trainable)) <= 0.005
     assert ours > accuracy(task, description.initial.tensors.arrays())
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("k", [2, 3])
 def test_weights_stay_beside_those_of_a_free_run_of_tffs(
-    k: int, tmp_path: Path, record_property: Callable[[str, object], None]
+    k: int, record_property: Callable[[str, object], None]
 ) -> None:
     """TFF runs by itself from the initial weights, and is not set back to ours after each round.
 
@@ -128,14 +141,13 @@ def test_weights_stay_beside_those_of_a_free_run_of_tffs(
     turns to where it grows most; where it shrinks, g counts as 1, because errors in other directions may not.
     """
     record_property("count", ROUNDS)
-    task, description = task_of("fedavg", k)
+    task, _ = task_of("fedavg", k)
     process = process_of("fedavg")
-    own = learning_process_state(task, process, description.initial, None)
-    nudged = own._replace(global_model_weights=moved_by(own.global_model_weights, NUDGE))
-    bound, apart = 0.0, between(own, nudged)
-    for round_ in run_rounds(task, description.initial, tmp_path, ROUNDS):
-        given = datasets(task, round_.number, round_.selected)
-        own, nudged = process.next(own, given).state, process.next(nudged, given).state
+    rounds, (initial, *free) = both_runs("fedavg", k)
+    nudged = initial._replace(global_model_weights=moved_by(initial.global_model_weights, NUDGE))
+    bound, apart = 0.0, between(initial, nudged)
+    for round_, own in zip(rounds, free, strict=True):
+        nudged = process.next(nudged, datasets(task, round_.number, round_.selected)).state
         before, apart = apart, between(own, nudged)
         bound = max(1.0, apart / before) * bound + float(np.linalg.norm(tolerance(task, round_)))
         distance = flat(round_.after.tensors.arrays()) - flat(own.global_model_weights.trainable)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -90,7 +90,7 @@ def task_of(step: str, k: int) -> tuple[Task, ModelDescription]:
 
 
 def run_rounds(task: Task, initial: ModelBlob, folder: Path, rounds: int) -> list[Committed]:
-    training = TrainingTask.from_spec(task)
+    training = replace(TrainingTask.from_spec(task), id="")  # a trainer compiles again for each id
     file, state_file = write(initial, folder / "initial"), None
     model, state, base, committed = initial, None, "ab" * 32, []
     for number in range(1, rounds + 1):

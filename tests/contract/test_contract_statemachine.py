@@ -84,7 +84,8 @@ def test_what_fails_is_shrunk_to_a_few_calls(monkeypatch, capsys):
     init = Walk.__init__
     monkeypatch.setattr(Walk, "__init__", lambda self: init(self, Generous(FOUNDERS)))
     with pytest.raises(AssertionError) as failure:
-        explore(60, 8)  # too few blocks for tokens from a settled task, which no shorter history would have
+        # The search ends at the first failure. How soon that comes depends on the constants in the source.
+        explore(1000, 8)  # too few blocks for tokens from a settled task, which no shorter history would have
     reported = "\n".join([*getattr(failure.value, "__notes__", []), capsys.readouterr().out])
     assert "tokens:Transfer" in reported
     assert 1 <= reported.count("state.order(") <= 5

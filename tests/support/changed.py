@@ -8,6 +8,7 @@ a task's kind are not: `make check` runs everything. Tests that look through who
 from __future__ import annotations
 
 import ast
+import re
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator
@@ -60,7 +61,7 @@ def named(top: ast.AST) -> Iterator[str]:
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module:
             yield from (origin(node.module, alias.name) for alias in node.names)
-        elif isinstance(node, ast.Constant) and str(node.value).startswith("fabric_fl.cli."):
+        elif isinstance(node, ast.Constant) and re.fullmatch(r"fabric_fl\.cli\.[\w.]+:\w+", str(node.value)):
             yield str(node.value).partition(":")[0]
         todo += ast.iter_child_nodes(node)
 

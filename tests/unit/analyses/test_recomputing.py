@@ -13,7 +13,7 @@ import fabric_fl
 from fabric_fl.aggregation import ModelBlob, Tensors, encode
 from fabric_fl.analyses.browser_data import GIVEN, solvable
 
-SCRIPT = Path(fabric_fl.__file__).parent / "pages/static/recompute.js"
+SCRIPT = Path(fabric_fl.__file__).parent / "web/static/recompute.js"
 NUMBER = SCHEMA.replace("target: diabetes", "target: days")
 FLAGGED = SCHEMA.replace("high: 100}", "high: 100, if_missing: flag}")
 COLUMNS = ["age", "stage"]

@@ -163,7 +163,7 @@ def test_too_few_people_are_told_before_the_task_is_created(study):
         ("{kind: logistic, columns: [weight]}", "the schema has no column 'weight'"),
         (
             "{kind: logistic, hidden: 3}",
-            "unknown field; known are kind, columns, reference, penalty, within, robust, level",
+            "unknown field; known are kind, columns, reference, penalty, within, robust, intercept, level",
         ),
         ("{kind: logistic, reference: {fin: maybe}}", "fin has no 'maybe' to be the reference; it has no, yes"),
     ],

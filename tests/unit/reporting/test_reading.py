@@ -23,7 +23,13 @@ def task(kind: str = "numpy-mlp", members: int = 3, *, masked: bool = True, name
     whole = Task.from_json(specifications.specification(id=name) | {"sponsor": "Org1MSP"})
     model = replace(whole.model, kind=kind)
     masking = MaskingSpec(1, MASKING) if masked else None
-    return replace(whole, trainers=SIX[:members], validators=SIX[:3], model=model, masking=masking)
+    everybody = {
+        "trainers": SIX[:members],
+        "k": members,
+        "min_updates": members,
+        "scoring": replace(whole.scoring, rule="none"),
+    }
+    return replace(whole, **everybody, validators=SIX[:3], model=model, masking=masking)
 
 
 TWO = "any two of these together can read what the third one sends"

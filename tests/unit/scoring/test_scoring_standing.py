@@ -48,7 +48,8 @@ def test_a_trainer_without_gradients_scores_the_same_from_differences(
     monkeypatch.setattr(participants[2]._member, "trainer", plain)
     consortium.run(participants)
     ledger = consortium.ledgers["Org1MSP"]
-    assert plain.measured == 1 + 2 * (1 + 3 * 4)  # a trainer of somebody's own is tried once before the first round
+    # A custom trainer is tried once before the first round, and the initial model's loss gives the scores their scale.
+    assert plain.measured == 2 + 2 * (1 + 3 * 4)
     for number in (1, 2):
         opened = ledger.attestation(TASK, number, "Org3MSP").opening
         assert set(opened.scores) == set(ORGANISATIONS)

@@ -44,9 +44,9 @@ def test_tables_are_read_if_the_temporary_folder_has_a_long_path_or_was_emptied(
 import shutil, tempfile
 from pathlib import Path
 from fabric_fl.workspace.isolated import run_in_subprocess
-print(apart(abs, -1))
+print(run_in_subprocess(abs, -1))
 {meanwhile}
-print(apart(abs, -2))
+print(run_in_subprocess(abs, -2))
 """
 
     environment = os.environ | {"TMPDIR": str(tmp_path / folder)}

@@ -139,7 +139,7 @@ def test_it_goes_on_when_the_page_has_ended_and_the_next_page_leaves_it_alone(ho
         "from fabric_fl.workspace.job_supervisor import JobSupervisor, Parts;"
         "folder = pathlib.Path(sys.argv[1]); desk = Desk(folder);"
         "parts = Parts(desk, folder / 'private');"
-        "Keeper(parts, Files(desk), (sys.executable, '-c', sys.argv[2], str(folder / 'private'))).look()"
+        "JobSupervisor(parts, Files(desk), (sys.executable, '-c', sys.argv[2], str(folder / 'private'))).look()"
     )
     subprocess.run([sys.executable, "-c", program, str(house.desk.profile), PARTICIPANT], check=True)
     house.await_(lambda: is_running(house))

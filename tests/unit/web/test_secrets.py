@@ -13,7 +13,7 @@ from click.testing import CliRunner
 from contract.contract_scenario import ORG1
 from scenes import consortium
 from served_pages import ATTRIBUTES, ServedPages
-from unit.pages.test_routes_and_roles import APART, QUESTION, TABLES
+from unit.web.test_routes_and_roles import APART, QUESTION, TABLES
 from visitors import Visitor
 
 from fabric_fl.cli.coordinator import login

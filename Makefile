@@ -12,7 +12,7 @@ SIDE_BY_SIDE := @tests/side_by_side
 KEEP_BYTECODE := env -u PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help python demo demo-plain demo-masked check check-changed test test-rest test-all test-fabric chaos soak bench bench-scores docs lint network-up network-down network-status clean quick-tests tff-platform
+.PHONY: help python demo demo-plain demo-masked check check-changed test test-rest test-all test-durations test-fabric chaos soak bench bench-scores docs lint network-up network-down network-status clean quick-tests tff-platform
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
@@ -45,6 +45,9 @@ test-rest: $(STAMP) ## the slow tests, which `make test` leaves out: TensorFlow,
 
 test-all: test ## `make test`, and then the rest
 	@$(MAKE) --no-print-directory test-rest
+
+test-durations: $(STAMP) ## run every test, and keep each file's duration in tests/durations.json, which decides what `make test` runs
+	@$(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file --keep-durations
 
 test-fabric: $(STAMP) ## the tests on Hyperledger Fabric, recorded in docs/compatibility.json; needs Fabric's programs
 	@$(KEEP_BYTECODE) $(BIN)/python tests/compatibility.py

@@ -2,6 +2,7 @@
 
 The processor time includes the processes that the tests started and waited for, and does not depend on what else the
 machine does. Everything goes to build/test-durations.json, and the longest files into the summary.
+`--keep-durations` also writes the processor times to tests/durations.json, which decides which files are slow.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from pathlib import Path
 import pytest
 
 REPORT = Path(__file__).parents[2] / "build" / "test-durations.json"
+KEPT = Path(__file__).parents[1] / "durations.json"
 _SHOWN = 10
 
 
@@ -36,6 +38,9 @@ class Durations:
         rounded = {name: {what: round(value, 1) for what, value in times.items()} for name, times in longest}
         REPORT.parent.mkdir(exist_ok=True)
         REPORT.write_text(json.dumps(rounded, indent=1) + "\n")
+        if terminalreporter.config.option.keep_durations:
+            kept = {name.removeprefix("tests/"): times["processor_s"] for name, times in sorted(rounded.items())}
+            KEPT.write_text(json.dumps(kept, indent=1) + "\n")
         total = sum(times["processor_s"] for _, times in longest)
         terminalreporter.write_line(f"processor time: {total:.0f} s; of each file in {REPORT}, most in")
         for name, times in longest[:_SHOWN]:
@@ -58,6 +63,10 @@ class Meter:
         now = _processor_s()
         report.processor_s, self._before = now - self._before, now
         return report
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--keep-durations", action="store_true", help="write tests/durations.json")
 
 
 def pytest_configure(config: pytest.Config) -> None:

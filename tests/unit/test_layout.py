@@ -86,7 +86,14 @@ def test_no_two_files_of_tests_have_the_same_name():
 
 
 def test_the_quick_tests_name_only_files_that_exist():
-    assert [name for name in (*parts.NETWORKS, *parts.SLOW) if not (ROOT / "tests" / name).is_file()] == []
+    assert [name for name in parts.NETWORKS if not (ROOT / "tests" / name).is_file()] == []
+
+
+def test_measured_durations_decide_which_files_are_slow(monkeypatch):
+    monkeypatch.setattr(parts, "measured", lambda: {"unit/test_a.py": 4.1, "unit/test_b.py": 0.3})
+    names = ("unit/test_a.py", "unit/test_b.py", "unit/test_new.py", "integration/test_new.py", parts.NETWORKS[0])
+
+    assert [parts.is_quick(ROOT / "tests" / name) for name in names] == [False, True, True, False, True]
 
 
 def test_a_python_that_is_not_there_is_asked_for_in_one_sentence():

@@ -10,6 +10,7 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from durations import KEPT
 
 TESTS = Path(__file__).parents[1]
 NETWORKS = (
@@ -20,14 +21,13 @@ NETWORKS = (
     "released/test_released_files.py",
 )
 """Files that start real networks and are among the quick tests all the same."""
-DURATIONS = TESTS / "durations.json"
-"""Processor seconds of each file, as `make test-durations` measured them."""
 _QUICK_S = 4
 
 
 @cache
 def measured() -> dict[str, float]:
-    return json.loads(DURATIONS.read_text())
+    """Return the processor seconds of each file, as `make test-durations` measured them."""
+    return json.loads(KEPT.read_text())
 
 
 def is_quick(path: Path) -> bool:

@@ -32,7 +32,7 @@ SPANS = ("years", "months", "weeks", "days")
 class Column:
     """Base class of a schema's columns. Subclasses implement whatever depends on the column's kind.
 
-    A new kind is a subclass; `tests/unit/data/test_every_kind_of_column.py` names each reader that it lacks.
+    A new kind is a subclass; `tests/unit/data/test_column_kinds.py` names each reader that it lacks.
 
     Attributes:
         joins_rare: Whether rare values are counted together, in an extra first bin.

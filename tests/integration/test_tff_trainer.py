@@ -292,7 +292,7 @@ def test_a_processor_computes_without_onednn_where_the_environment_says_so():
 
 
 class Recorded:
-    """Stand in for KeptMemory, which tests/unit/learning/test_kept_memory.py tries alone."""
+    """Stand in for KeptMemory, which tests/unit/learning/test_malloc_tuning.py tries alone."""
 
     said: list[str]
 

@@ -162,7 +162,7 @@ TABLES = {
     "POST /data/declare": (UNLESS_DRAFTED, APART),
     "POST /data/delete": (UNLESS_DRAFTED, NOWHERE),
 }
-"""Of routes that touch a table: whose it may be, and where it is read. test_secrets.py tries both."""
+"""Of routes that touch a table: whose it may be, and where it is read. test_web_secrets.py tries both."""
 NEED_A_ROLE = {route: may for route, may in ROUTES.items() if may not in (ANYBODY, READS)}
 EXAMPLES = {"number:int": "1", "task": "heart", "msp_id": "Org1MSP"}
 

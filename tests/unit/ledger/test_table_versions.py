@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from test_shown_members import FOUR, task
+from test_ledger_differencing import FOUR, task
 
 from fabric_fl.ledger.differencing import ExposedUpdate
 from fabric_fl.ledger.table_versions import Tables, _reads

@@ -5,7 +5,7 @@ import pandas as pd
 import pytest
 from scipy import stats
 from studies import run, statsmodels
-from test_rounds import WARDS, apart, last, study_of, wards
+from test_regression_fit import WARDS, apart, last, study_of, wards
 
 from fabric_fl.analyses.regression.diagnostics import area, calibration, time_tests
 from fabric_fl.analyses.regression.fit import fit_of

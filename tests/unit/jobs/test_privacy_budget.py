@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from organisations import ORGANISATIONS, TASK, Consortium
-from test_private_participation import NOISY
+from test_dp_participation import NOISY
 
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.jobs.privacy_budget import Spending, SpentError, SpentFile

@@ -230,7 +230,7 @@ ENDS = (
         'if head.status == "finished" and not head.unsettled and rest:',
     ),
 )
-# What several settlements in one commit hand on is held by test_contract_standings.py: the walk rarely comes to it.
+# What several settlements in one commit hand on is held by test_contract_standing_rule.py: the walk rarely comes to it.
 STANDINGS = (
     Mutant(
         "the lower of the middle marks counts",

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, TASK, Scenario, specification
-from test_contract_masking import THREE, key_of, masked
+from test_contract_masks import THREE, key_of, masked
 
 FOUR = [*THREE, ORG4]
 STUDY = {"max_examples": 1, "data": "{}"}

@@ -8,8 +8,8 @@ from approvals import STATEMENT
 from contract_scenario import ORG1, ORG2, ORG3, TASK
 from mirrored import RecordedLedger
 from served_pages import ATTRIBUTES, ServedPages
-from test_choices_as_buttons import Visitor
-from test_contract_privacy import Private
+from test_contract_privacy_budgets import Private
+from test_decision_buttons import Visitor
 
 from fabric_fl.data import ReadingOptions
 from fabric_fl.ledger.mirror import mirrored_ledger
@@ -102,7 +102,7 @@ def test_each_thing_that_has_left_has_its_time(pages, scenario):
 def test_a_budget_reads_like_the_statement_of_a_bank(pages):
     text = said(Visitor(pages))
 
-    # 1.626480 of epsilon 3 for two rounds, as test_contract_privacy.py has it by the formulas of the papers
+    # 1.626480 of epsilon 3 for two rounds, as test_contract_privacy_budgets.py has it by the formulas of the papers
     assert "Budget 0.00 3 2 models of t1" in text
     assert "1.63 1.37" in text
 

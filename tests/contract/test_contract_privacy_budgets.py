@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, Scenario, specification
-from test_contract_masking import key_of
+from test_contract_masks import key_of
 
 from fl_chaincode.governance import privacy_accountant
 

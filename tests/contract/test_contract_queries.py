@@ -8,8 +8,8 @@ from every_call import call_everything
 from hypothesis import given
 from hypothesis import strategies as st
 from market_scenario import Market
-from test_contract_masking import THREE, key_of, masked
-from test_contract_series import STUDY, model
+from test_contract_masks import THREE, key_of, masked
+from test_contract_repeated_analyses import STUDY, model
 
 from fl_chaincode import queries
 from fl_chaincode.record_types import KINDS

@@ -1,3 +1,5 @@
+"""Aggregation of a round: exact sums, invalid and unavailable updates, and leave-one-out models."""
+
 import ctypes
 import gc
 import itertools
@@ -59,7 +61,7 @@ def oracle(inputs, updates, rate="1"):
     return sums, after
 
 
-def test_sum_model_and_state_are_those_of_the_slow_oracle(tmp_path):
+def test_aggregate_gives_the_sum_model_and_state_of_the_exact_oracle(tmp_path):
     inputs = replace(make_round(tmp_path, count=4), server={"step": "fedavg", "learning_rate": "0.3"})
     result = aggregate(inputs, tmp_path)
     sums, after = oracle(inputs, inputs.updates, "0.3")
@@ -71,7 +73,7 @@ def test_sum_model_and_state_are_those_of_the_slow_oracle(tmp_path):
     assert result.num_examples == 1000
 
 
-def test_the_result_is_the_hash_of_what_the_protocol_lists(tmp_path):
+def test_result_digest_is_the_hash_of_the_fields_that_the_protocol_lists(tmp_path):
     inputs = make_round(tmp_path)
     result = aggregate(inputs, tmp_path)
     fields = {
@@ -194,7 +196,7 @@ INVALID = {
 
 
 @pytest.mark.parametrize("name", INVALID)
-def test_an_invalid_update_is_left_out_with_a_code_and_the_others_are_summed(tmp_path, name):
+def test_aggregate_rejects_an_invalid_update_with_a_code_and_sums_the_others(tmp_path, name):
     inputs = make_round(tmp_path, bound=1000)
     (tmp_path / "expected").mkdir()
     expected = aggregate(replace(inputs, updates=(inputs.updates[0], inputs.updates[2])), tmp_path / "expected")
@@ -208,7 +210,7 @@ def test_an_invalid_update_is_left_out_with_a_code_and_the_others_are_summed(tmp
     assert result.num_examples == 400
 
 
-def test_an_update_of_a_size_that_cannot_be_is_refused_unread(tmp_path):
+def test_aggregate_rejects_an_update_of_an_impossible_size_without_reading_it(tmp_path):
     inputs = make_round(tmp_path)
     result = aggregate(with_update(inputs, 0, path=None, size=10 << 30), tmp_path)
     assert result.refused == {"Org1MSP": "FL-BLOB-SIZE"}
@@ -278,7 +280,7 @@ def test_wrong_bytes_under_a_digest_are_unavailable_and_not_refused(tmp_path, da
     assert not list(tmp_path.glob(".*"))
 
 
-def test_a_round_without_a_valid_update_says_who_was_refused_and_why(tmp_path):
+def test_empty_round_error_names_each_rejected_update_and_its_code(tmp_path):
     inputs = with_bytes(make_round(tmp_path, count=1), 0, b"nothing")
     with pytest.raises(AggregationError, match=r"FL-AGGREGATE-EMPTY.*Org1MSP FL-BLOB-SIZE") as refusal:
         aggregate(inputs, tmp_path)
@@ -300,15 +302,13 @@ def test_updates_that_could_wrap_the_sum_are_refused(tmp_path):
 
 @pytest.mark.parametrize("count", [100_001, 1 << 33, 1 << 80, 0, -(1 << 80)])
 @pytest.mark.parametrize("rule", [{"rule": "none"}, {"rule": "median"}, {"rule": "multi-krum", "byzantine": 0}])
-def test_a_count_of_examples_that_the_task_does_not_allow_is_its_updates_fault_and_not_the_rounds(
-    tmp_path, count, rule
-):
+def test_disallowed_example_count_rejects_the_update_and_not_the_round(tmp_path, count, rule):
     inputs = replace(with_update(make_round(tmp_path), 0, num_examples=count), rule=rule)
     result = aggregate(inputs, tmp_path)
     assert (result.included, result.refused) == (("Org2MSP", "Org3MSP"), {"Org1MSP": "FL-BLOB-HEADER"})
 
 
-def test_a_base_that_changed_on_the_disk_is_noticed(tmp_path):
+def test_aggregate_detects_a_base_model_that_changed_on_disk(tmp_path):
     inputs = make_round(tmp_path)
     data = bytearray(inputs.model.path.read_bytes())
     data[-1] ^= 1
@@ -382,7 +382,7 @@ def test_subnormal_weights_survive(tmp_path):
     assert model_of(result.model) == tiny
 
 
-def test_leaving_one_out_gives_the_models_of_the_others_alone(tmp_path):
+def test_leave_one_out_models_equal_the_aggregates_of_the_other_updates(tmp_path):
     inputs = make_round(tmp_path, count=4)
     (tmp_path / "out").mkdir()
     models = leave_one_out_models(inputs, ("Org1MSP", "Org2MSP", "Org4MSP"), tmp_path / "out")
@@ -392,18 +392,18 @@ def test_leaving_one_out_gives_the_models_of_the_others_alone(tmp_path):
         assert file.digest == aggregate(replace(inputs, updates=rest), tmp_path).model.digest
 
 
-def test_there_is_nothing_to_leave_out_of_a_single_update(tmp_path):
+def test_leave_one_out_gives_no_models_for_a_single_update(tmp_path):
     assert leave_one_out_models(make_round(tmp_path), ("Org1MSP",), tmp_path) == {}
 
 
-def test_leaving_out_needs_the_updates_as_they_were(tmp_path):
+def test_leave_one_out_fails_if_an_update_file_is_missing(tmp_path):
     inputs = make_round(tmp_path)
     removed(inputs)
     with pytest.raises(AggregationError, match="FL-AGGREGATE-UNAVAILABLE"):
         leave_one_out_models(inputs, ("Org1MSP", "Org2MSP"), tmp_path)
 
 
-def test_a_block_is_small_beside_any_model_whose_memory_matters():
+def test_block_size_is_at_most_one_mebibyte():
     assert block_reader.BLOCK * 8 <= 1 << 20
 
 
@@ -424,7 +424,7 @@ def test_every_thread_has_as_many_blocks_as_the_others(tmp_path, monkeypatch, si
 
 
 @pytest.mark.parametrize("threads", [1, 2])
-def test_blocks_are_free_as_soon_as_a_round_is_summed(tmp_path, monkeypatch, threads):
+def test_blocks_are_freed_without_the_garbage_collector_after_a_round(tmp_path, monkeypatch, threads):
     """What waits for the garbage collector is not in the cache any more when the next round needs blocks."""
     opened = []
 

@@ -1,4 +1,4 @@
-"""One digest, whatever the order, the threads, the block size, the process and the processor's instructions."""
+"""Aggregation gives one digest for any order, thread count, block size, process and processor instruction set."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Robust rules in the pass that aggregates, against the implementation that shares nothing with ours."""
+"""Robust aggregation rules inside `aggregate`, compared with an independent implementation."""
 
 import struct
 from dataclasses import replace
@@ -67,7 +67,7 @@ def expected(inputs, participants):
 
 @by_name
 @pytest.mark.parametrize("seed", range(3))
-def test_sum_state_and_who_is_left_out_are_those_of_exact_arithmetic(tmp_path, rule, seed):
+def test_robust_rules_give_the_sum_state_and_exclusions_of_exact_arithmetic(tmp_path, rule, seed):
     inputs = spread(tmp_path, rule, seed=seed)
     result = aggregate(inputs, tmp_path)
     refused, included, total, divisor = expected(inputs, {f"Org{i}MSP" for i in range(1, 6)})
@@ -84,12 +84,12 @@ def weights(inputs):
     return read_model(inputs.model.path, inputs.model.digest, inputs.model.size).tensors.flat().astype("<f4").tobytes()
 
 
-def test_the_norm_bound_of_these_tests_separates_them(tmp_path):
+def test_norm_bound_of_the_fixture_excludes_some_updates(tmp_path):
     assert set(aggregate(spread(tmp_path, RULES[1]), tmp_path).refused.values()) == {"FL-RULE-NORM"}
 
 
 @by_name
-def test_an_update_refused_for_its_content_is_gone_before_the_rule_decides(tmp_path, rule):
+def test_invalid_update_is_removed_before_the_robust_rule_is_applied(tmp_path, rule):
     inputs = spread(tmp_path, rule, count=6)
     first = inputs.updates[0].path.read_bytes()
     broken = with_bytes(replace(inputs, bound=2**30), 0, first[:-4] + struct.pack("<i", -(2**31)))
@@ -101,7 +101,7 @@ def test_an_update_refused_for_its_content_is_gone_before_the_rule_decides(tmp_p
 
 
 @pytest.mark.parametrize("name", ["krum", "multi-krum", "trimmed-mean"])
-def test_fewer_valid_updates_than_the_rule_needs_are_no_round(tmp_path, name):
+def test_aggregate_fails_with_fewer_valid_updates_than_the_rule_needs(tmp_path, name):
     inputs = spread(tmp_path, {"rule": name, "byzantine": 1}, count=3)
     with pytest.raises(
         AggregationError, match=r"FL-AGGREGATE-EMPTY.*needs 3 updates, not 2.*Org2MSP FL-BLOB"
@@ -110,7 +110,7 @@ def test_fewer_valid_updates_than_the_rule_needs_are_no_round(tmp_path, name):
     assert refusal.value.refused == {"Org2MSP": "FL-BLOB-SIZE"}
 
 
-def test_a_rule_that_leaves_out_everybody_leaves_no_round(tmp_path):
+def test_aggregate_fails_if_the_rule_excludes_every_update(tmp_path):
     inputs = spread(tmp_path, {"rule": "norm-bound", "norm": "0.000000000001"}, count=3)
     with pytest.raises(AggregationError, match=r"FL-AGGREGATE-EMPTY.*Org1MSP FL-RULE-NORM") as refusal:
         aggregate(inputs, tmp_path)
@@ -118,7 +118,7 @@ def test_a_rule_that_leaves_out_everybody_leaves_no_round(tmp_path):
 
 
 @pytest.mark.parametrize("rule", RULES[1:4:2] + RULES[5:6], ids=lambda rule: rule["rule"])
-def test_a_missing_update_is_asked_for_under_every_rule(tmp_path, rule):
+def test_missing_update_is_reported_as_unavailable_under_every_rule(tmp_path, rule):
     inputs = with_update(spread(tmp_path, rule), 2, path=None)
     with pytest.raises(AggregationError, match="FL-AGGREGATE-UNAVAILABLE") as refusal:
         aggregate(inputs, tmp_path)
@@ -126,7 +126,7 @@ def test_a_missing_update_is_asked_for_under_every_rule(tmp_path, rule):
 
 
 @by_name
-def test_leaving_one_out_is_what_the_rule_makes_of_the_others(tmp_path, rule):
+def test_leave_one_out_applies_the_robust_rule_to_the_remaining_updates(tmp_path, rule):
     inputs = spread(tmp_path, rule)
     included = aggregate(inputs, tmp_path).included
     (tmp_path / "out").mkdir()
@@ -159,7 +159,7 @@ def test_a_sum_beyond_what_float64_holds_is_exact(tmp_path):
     assert digest == independent.H("fl/aggregate/v1", struct.pack(f"<{len(total)}q", *total))
 
 
-def test_a_model_without_a_single_weight_goes_through(tmp_path):
+def test_aggregate_accepts_a_model_without_weights(tmp_path):
     inputs = make_round(tmp_path, shapes=((0, 3),), count=3)
     for rule in RULES[:4]:
         result = aggregate(replace(inputs, rule=rule), tmp_path)
@@ -167,12 +167,12 @@ def test_a_model_without_a_single_weight_goes_through(tmp_path):
         assert len(result.included) == 3
 
 
-def test_a_rule_of_another_version_is_refused(tmp_path):
+def test_aggregate_rejects_an_unknown_rule(tmp_path):
     with pytest.raises(AggregationError, match="FL-AGGREGATE-RULE"):
         aggregate(replace(make_round(tmp_path), rule={"rule": "geometric-median"}), tmp_path)
 
 
-def test_a_base_that_is_not_what_the_ledger_names_explains_what_went_wrong(tmp_path):
+def test_corrupt_base_model_is_reported_as_such_and_not_blamed_on_updates(tmp_path):
     """The base's bytes are checked in the pass that uses them: what they led to must not be blamed on the updates."""
     inputs = make_round(tmp_path)
     data = inputs.model.path.read_bytes()
@@ -186,7 +186,7 @@ def test_a_base_that_is_not_what_the_ledger_names_explains_what_went_wrong(tmp_p
         aggregate(replace(inputs, model=other), tmp_path)
 
 
-def test_who_claims_a_million_examples_weighs_three_times_the_median():
+def test_heaviest_caps_an_inflated_example_count_at_a_multiple_of_the_median():
     heaviest = robust_rule({"rule": "none", "heaviest": 3})
     assert heaviest.weights((1_000_000, 110, 260)) == (780, 110, 260)
     assert heaviest.divisor((1_000_000, 110, 260)) == 1150

@@ -1,3 +1,5 @@
+"""Encoding and decoding of models, server states and updates as safetensors blobs."""
+
 import hashlib
 import json
 
@@ -49,7 +51,7 @@ def floats(width):
 
 @settings(max_examples=150, deadline=None)
 @given(tensors(np.float32, floats(32)))
-def test_a_model_of_any_shape_comes_back_bit_by_bit(given_tensors):
+def test_model_of_any_shape_round_trips_exactly(given_tensors):
     data = encode(ModelBlob(given_tensors))
     assert decode_model(data).tensors == given_tensors
     assert encode(decode(data)) == data
@@ -57,7 +59,7 @@ def test_a_model_of_any_shape_comes_back_bit_by_bit(given_tensors):
 
 @settings(max_examples=60, deadline=None)
 @given(tensors(np.float64, floats(64)))
-def test_a_state_of_any_shape_comes_back_bit_by_bit(given_tensors):
+def test_state_of_any_shape_round_trips_exactly(given_tensors):
     data = encode(StateBlob({"w": given_tensors, "m": given_tensors}))
     state = decode(data)
     assert isinstance(state, StateBlob)
@@ -68,7 +70,7 @@ def test_a_state_of_any_shape_comes_back_bit_by_bit(given_tensors):
 
 @settings(max_examples=60, deadline=None)
 @given(tensors(np.int32, st.integers(-(2**31), 2**31 - 1)))
-def test_an_update_comes_back_and_its_size_is_known_beforehand(given_tensors):
+def test_update_round_trips_and_has_the_predicted_size(given_tensors):
     data = encode(UpdateBlob(HEADER, given_tensors))
     update = decode(data)
     assert isinstance(update, UpdateBlob)
@@ -144,7 +146,7 @@ def test_a_written_blob_is_private_and_has_the_digest_of_its_bytes(tmp_path):
     assert read_model(file.path, file.digest, file.size).tensors == model.tensors
 
 
-def test_a_file_that_was_found_right_is_hashed_again_once_it_has_changed(tmp_path):
+def test_read_model_hashes_a_verified_file_again_after_it_has_changed(tmp_path):
     file = write(ModelBlob(Tensors.in_order([("w", np.ones(3, np.float32))])), tmp_path / "model")
     verified = fingerprint(file.path.stat())
     assert read_model(file.path, "0" * 64, file.size, verified).tensors.size == 3  # not hashed

@@ -1,4 +1,4 @@
-"""Blobs made to harm: each is refused with a code, costs no memory and runs nothing."""
+"""Malicious blobs are rejected with a code, use little memory and execute nothing."""
 
 import json
 import os
@@ -13,14 +13,14 @@ from hostile_blobs import GOOD, HOSTILE, MASKED, MODEL, STATE, UPDATE, build, pa
 from fabric_fl.aggregation import REFUSALS, BlobError, decode, encode, read_model
 
 
-def test_the_blob_that_the_hostile_ones_are_made_from_is_good():
+def test_base_blobs_of_the_hostile_cases_are_valid():
     assert decode(GOOD) == MODEL
     assert build(*parts()) == GOOD
     for other in (STATE, MASKED, UPDATE):
         assert encode(decode(other)) == other == build(*parts(other))
 
 
-def test_there_are_as_many_as_the_claim_says():
+def test_hostile_cases_are_at_least_eighty_distinct_blobs():
     assert len(HOSTILE) >= 80
     assert len({data for data, _ in HOSTILE.values()}) == len(HOSTILE)
 
@@ -40,7 +40,7 @@ def test_a_hostile_blob_is_refused_with_a_code_and_costs_no_memory(name):
     assert not Path("/tmp/fabric-fl-was-here").exists()
 
 
-def test_a_process_that_meets_them_all_grows_little_and_runs_nothing(tmp_path, record_property):
+def test_reading_all_hostile_blobs_uses_little_memory_and_executes_nothing(tmp_path, record_property):
     """As a model that is read and as an update that is summed; with links, pipes and a directory in a file's place."""
     cases = tmp_path / "cases"
     cases.mkdir()

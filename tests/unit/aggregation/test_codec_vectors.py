@@ -1,4 +1,4 @@
-"""The test vectors for other languages, against an implementation that shares nothing with the one that made them."""
+"""The test vectors for other languages, checked against an independent implementation."""
 
 import json
 import struct
@@ -22,19 +22,19 @@ BLOBS, QUANTISATION, MASKING, HASHES, ROUNDS = map(read, ("blobs", "quantisation
 
 
 @pytest.mark.parametrize("name", ["blobs", "quantisation", "masking", "ledger_hashes", "rounds"])
-def test_the_vectors_are_what_the_command_writes(name):
+def test_stored_vectors_equal_the_generators_output(name):
     assert json.loads(json.dumps(getattr(generate, name)())) == read(name.removeprefix("ledger_"))
 
 
 @pytest.mark.parametrize("case", HASHES["selections"])
-def test_participants_are_selected_in_the_order_of_their_hashes_and_those_who_were_moved_come_last(case):
+def test_selection_vectors_follow_hash_order_with_moved_participants_last(case):
     ranks = {who: independent.H("fl/select/v1", case["task"], case["j"], case["base"], who) for who in case["ranks"]}
     assert case["ranks"] == ranks
     assert case["order"] == independent.selection(ranks, case["moved"])
     assert case["order"] != sorted(ranks)
 
 
-def test_commitments_and_proofs_are_hashes_of_what_stands_beside_them():
+def test_commitment_and_proof_vectors_are_the_hashes_of_their_fields():
     for case in HASHES["commitments"]:
         assert case["commitment"] == independent.update_commitment(case)
     for case in HASHES["proofs"]:
@@ -45,7 +45,7 @@ def test_commitments_and_proofs_are_hashes_of_what_stands_beside_them():
 
 
 @pytest.mark.parametrize("case", BLOBS, ids=lambda case: case["kind"])
-def test_a_blob_of_every_kind_is_the_one_that_the_page_describes(case):
+def test_blob_vectors_of_every_kind_match_the_documented_format(case):
     entries = [(tensor["name"], tensor["shape"]) for tensor in case["tensors"]]
     data = b"".join(bytes.fromhex(tensor["data"]) for tensor in case["tensors"])
     metadata = case["facts"] or {"schema": "1"}
@@ -59,7 +59,7 @@ def test_a_blob_of_every_kind_is_the_one_that_the_page_describes(case):
 
 
 @pytest.mark.parametrize("case", QUANTISATION["plain"], ids=lambda case: f"f={case['f']}")
-def test_quantised_values_are_those_of_rationals(case):
+def test_quantisation_vectors_match_rational_arithmetic(case):
     delta = independent.floats(bytes.fromhex(case["delta"]), "F64")
     assert case["q"] == [independent.quantise(value, case["f"], case["bound"]) for value in delta]
 
@@ -72,7 +72,7 @@ def test_trainers_are_dealt_to_groups_in_the_order_of_their_hashes():
         assert case["groups"] == sorted(dealt)
 
 
-def test_the_masks_that_a_process_checks_of_itself_are_those_of_the_page():
+def test_self_test_mask_vectors_match_the_independent_implementation():
     private = {pair["member"]: bytes.fromhex(pair["private"]) for pair in MASKING["keys"]}
     public = {who: independent_masking.public(key) for who, key in private.items()}
     assert [pair["public"] for pair in MASKING["keys"]] == [public[who].hex() for who in private]
@@ -165,7 +165,7 @@ def test_one_round_of_the_vectors_is_committed_in_its_second_attempt():
     assert [round_["attempt"] for case in ROUNDS for round_ in case["rounds"]].count(2) == 1
 
 
-def test_every_rule_that_leaves_out_somebody_does_so_in_the_vectors():
+def test_vectors_include_exclusions_by_each_rule_that_can_exclude_updates():
     codes = {case["aggregation"]["rule"]: case["rounds"][0]["refused"] for case in ROUNDS}
     assert codes["norm-bound"] == {"Org5MSP": "FL-RULE-NORM"}
     assert codes["multi-krum"] == {"Org5MSP": "FL-RULE-DISTANCE"}
@@ -173,7 +173,7 @@ def test_every_rule_that_leaves_out_somebody_does_so_in_the_vectors():
     assert not codes["median"]
 
 
-def test_the_second_implementation_knows_nothing_of_the_first():
+def test_independent_implementation_imports_neither_numpy_nor_the_product():
     for module in (independent, independent_masking, exact_steps):
         source = Path(module.__file__).read_text()
         assert "import numpy" not in source

@@ -1,4 +1,4 @@
-"""Masked updates: what a whole group gives away, and what anything less does."""
+"""Secure aggregation: a complete group reveals its sum, and an incomplete group reveals nothing."""
 
 import random
 from dataclasses import replace
@@ -58,7 +58,7 @@ def digest_of(round_, deltas, whole):
 
 
 @pytest.mark.soak
-def test_every_whole_group_gives_its_clear_sum_and_every_other_group_gives_nothing(tmp_path, record_property):
+def test_complete_groups_reveal_their_sum_and_incomplete_groups_reveal_nothing(tmp_path, record_property):
     seeded = random.Random(21)
     rounds = times(60, 2000)
     record_property("count", rounds)
@@ -130,7 +130,7 @@ def test_a_group_that_masks_wrongly_is_refused_and_the_others_go_on(tmp_path):
     assert result.invalid == result.refused
 
 
-def test_rules_act_on_groups(tmp_path):
+def test_robust_rules_treat_each_masked_group_as_one_update(tmp_path):
     people = members(9, (10, 20, 30) * 3)
     deltas = np.random.default_rng(1).standard_normal((9, ELEMENTS)).astype(np.float32) / 8
     everybody = {person.name for person in people}
@@ -160,7 +160,7 @@ def test_members_keep_their_groups_mean_within_the_norm_bound(tmp_path):
         assert result.refused == {}
 
 
-def test_effects_on_a_model_are_those_of_groups(tmp_path):
+def test_leave_one_out_omits_whole_masked_groups(tmp_path):
     people = members(6, (10,) * 6)
     round_ = MaskedRound.of(people, 2)
     deltas = np.ones((6, ELEMENTS), np.float32)
@@ -186,7 +186,7 @@ def test_threads_and_blocks_give_one_keystream(monkeypatch):
 
 
 @pytest.mark.parametrize("examples", [7, 1000, 1024])
-def test_a_weighed_update_is_rounded_once(examples):
+def test_weighted_update_is_rounded_only_once(examples):
     (member, *_) = people = members(3, (examples, 20, 30))
     weighing = MaskedRound.of(people).weighing(member)
     values = np.random.default_rng(4).standard_normal(2000).astype(np.float32)
@@ -196,7 +196,7 @@ def test_a_weighed_update_is_rounded_once(examples):
 
 
 @pytest.mark.parametrize("rule", [{"rule": "none"}, {"rule": "norm-bound", "norm": "0.5"}])
-def test_a_mask_runs_on_from_tensor_to_tensor(monkeypatch, rule):
+def test_mask_keystream_continues_across_tensor_boundaries(monkeypatch, rule):
     people = members(3, (10, 20, 30))
     round_ = MaskedRound.of(people, rule=rule)
     generator = np.random.default_rng(3)
@@ -211,7 +211,7 @@ def test_a_mask_runs_on_from_tensor_to_tensor(monkeypatch, rule):
         assert weighing.mask(delta, mask) == expected
 
 
-def test_an_update_that_was_masked_for_one_round_is_masked_anew_for_another():
+def test_exchange_mask_equals_masking_the_update_for_the_new_round():
     people = members(3, (10, 20, 30))
     first, second = (MaskedRound.of(people, number=number) for number in (1, 2))
     delta = Tensors.in_order([("k", np.arange(5, dtype=np.float32))])
@@ -225,7 +225,7 @@ def test_an_update_that_was_masked_for_one_round_is_masked_anew_for_another():
     assert before.tensors != after.tensors
 
 
-def test_a_process_that_masks_otherwise_says_so(monkeypatch):
+def test_masking_self_test_detects_a_wrong_mask(monkeypatch):
     self_test.require_masks.cache_clear()
     self_test.require_masks()
     self_test.require_masks.cache_clear()
@@ -235,17 +235,17 @@ def test_a_process_that_masks_otherwise_says_so(monkeypatch):
     self_test.require_masks.cache_clear()
 
 
-def test_a_point_of_low_order_is_no_key():
+def test_key_agreement_rejects_a_low_order_point():
     with pytest.raises(MaskingError, match="FL-MASK-KEY"):
         MaskingKey.generate().secrets(ROUND, "t1", 1, "Org1MSP", {"Org2MSP": "00" * 32})
 
 
-def test_no_key_is_shown():
+def test_masking_key_repr_hides_the_private_key():
     key = MaskingKey.generate()
     assert key.private.hex() not in repr(key)
 
 
-def test_a_masked_blob_is_of_a_kind_of_its_own():
+def test_masked_blob_round_trips_and_is_rejected_as_a_plain_update():
     header = UpdateHeader("t1", 3, "Org1MSP", "ab" * 32, 120, 24)
     blob = MaskedBlob(header, 7, Tensors.in_order([("k", np.arange(3, dtype=np.int32))]))
     data = encode(blob)

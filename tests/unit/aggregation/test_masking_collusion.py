@@ -1,4 +1,4 @@
-"""What colluding members learn, whatever happens to two rounds: the sum of all the others, or nothing.
+"""Colluding members learn the sum of all other updates or nothing, whichever members miss either of two rounds.
 
 The product masks here, but each secret's keystream and each member's update is a direction of its own. So a masked blob
 comes out as the list of what it is made of, and whatever can be computed of several is a combination of such lists. A
@@ -91,7 +91,7 @@ def test_colluders_learn_the_sum_of_all_others_and_nothing_else():
     assert list(learnt_more()) == []
 
 
-def test_a_key_that_serves_two_rounds_is_noticed(monkeypatch):
+def test_collusion_check_detects_a_key_reused_in_two_rounds(monkeypatch):
     secrets = MaskingKey.secrets
     monkeypatch.setattr(
         MaskingKey, "secrets", lambda self, purpose, task, _number, *who: secrets(self, purpose, task, 1, *who)
@@ -99,5 +99,5 @@ def test_a_key_that_serves_two_rounds_is_noticed(monkeypatch):
     assert next(learnt_more())
 
 
-def test_masks_that_survive_an_absence_are_noticed():
+def test_collusion_check_detects_masks_that_still_cancel_when_a_member_is_absent():
     assert next(learnt_more(masked_with=lambda _everybody, present: present))

@@ -1,3 +1,5 @@
+"""The threaded block pipeline, and exact weighted sums of blocks."""
+
 import os
 import threading
 import time
@@ -47,7 +49,7 @@ class Recorder:
 @pytest.mark.parametrize("threads", [1, 2, 3, 8])
 @pytest.mark.parametrize("slow", range(5))
 @pytest.mark.parametrize("free", [(), ("sum",), ("first", "sum", "check")])
-def test_ordered_steps_do_their_blocks_in_order_and_every_block_its_steps(threads, slow, free):
+def test_pipeline_keeps_the_order_of_blocks_in_ordered_steps_and_of_steps_in_each_block(threads, slow, free):
     recorder = Recorder(threads)
     names = ("first", "second", "sum", "out", "check")
     steps = [
@@ -66,7 +68,7 @@ def test_ordered_steps_do_their_blocks_in_order_and_every_block_its_steps(thread
     assert not recorder.under_way
 
 
-def test_all_cores_are_used_or_the_share_that_is_set(monkeypatch):
+def test_cores_returns_all_cores_or_the_configured_number(monkeypatch):
     monkeypatch.delenv(pipeline.THREADS, raising=False)
     available = pipeline.cores()
     assert available == len(os.sched_getaffinity(0))
@@ -78,7 +80,7 @@ def test_all_cores_are_used_or_the_share_that_is_set(monkeypatch):
 
 
 @pytest.mark.parametrize("share", ["0", "-1", "all", "", "1.5"])
-def test_a_share_that_is_no_number_is_refused(share, monkeypatch):
+def test_cores_rejects_a_thread_setting_that_is_not_a_positive_integer(share, monkeypatch):
     monkeypatch.setenv(pipeline.THREADS, share)
     with pytest.raises(AggregationError, match="FL-AGGREGATE-THREADS: FABRIC_FL_THREADS is"):
         pipeline.cores()
@@ -95,12 +97,12 @@ def test_steps_overlap_on_two_threads():
     assert len(met) == 6
 
 
-def test_nobody_waits_where_order_does_not_matter():
+def test_unordered_step_runs_blocks_concurrently():
     meeting = threading.Barrier(2, timeout=60)
     pipeline.run([Step(lambda number: meeting.wait() and None, ordered=False)], 4, 2)
 
 
-def test_a_slow_block_holds_its_place_until_all_its_steps_are_done():
+def test_slow_block_keeps_its_buffer_until_all_its_steps_are_done():
     """The first block is still in an unordered last step when the second is through: the third may not begin."""
     through, begun = threading.Event(), []
 
@@ -116,7 +118,7 @@ def test_a_slow_block_holds_its_place_until_all_its_steps_are_done():
 
 
 @pytest.mark.parametrize("threads", [1, 2, 4])
-def test_what_a_step_raises_stops_the_others_and_reaches_the_caller(threads):
+def test_exception_in_a_step_stops_the_pipeline_and_reaches_the_caller(threads):
     done, before = [], set(threading.enumerate())
 
     def fail(number):
@@ -129,14 +131,14 @@ def test_what_a_step_raises_stops_the_others_and_reaches_the_caller(threads):
     assert set(threading.enumerate()) == before
 
 
-def test_no_blocks_are_no_work():
+def test_pipeline_runs_no_step_for_zero_blocks():
     for threads in (1, 2):
         pipeline.run([Step(lambda number: pytest.fail(str(number)))], 0, threads)
 
 
 @settings(max_examples=150, deadline=None)
 @given(st.data(), st.integers(1, 6), st.integers(0, 9), st.sampled_from([1, 1000, 2**20, 2**31 - 1, 2**36]))
-def test_sums_are_those_of_pythons_integers_in_every_way(data, count, length, most):
+def test_adder_matches_python_integers_for_every_accumulator_type(data, count, length, most):
     """1,000 examples of the largest values leave int32; 2^36 leave float64's integers, though not int64's."""
     bound = min(MAX, (2**63 - 1) // (count * most))
     element = st.integers(-bound, bound) | st.sampled_from([bound, -bound, 0])

@@ -1,3 +1,5 @@
+"""Quantisation of updates to fixed-point integers, and dequantisation of their sum."""
+
 import logging
 from fractions import Fraction
 
@@ -58,7 +60,7 @@ def test_an_update_that_is_not_finite_is_refused_by_name(value):
     assert "learning rate" in refusal.value.remedy
 
 
-def test_the_bound_is_checked_where_the_absolute_value_would_wrap():
+def test_largest_handles_the_minimum_int32_without_overflow():
     assert largest(np.array([-(2**31)], np.int32)) == 2**31
     assert largest(np.array([2**31 - 1, -(2**31 - 1)], np.int32)) == 2**31 - 1
     assert largest(np.array([[-3, 2], [1, 0]], np.int32)) == 3
@@ -85,7 +87,7 @@ def test_sum_and_mean_are_those_of_big_integers_and_fractions(updates, f):
     assert dequantise(total, number, f).tolist() == expected
 
 
-def test_a_sum_that_could_wrap_is_refused_and_the_largest_that_cannot_is_not():
+def test_check_capacity_rejects_only_sums_that_could_overflow():
     check_capacity(2**32, 2**31 - 1)
     with pytest.raises(AggregationError, match="FL-AGGREGATE-CAPACITY"):
         check_capacity(2**33, 2**31 - 1)

@@ -1,4 +1,4 @@
-"""What bench/precision.md says that quantisation costs, measured again."""
+"""The quantisation errors that bench/precision.md reports, measured again."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ def exact() -> precision.Outcome:
     return precision.run(None)
 
 
-def test_the_page_has_every_choice_that_the_benchmark_measures() -> None:
+def test_precision_page_lists_every_setting_that_the_benchmark_measures() -> None:
     fractions = [(f, precision.REACH[-1]) for f in precision.FRACTION_BITS]
     assert list(ROWS) == [*fractions, *((24, reach) for reach in precision.REACH[:-1])]
 
 
 @pytest.mark.parametrize("choice", [(4, 4.0), (12, 4.0), (24, 4.0), (24, 0.0625), (24, 1.0)], ids=str)
-def test_a_choice_of_f_and_bound_costs_what_the_page_says(choice: tuple[int, float], exact: precision.Outcome) -> None:
+def test_quantisation_error_matches_the_precision_page(choice: tuple[int, float], exact: precision.Outcome) -> None:
     clipped, error, loss, accuracy = ROWS[choice]
     trained = precision.run(*choice)
     assert float(np.abs(trained.weights - exact.weights).max()) == pytest.approx(error, rel=0.5)
@@ -48,7 +48,7 @@ def test_a_choice_of_f_and_bound_costs_what_the_page_says(choice: tuple[int, flo
     assert 100 * (trained.accuracy - exact.accuracy) == pytest.approx(accuracy, abs=ONE_PATIENT + 0.01)
 
 
-def test_what_the_page_advises_clips_nothing_and_costs_no_accuracy(exact: precision.Outcome) -> None:
+def test_recommended_quantisation_clips_nothing_and_loses_no_accuracy(exact: precision.Outcome) -> None:
     advised = precision.run(24, 64.0)
     assert advised.clipped == 0
     assert advised.accuracy == exact.accuracy

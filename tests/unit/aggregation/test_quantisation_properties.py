@@ -1,4 +1,4 @@
-"""From any finite change of any weights to the sum: round trip, bounds, and no wrap."""
+"""Property tests of quantisation: any finite update round-trips, keeps its bound and cannot overflow the sum."""
 
 import logging
 import os
@@ -49,7 +49,7 @@ def quiet():
 @pytest.mark.soak
 @settings(max_examples=EXAMPLES, deadline=None)
 @given(changes(), st.integers(0, 52), st.integers(1, MAX) | st.sampled_from([1, MAX]))
-def test_any_change_becomes_an_update_that_comes_back_and_keeps_its_bounds(delta, f, bound):
+def test_quantised_update_round_trips_and_stays_within_its_bound(delta, f, bound):
     q = quantise(delta, f, bound)
     assert (q.names, q.shapes, q.dtype) == (delta.names, delta.shapes, np.int32)
     expected = [max(-bound, min(bound, round(Fraction(float(value)) * 2**f))) for value in delta.flat()]

@@ -1,3 +1,5 @@
+"""Norm bound, median, trimmed mean and Krum, compared with exact arithmetic and with ByzFL."""
+
 from dataclasses import replace
 from fractions import Fraction
 from statistics import median
@@ -61,7 +63,7 @@ def mean(rule, q, num_examples=None):
 
 @settings(max_examples=150, deadline=None)
 @given(updates(int32), st.booleans(), st.integers(1, 7))
-def test_products_are_exact_for_the_largest_values_and_any_cut(q, pairs, cut):
+def test_inner_products_are_exact_for_extreme_values_and_any_block_size(q, pairs, cut):
     products = Products(len(q), pairs=pairs)
     for start in range(0, q.shape[1], cut):
         products.add(q[:, start : start + cut])
@@ -105,7 +107,7 @@ def test_the_median_is_the_median_of_each_element(q):
 
 @settings(max_examples=200, deadline=None)
 @given(updates(int32, least=3) | updates(few, least=3), st.integers(1, 9))
-def test_the_trimmed_mean_is_the_mean_of_what_sorting_leaves(q, byzantine):
+def test_trimmed_mean_averages_the_values_left_after_sorting_and_trimming(q, byzantine):
     byzantine = min(byzantine, (len(q) - 1) // 2)
     rule = robust_rule({"rule": "trimmed-mean", "byzantine": byzantine})
     divisor = rule.divisor([7] * len(q))
@@ -128,14 +130,14 @@ def test_krum_keeps_the_nearest_and_among_equals_the_first(q, byzantine, multi):
 
 @settings(max_examples=200, deadline=None)
 @given(updates(st.integers(-20, 20)), st.sampled_from(["0.5", "5", "1.25", "0.000000000001"]), st.integers(0, 5))
-def test_the_norm_bound_leaves_out_what_is_longer_and_nothing_as_long(q, norm, f):
+def test_norm_bound_excludes_exactly_the_updates_above_the_bound(q, norm, f):
     selection = NormBound(Fraction(norm))
     zero = [0] * q.shape[1]
     expected = {i for i, row in enumerate(q) if squared(row, zero) > (Fraction(norm) * 2**f) ** 2}
     assert selection.left_out(measured(selection, q), f) == dict.fromkeys(expected, "FL-RULE-NORM")
 
 
-def test_a_norm_that_equals_the_bound_stays():
+def test_norm_bound_keeps_an_update_whose_norm_equals_the_bound():
     q = np.array([[3 << 24, 4 << 24], [3 << 24, (4 << 24) + 1]], np.int32)
     selection = NormBound(Fraction("5"))
     assert selection.left_out(measured(selection, q), 24) == {1: "FL-RULE-NORM"}
@@ -159,7 +161,7 @@ def random_updates(generator, liars):
     ("name", "theirs"),
     [("median", "Median"), ("trimmed-mean", "TrMean"), ("krum", "Krum"), ("multi-krum", "MultiKrum")],
 )
-def test_a_rule_gives_what_byzfl_gives(byzfl, name, theirs):
+def test_robust_rule_matches_byzfl(byzfl, name, theirs):
     """To a millionth of the largest value: byzfl computes in float64."""
     generator = np.random.default_rng(11)
     for _ in range(100):
@@ -189,9 +191,7 @@ def drawn_round(folder, rule, count, liars, seed):
 
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize("name", ["norm-bound", "median", "trimmed-mean", "krum", "multi-krum"])
-def test_a_round_moves_the_model_by_what_byzfl_makes_of_the_changes_that_participants_trained(
-    tmp_path, byzfl, name, seed
-):
+def test_aggregated_round_matches_byzfl_on_the_unquantised_updates(tmp_path, byzfl, name, seed):
     """To a millionth, of changes that nobody has quantised: from files through `aggregate` to the next state."""
     liars, count = 1 + seed % 2, 5 + seed
     options = {"norm-bound": {"norm": "2"}, "median": {}}.get(name, {"byzantine": liars})
@@ -210,7 +210,7 @@ def test_a_round_moves_the_model_by_what_byzfl_makes_of_the_changes_that_partici
     assert np.abs(moved - changes.mean(axis=0)).max() > 1e-2  # which without the rule it would be
 
 
-def test_a_comparison_with_byzfl_that_cannot_be_made_fails(monkeypatch):
+def test_byzfl_loader_fails_if_byzfl_is_not_installed(monkeypatch):
     monkeypatch.setattr("importlib.util.find_spec", lambda _name: None)
     with pytest.raises(ModuleNotFoundError, match="byzfl"):
         byzfl_aggregators.load()
@@ -230,7 +230,7 @@ def test_the_norm_bound_leaves_out_what_byzfl_would_clip(byzfl):
 
 @settings(max_examples=150, deadline=None)
 @given(updates(int32, most=1), st.sampled_from(["0.5", "5", "1.25", "100", "0.000000000001"]), st.integers(0, 24))
-def test_an_update_that_its_owner_shortened_is_within_the_bound_and_points_the_same_way(q, norm, f):
+def test_clipped_update_is_within_the_norm_bound_and_keeps_its_direction(q, norm, f):
     bound = NormBound(Fraction(norm))
     shortened = bound.shorten(Tensors.in_order([("k", q)]), f)["000:k"]
     length = Fraction(sum(int(v) ** 2 for v in q.flat))
@@ -243,7 +243,7 @@ def test_an_update_that_its_owner_shortened_is_within_the_bound_and_points_the_s
         np.testing.assert_allclose(shortened, scaled, rtol=1e-9, atol=1)
 
 
-def test_an_owner_shortens_as_byzfl_clips(byzfl):
+def test_norm_clipping_matches_byzfl(byzfl):
     generator = np.random.default_rng(13)
     x = generator.normal(0, 1, (20, 1000))
     expected = byzfl.Clipping(2.0)(x.copy())
@@ -259,7 +259,7 @@ def test_without_a_rule_updates_count_by_their_examples():
     assert robust_rule({"rule": "none"}) == Rule()
 
 
-def test_every_rule_that_the_ledger_accepts_is_known_here():
+def test_robust_rule_supports_every_rule_that_the_contract_accepts():
     for name, options in RULES.items():
         given_options = {"norm": {"norm": "1.5"}, "byzantine": {"byzantine": 2}}
         spec = {"rule": name}
@@ -277,6 +277,6 @@ def test_a_rule_that_this_version_does_not_know_is_refused(spec):
         robust_rule(spec)
 
 
-def test_a_trim_of_too_few_leaves_the_middle():
+def test_trim_keeps_the_middle_when_there_are_too_few_updates():
     assert Trim(3).each_side(4) == 1
     assert Trim(3).each_side(1) == 0

@@ -1,3 +1,5 @@
+"""The server optimisers FedAvg, FedAvgM, FedAdagrad, FedAdam and FedYogi, compared with exact arithmetic."""
+
 from fractions import Fraction
 from math import isqrt
 
@@ -91,7 +93,7 @@ def test_the_oracle_rounds_as_python_does(value, exponent):
 
 @settings(max_examples=300, deadline=None)
 @given(st.floats(0, allow_nan=False, allow_infinity=False) | st.sampled_from([5e-324, 2.0**-1022, 2.0, 4.0]))
-def test_the_oracles_root_lies_between_the_neighbours_halfway_points(value):
+def test_oracle_square_root_is_correctly_rounded(value):
     nearest = float(root(Fraction(value)))
     below = (Fraction(nearest) + Fraction(np.nextafter(nearest, 0))) / 2
     above = (Fraction(nearest) + Fraction(np.nextafter(nearest, np.inf))) / 2
@@ -116,7 +118,7 @@ def test_the_first_fedyogi_steps_are_those_worked_out_by_hand():
 
 
 @pytest.mark.parametrize("spec", SPECS, ids=lambda spec: spec["step"])
-def test_a_block_gets_the_same_bits_as_its_elements_alone(spec):
+def test_server_step_gives_the_same_bits_for_a_block_as_for_single_elements(spec):
     generator = np.random.default_rng(5)
     weights, *updates = generator.standard_normal((4, 1001))
     whole = plain(spec, weights, updates)
@@ -125,7 +127,7 @@ def test_a_block_gets_the_same_bits_as_its_elements_alone(spec):
 
 
 @pytest.mark.parametrize("spec", SPECS, ids=lambda spec: spec["step"])
-def test_a_step_changes_nothing_that_it_was_given(spec):
+def test_server_step_does_not_modify_its_arguments(spec):
     weights, d = np.ones(3), np.ones(3)
     fast = server_step(spec)
     before = fast.apply(fast.init(weights), d)
@@ -135,7 +137,7 @@ def test_a_step_changes_nothing_that_it_was_given(spec):
     assert all(before[name].tobytes() == kept[name].tobytes() for name in kept)
 
 
-def test_what_overflows_is_no_number_that_a_model_can_hold_and_warns_nobody():
+def test_server_step_overflows_to_non_finite_values_without_a_warning():
     for spec in SPECS:
         fast = server_step(spec)
         state = fast.apply(fast.init(np.array([1e308])), np.array([-1.7e308]))
@@ -143,7 +145,7 @@ def test_what_overflows_is_no_number_that_a_model_can_hold_and_warns_nobody():
         assert spec["step"] == "fedavg" or not all(np.isfinite(values).all() for values in state.values())
 
 
-def test_every_step_that_the_ledger_accepts_is_known_here_with_the_same_parameters():
+def test_server_step_supports_every_step_that_the_contract_accepts():
     for name, options in STEPS.items():
         fast = server_step({"step": name, "learning_rate": "1", **dict.fromkeys(options, "0.5")})
         assert fast.slots == tuple(sorted(fast.slots))
@@ -168,5 +170,5 @@ def test_a_step_that_this_version_does_not_know_is_refused(spec):
         server_step(spec)
 
 
-def test_the_steps_are_values():
+def test_server_steps_compare_by_value():
     assert server_step({"step": "fedavg", "learning_rate": "1.0"}) == FedAvg(1.0)

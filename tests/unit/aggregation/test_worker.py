@@ -1,3 +1,5 @@
+"""The aggregation worker process: same results as a direct call, restarts, and memory use."""
+
 import os
 import resource
 import signal
@@ -31,7 +33,7 @@ def worker():
         yield running
 
 
-def test_the_worker_gives_what_a_direct_call_gives(tmp_path, worker):
+def test_worker_returns_the_same_results_as_a_direct_call(tmp_path, worker):
     inputs = make_round(tmp_path)
     expected = aggregate(inputs, tmp_path)
     assert worker.aggregate(inputs, tmp_path) == expected
@@ -52,7 +54,7 @@ def test_an_error_of_the_worker_is_the_error_of_a_direct_call(tmp_path, worker):
     assert vars(remote.value) == vars(direct.value)
 
 
-def test_refusals_come_through_the_pipe(tmp_path, worker):
+def test_worker_reports_rejected_updates(tmp_path, worker):
     inputs = with_bytes(make_round(tmp_path), 0, b"no update")
     assert worker.aggregate(inputs, tmp_path).refused == {"Org1MSP": "FL-BLOB-SIZE"}
 
@@ -127,7 +129,7 @@ def test_the_worker_ends_with_its_owner(tmp_path):
     wait_for(lambda: not Path(f"/proc/{pid}").exists())
 
 
-def test_a_round_may_have_more_updates_than_a_process_may_usually_open_files(tmp_path):
+def test_worker_aggregates_more_updates_than_the_open_file_limit(tmp_path):
     inputs = make_round(tmp_path, shapes=((3,),))
     update = Tensors.in_order([("l0", np.ones(3, np.int32))])
     updates = tuple(write_update(tmp_path, f"Org{index:03d}MSP", update, 10) for index in range(300))

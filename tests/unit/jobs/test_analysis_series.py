@@ -1,4 +1,4 @@
-"""A living study of four quarters: what people read at each moment, and what comes out."""
+"""An analysis that is repeated over four quarters: its notices and its results."""
 
 import dataclasses
 import json
@@ -76,7 +76,7 @@ class Role(MaskedRole):
         super().__init__(part, None, None)
 
 
-def test_a_contract_of_before_is_told_no_number():
+def test_join_omits_the_table_number_for_an_older_contract():
     entry = SimpleNamespace(key=SimpleNamespace(public="aa"), num_examples=1)
     for arguments, told in ((3, 2), (2, 1)):
         role = Role(2, arguments)
@@ -84,7 +84,7 @@ def test_a_contract_of_before_is_told_no_number():
         assert role.sent == [("shock-2", told)]
 
 
-def test_who_has_lost_the_new_patients_since_joining_sends_nothing():
+def test_masked_role_sends_nothing_if_the_table_it_joined_with_is_lost():
     joined = Masking("shock-2", "Org1MSP", "aa", 1, 2)
     Role(2)._require_table(joined)
     Role(1)._require_table(dataclasses.replace(joined, table=None))
@@ -107,7 +107,7 @@ EARLIER, TREES = "was made by an earlier version", "are not strict, as in earlie
         ("trees", {"strict": True}, "shock-data", None),
     ],
 )
-def test_a_study_of_whose_patients_nobody_kept_notes_is_not_repeated(kind, options, counted, refused):
+def test_analysis_of_an_earlier_version_without_patient_records_cannot_be_repeated(kind, options, counted, refused):
     text = SCHEMA.replace("target: days", "target: shock") if kind == "survival" else SCHEMA
     counts = {"days": (0, *[3] * 64), "age": (0, *[3] * 64), "shock": (0, 96, 96)}
     terms = DataSpec(schema(text), counts, counted)

@@ -1,4 +1,4 @@
-"""What a task was worth to three of five organisations is not added up where it would tell what the two others have."""
+"""The combined benefit of three of five organisations is not computed if it would reveal the other two's totals."""
 
 from concurrent.futures import ThreadPoolExecutor
 from html import unescape
@@ -84,7 +84,7 @@ def hospitals(tmp_path, worker):
         member.close()
 
 
-def test_three_of_five_read_that_their_task_has_ended_and_why_nobody_adds_up_what_it_was_worth(hospitals, monkeypatch):
+def test_benefit_of_three_of_five_members_is_not_computed_and_they_are_told_why(hospitals, monkeypatch):
     sums, keep = [], HoldoutPredictions.differences
     monkeypatch.setattr(HoldoutPredictions, "differences", lambda judged: sums.append(keep(judged)) or sums[-1])
     ledger = hospitals.ledgers["Org1MSP"]

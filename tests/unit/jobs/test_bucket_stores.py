@@ -22,7 +22,7 @@ def server(monkeypatch):
         server.empty()
 
 
-def test_a_task_outlives_buckets_that_take_nothing_and_leaves_no_more_than_its_horizon(server, tmp_path):
+def test_task_survives_failing_buckets_and_keeps_only_blobs_within_its_horizon(server, tmp_path):
     options = {"endpoint_url": server.url, "key": "key", "secret": "secret"}
     with AggregationWorker() as worker:
         consortium = Consortium(tmp_path, worker=worker)

@@ -265,18 +265,18 @@ def test_a_task_gives_the_oracles_models_keeps_all_tokens_and_passes_the_audit(c
     assert replay.identical, replay
 
 
-def test_the_options_are_all_that_the_contract_knows():
+def test_options_cover_all_that_the_contract_supports():
     known = {"algorithm": (None, *ALGORITHMS), "server": STEPS, "rule": RULES, "scoring": SCORING}
     assert {name: set(OPTIONS[name]) for name in known} == {name: set(values) for name, values in known.items()}
 
 
 @pytest.mark.parametrize("pair", FORBIDDEN, ids=lambda pair: name_of(dict(pair)))
-def test_each_pair_that_is_left_out_is_rejected(pair, tmp_path, worker):
+def test_each_forbidden_pair_of_options_is_rejected(pair, tmp_path, worker):
     with pytest.raises(FabricFLError, match=r"scaffold needs|FL-TASK-MASKING"):
         Trial(PLAINEST | dict(pair), tmp_path, worker).create()
 
 
-def test_the_manuals_scaffold_reaches_the_pooled_optimum_with_unequal_sizes_clipping_and_sampling():
+def test_scaffold_oracle_reaches_the_pooled_optimum_with_unequal_sizes_clipping_and_sampling():
     """The oracle follows the manual where it differs from the paper, so this checks what the manual claims."""
     data = {str(site): examples(site, size) for site, size in enumerate(UNEQUAL)}
     x, y = (np.concatenate(parts) for parts in zip(*data.values(), strict=True))

@@ -1,4 +1,4 @@
-"""Who commits, and when: the first in turn, once, with all attestations that came in time."""
+"""Validators take turns to commit a round: once, with all attestations that arrived in time."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def run(consortium: Consortium, last: Callable[[], None]) -> list[int]:
     return commits
 
 
-def test_a_commit_waits_for_whoever_is_about_to_attest_and_is_asked_for_once(
+def test_commit_waits_for_a_pending_attestation_and_is_submitted_once(
     consortium: Consortium, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(validator, "_GRACE_S", LONG)
@@ -66,7 +66,7 @@ def test_a_commit_waits_for_whoever_is_about_to_attest_and_is_asked_for_once(
     assert {ledger.model(TASK, j).attested_by for j in (1, 2)} == {ORGANISATIONS}
 
 
-def test_who_does_not_attest_in_time_is_not_waited_for(consortium: Consortium) -> None:
+def test_commit_does_not_wait_for_a_late_attestation(consortium: Consortium) -> None:
     consortium.create_task(k=3, min_updates=3, rounds=1)
     ledger = consortium.ledgers[LAST]
     assert 1 in run(consortium, lambda: once_committed(ledger, 1))
@@ -74,10 +74,10 @@ def test_who_does_not_attest_in_time_is_not_waited_for(consortium: Consortium) -
     assert len(ledger.attestations(TASK, 1)) == 3
 
 
-def test_who_is_next_in_turn_commits_when_the_first_does_not(
+def test_next_validator_commits_when_the_first_in_turn_does_not(
     consortium: Consortium, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Waiting for the turn ends by itself: no event wakes who waits."""
+    """The wait for a turn ends on a timer, without any event."""
     monkeypatch.setattr("fabric_fl.jobs.runner.POLL_S", LONG)
     consortium.create_task(k=3, min_updates=3, rounds=1)
     first = consortium.ledgers[ORGANISATIONS[1]]  # of three, in the first round
@@ -114,7 +114,7 @@ class Stream:
         return self.heard
 
 
-def test_who_leaves_a_commit_to_another_is_woken_by_it_and_not_by_attestations() -> None:
+def test_validator_awaiting_anothers_commit_wakes_on_the_commit_and_not_on_attestations() -> None:
     ledger, woken = Heard(), threading.Event()
     with Wakeups(cast(FLLedger, ledger), TASK) as wakeups:
 

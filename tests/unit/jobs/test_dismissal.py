@@ -11,8 +11,8 @@ from hlf.gateway import EvaluateError
 LEAVER = "Org3MSP"
 
 
-def test_nobody_waits_for_a_trainer_that_was_suspended(consortium, monkeypatch):
-    """Their patience is an hour."""
+def test_round_does_not_wait_for_a_suspended_trainer(consortium, monkeypatch):
+    """The task's patience is an hour."""
     monkeypatch.setattr(validator, "_SUSPENDED_S", 0.1)
     consortium.create_task(k=3, min_updates=2, rounds=2, patience_s=3600, validators=ORGANISATIONS[:2], q=2)
     for msp_id in ORGANISATIONS[:2]:
@@ -48,7 +48,7 @@ def newest(consortium):
     return lambda: ledger.latest_model(TASK)
 
 
-def test_who_was_dismissed_leaves_with_the_newest_model_when_nothing_new_comes(consortium, newest, monkeypatch):
+def test_dismissed_member_ends_with_the_newest_model_when_no_blocks_arrive(consortium, newest, monkeypatch):
     """Its own peer answers as before."""
     monkeypatch.setattr(dismissal, "_SILENCE_S", 0.5)
     told = []
@@ -57,7 +57,7 @@ def test_who_was_dismissed_leaves_with_the_newest_model_when_nothing_new_comes(c
     assert f"the channel has dismissed {LEAVER}: its part in {TASK} has ended, with model {newest().j} of 9" in told
 
 
-def test_who_was_suspended_before_leaves_as_well(consortium, newest, monkeypatch):
+def test_member_suspended_before_its_dismissal_also_ends_its_job(consortium, newest, monkeypatch):
     """Its own peer refuses whatever it wants to write."""
     monkeypatch.setattr(dismissal, "_SILENCE_S", 0.5)
     for msp_id in ORGANISATIONS[:2]:
@@ -67,7 +67,7 @@ def test_who_was_suspended_before_leaves_as_well(consortium, newest, monkeypatch
     assert any(said.startswith(f"the channel has dismissed {LEAVER}") for said in told)
 
 
-def test_who_was_dismissed_leaves_when_peers_say_so(consortium, newest):
+def test_dismissed_member_ends_with_the_newest_model_when_peers_deny_access(consortium, newest):
     ledger = Denied(consortium.ledgers[LEAVER]._contract, consortium.chain.events)
     consortium.run([consortium.participant(LEAVER, ledger=ledger, is_dismissed=lambda: True)])
     assert consortium.models[LEAVER].digest == newest().digest
@@ -83,7 +83,7 @@ def test_train_returns_the_model_when_the_scores_can_no_longer_be_read(consortiu
     assert "no longer a member" in str(result.scores)
 
 
-def test_whom_only_some_refuse_is_told_so(consortium, newest):
+def test_access_denied_without_a_dismissal_raises_an_identity_error(consortium, newest):
     """A certificate that is wrong in some way is no dismissal."""
     ledger = Denied(consortium.ledgers[LEAVER]._contract, consortium.chain.events)
     with pytest.raises(EvaluateError, match="FL-IDENTITY-REFUSED") as refused:
@@ -101,9 +101,7 @@ def test_whom_only_some_refuse_is_told_so(consortium, newest):
         ),
     ],
 )
-def test_who_leaves_while_it_takes_part_ends_although_all_peers_answer_as_before(
-    consortium, newest, monkeypatch, leave, why
-):
+def test_member_that_leaves_during_a_task_ends_although_peers_still_answer(consortium, newest, monkeypatch, leave, why):
     """As on devnet, one process of which has everybody's peers."""
     monkeypatch.setattr(dismissal, "_LOOK_S", 0.1)
     told = []

@@ -78,7 +78,7 @@ def test_a_round_that_is_run_again_sends_the_same_noisy_update_and_is_charged_on
     assert {spent_of(ledger.budget(msp_id, "credit")) for msp_id in ORGANISATIONS} == {"1.12"}
 
 
-def test_an_organisation_with_a_budget_trains_with_noise_alone(declared: Consortium) -> None:
+def test_organisation_with_a_privacy_budget_rejects_a_task_without_noise(declared: Consortium) -> None:
     declared.create_task(rounds=1, k=3)
     ledger = declared.ledgers["Org1MSP"]
     with declared.participant("Org1MSP") as me, pytest.raises(FabricFLError, match="FL-PRIVACY-NOISE"):
@@ -87,7 +87,7 @@ def test_an_organisation_with_a_budget_trains_with_noise_alone(declared: Consort
         require_noise_alone(ledger, "Org1MSP")
 
 
-def test_a_trainer_that_adds_no_noise_takes_no_part(declared: Consortium) -> None:
+def test_trainer_that_cannot_add_noise_is_rejected_by_a_task_with_noise(declared: Consortium) -> None:
     declared.create_task(**NOISY | {"rounds": 1})
     me = declared.participant("Org1MSP")
     me._member.trainer.adds_noise = False  # type: ignore[attr-defined]
@@ -95,14 +95,14 @@ def test_a_trainer_that_adds_no_noise_takes_no_part(declared: Consortium) -> Non
         me.run(TASK)
 
 
-def test_the_least_noise_is_that_of_which_all_rounds_fit(declared: Consortium) -> None:
+def test_least_noise_is_the_smallest_at_which_all_rounds_fit_the_budget(declared: Consortium) -> None:
     assert least_noise("3", "0.00001", 1, 5, 6) == "8.198"
     assert least_noise("100", "0.001", 1, 1, 1) != "0.01"
     with pytest.raises(FabricFLError, match="FL-PRIVACY-SPEC"):
         least_noise("0.1", "0.00001", 1, 1_000_000, 1_000_000)
 
 
-def test_the_promise_follows_from_the_budget_or_from_more_that_was_spent(declared: Consortium) -> None:
+def test_privacy_guarantee_states_the_budget_or_the_larger_amount_spent(declared: Consortium) -> None:
     declared.create_task(**NOISY | {"rounds": 1})
     declared.run()
     ledger = declared.ledgers["Org1MSP"]
@@ -114,7 +114,7 @@ def test_the_promise_follows_from_the_budget_or_from_more_that_was_spent(declare
     assert meaning(lowered).endswith("before the budget was lowered to 1; nothing more will be")
 
 
-def test_who_creates_a_task_is_told_what_running_ones_take_of_the_same_budget(declared: Consortium) -> None:
+def test_cost_notice_includes_running_tasks_that_use_the_same_budget(declared: Consortium) -> None:
     declared.create_task(**NOISY | {"rounds": 4})
     ledger = declared.ledgers["Org1MSP"]
     spec = ledger.task(TASK).to_json() | {"id": "second", "budget": 0}
@@ -140,7 +140,7 @@ def test_a_task_file_names_an_epsilon_or_the_noise_itself() -> None:
             read(wrong)
 
 
-def test_an_auditor_gets_what_is_spent_from_the_updates_alone(declared: Consortium) -> None:
+def test_audit_recomputes_the_spent_budget_from_the_updates(declared: Consortium) -> None:
     declared.create_task(**NOISY | {"rounds": 1})
     declared.run()
     ledger = declared.ledgers["Org1MSP"]
@@ -158,7 +158,7 @@ def test_an_auditor_gets_what_is_spent_from_the_updates_alone(declared: Consorti
     assert (finding.organisation, "its updates have cost 74396787" in finding.message) == ("Org2MSP", True)
 
 
-def test_the_sponsor_is_told_before_anybody_pays_that_a_task_will_learn_nothing(declared: Consortium) -> None:
+def test_noise_trial_stops_a_useless_task_before_any_budget_is_spent(declared: Consortium) -> None:
     declared.create_task(**NOISY | {"rounds": 2, "start": "joined", "privacy": NOISE | {"noise": "99999"}})
     ledger = declared.ledgers["Org1MSP"]
     with declared.participant("Org1MSP") as me, pytest.raises(ModelError, match="FL-PRIVACY-REHEARSAL") as told:
@@ -168,7 +168,7 @@ def test_the_sponsor_is_told_before_anybody_pays_that_a_task_will_learn_nothing(
     assert {spent_of(ledger.budget(msp_id, "credit")) for msp_id in ORGANISATIONS} == {"0.00"}
 
 
-def test_after_two_models_that_tell_nothing_the_sponsor_is_asked_and_nobody_pays_meanwhile(
+def test_two_useless_models_pause_the_task_until_the_creator_accepts(
     declared: Consortium, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("fabric_fl.jobs.roles.trainer.rehearse_noise", lambda *_, **__: None)

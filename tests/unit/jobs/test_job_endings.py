@@ -1,4 +1,4 @@
-"""How a training job ends when people end it, or the task."""
+"""How a training job ends when it is interrupted or its task is cancelled."""
 
 import pytest
 from organisations import TASK
@@ -17,7 +17,7 @@ def test_a_task_that_was_cancelled_before_its_first_model_says_so(consortium):
     assert said == ["task-1 was cancelled after 0 of 3 models: there is only the initial one, which has learnt nothing"]
 
 
-def test_ctrl_c_ends_with_what_to_do_and_not_with_what_was_interrupted(consortium, monkeypatch):
+def test_ctrl_c_adds_a_resume_hint_and_hides_the_interrupted_exception(consortium, monkeypatch):
     consortium.create_task(budget=0)
 
     def interrupted(_self):

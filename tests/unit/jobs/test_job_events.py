@@ -1,4 +1,4 @@
-"""What a participant knows of a round from events, without a look at the ledger."""
+"""The status of a round that a job infers from events, without querying the ledger."""
 
 import contextlib
 import queue
@@ -22,7 +22,7 @@ def opened(consortium):
     return consortium.ledgers[ME].status(TASK)
 
 
-def test_the_status_after_the_last_submission_is_what_the_ledger_answers(consortium, opened):
+def test_status_inferred_after_the_last_submission_equals_the_ledgers(consortium, opened):
     for organisation in ORGANISATIONS[1:]:
         consortium.ledgers[organisation].submit_update(TASK, 1, "0" * 64)
     for organisation, ledger in consortium.ledgers.items():
@@ -85,7 +85,7 @@ def test_a_stream_that_opens_after_the_job_has_ended_leaves_no_thread(monkeypatc
 SUBMIT = ("updates:Submit", 1)
 
 
-def test_as_many_submissions_as_selected_seal_a_round(opened):
+def test_submit_events_of_all_selected_trainers_imply_a_sealed_round(opened):
     assert told(opened, SUBMIT, SUBMIT, SUBMIT).round.status == "sealed"
     assert told(opened, SUBMIT, SUBMIT, SUBMIT, ("updates:Reveal", 1)).round.status == "sealed"
 
@@ -99,5 +99,5 @@ def test_as_many_submissions_as_selected_seal_a_round(opened):
         [SUBMIT, ("tasks:Cancel", 1), SUBMIT, SUBMIT],
     ],
 )
-def test_anything_else_has_to_be_looked_up(opened, calls):
+def test_other_event_sequences_imply_no_status(opened, calls):
     assert told(opened, *calls) is None

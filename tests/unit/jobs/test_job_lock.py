@@ -26,7 +26,7 @@ def other(tmp_path, monkeypatch):
         process.kill()
 
 
-def test_a_second_job_is_told_which_process_takes_part(other, tmp_path):
+def test_second_job_fails_and_names_the_process_that_holds_the_lock(other, tmp_path):
     with (
         pytest.raises(JobRunningError, match=rf"heart for this organisation: process {other.pid}, since 20\d\d-"),
         only_job(tmp_path, "heart"),
@@ -35,12 +35,12 @@ def test_a_second_job_is_told_which_process_takes_part(other, tmp_path):
     assert running_job(tmp_path, "heart").process == other.pid
 
 
-def test_other_tasks_go_on_beside_it(other, tmp_path):
+def test_job_lock_does_not_block_other_tasks(other, tmp_path):
     with only_job(tmp_path, "lungs"):
         assert running_job(tmp_path, "kidneys") is None
 
 
-def test_whoever_waits_goes_on_when_the_other_was_killed(other, tmp_path):
+def test_waiting_job_gets_the_lock_when_its_holder_is_killed(other, tmp_path):
     told = []
     threading.Timer(0.6, other.kill).start()
 
@@ -50,7 +50,7 @@ def test_whoever_waits_goes_on_when_the_other_was_killed(other, tmp_path):
     assert running_job(tmp_path, "heart") is None
 
 
-def test_a_job_that_ends_soon_is_waited_for_without_a_word(other, tmp_path, monkeypatch):
+def test_job_waits_silently_for_a_lock_that_is_released_soon(other, tmp_path, monkeypatch):
     monkeypatch.setattr(lock, "_ENDING_S", 20)
     threading.Timer(0.3, other.stdin.close).start()
 
@@ -58,7 +58,7 @@ def test_a_job_that_ends_soon_is_waited_for_without_a_word(other, tmp_path, monk
         assert other.wait(60) == 0
 
 
-def test_what_a_job_calls_belongs_to_it(tmp_path):
+def test_job_lock_is_reentrant(tmp_path):
     with only_job(tmp_path, "heart"):
         with only_job(tmp_path, "heart"):
             pass

@@ -1,4 +1,4 @@
-"""The stores that participant.json names, while somebody edits it."""
+"""The stores that participant.json names are reloaded when the file is edited."""
 
 import json
 import os
@@ -47,7 +47,7 @@ def test_a_store_that_is_added_to_the_file_is_read_without_a_new_start(file, tmp
     assert stores["Org2MSP"] is known
 
 
-def test_a_file_that_is_half_written_changes_nothing(file, caplog):
+def test_half_written_participant_file_leaves_the_stores_unchanged(file, caplog):
     stores = NamedStores(ParticipantFile.load(file))
     whole = file.read_text()
 

@@ -43,7 +43,7 @@ class Lost(FLLedger):
         return super().attest(task, number, attestation)
 
 
-def test_who_summed_before_everything_had_come_sums_again_before_it_attests_what_the_others_committed(
+def test_validator_with_an_incomplete_sum_aggregates_again_before_attesting_late(
     consortium: Consortium,
 ) -> None:
     consortium.create_task(k=3, min_updates=2, rounds=1, patience_s=3)
@@ -82,7 +82,7 @@ class Asking(FLLedger):
         return super().updates(task, number)
 
 
-def test_who_gets_the_updates_only_after_the_commit_has_model_and_state_in_its_store_too(
+def test_validator_that_gets_updates_after_the_commit_stores_model_and_state(
     consortium: Consortium,
 ) -> None:
     consortium.create_task(k=3, min_updates=3, rounds=1, patience_s=30)
@@ -108,7 +108,7 @@ def test_who_gets_the_updates_only_after_the_commit_has_model_and_state_in_its_s
     assert all(consortium.stores[LATE].has(digest) for digest in (model.digest, model.state))
 
 
-def test_who_sleeps_through_a_commit_goes_on_from_the_model_in_its_journal_and_publishes_it(
+def test_validator_that_misses_a_commit_continues_from_its_journal_and_publishes_the_model(
     consortium: Consortium,
 ) -> None:
     consortium.create_task(k=3, min_updates=2, rounds=2, patience_s=3)

@@ -86,7 +86,7 @@ class Switched:
         return self._call(self._contract.submit, *args)
 
 
-def test_an_outage_does_not_use_up_the_patience(consortium, monkeypatch):
+def test_ledger_outage_does_not_count_towards_the_tasks_patience(consortium, monkeypatch):
     consortium.create_task(k=3, min_updates=2, rounds=1, patience_s=3600)
     contracts = {msp_id: Switched(consortium, msp_id) for msp_id in ("Org1MSP", "Org2MSP")}
     clock, skipped = time.monotonic, [0]
@@ -189,7 +189,7 @@ def test_a_transaction_with_an_unknown_outcome_is_waited_for_but_not_repeated(wa
     ],
     ids=lambda error: error.code,
 )
-def test_an_error_that_waiting_cannot_end_is_raised(waiting, error):
+def test_permanent_gateway_error_is_raised_without_waiting(waiting, error):
     with pytest.raises(GatewayError):
         waiting.raise_unless_transient(error)
 

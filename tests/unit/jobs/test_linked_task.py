@@ -1,4 +1,4 @@
-"""A cross-industry task from its file to its table: with four who are honest, with one killed, one away, and a liar."""
+"""A linked analysis from task file to result, with honest, killed, absent and dishonest parties."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def table(model: CommittedModel) -> Report:
     return report
 
 
-def test_the_table_is_that_of_the_joined_records(worker: AggregationWorker, tmp_path: Path) -> None:
+def test_linked_regression_matches_the_fit_on_the_joined_records(worker: AggregationWorker, tmp_path: Path) -> None:
     four = Four(tmp_path, worker)
     models = four.run()
 
@@ -74,7 +74,7 @@ class KilledError(BaseException):
     """What ends a process at once."""
 
 
-def test_whoever_is_killed_after_each_exchange_goes_on_to_the_same_table(
+def test_party_killed_after_each_exchange_resumes_and_reaches_the_same_result(
     worker: AggregationWorker, tmp_path: Path
 ) -> None:
     undisturbed = Four(tmp_path / "a", worker).run()[0]
@@ -117,7 +117,7 @@ def lying(four: Four, who: str, rounds: set[int]) -> None:
     ledger.post_exchange = posting  # type: ignore[method-assign, assignment]
 
 
-def test_a_lie_stops_all_four_who_name_both_authors_and_the_next_round_is_right(
+def test_forged_message_aborts_the_round_names_both_authors_and_the_next_round_commits(
     worker: AggregationWorker, tmp_path: Path
 ) -> None:
     four = Four(tmp_path, worker)
@@ -141,7 +141,7 @@ def test_a_lie_stops_all_four_who_name_both_authors_and_the_next_round_is_right(
     assert replayed.identical
 
 
-def test_after_two_rounds_with_lies_the_task_ends(worker: AggregationWorker, tmp_path: Path) -> None:
+def test_task_is_cancelled_after_two_rounds_with_forged_messages(worker: AggregationWorker, tmp_path: Path) -> None:
     four = Four(tmp_path, worker)
     lying(four, "Org1MSP", {1, 2, 3})
     with pytest.raises(FabricFLError, match="messages differed") as caught:
@@ -153,7 +153,7 @@ def test_after_two_rounds_with_lies_the_task_ends(worker: AggregationWorker, tmp
     assert (status.state, status.round.number) == ("cancelled", 2)
 
 
-def test_whoever_is_away_is_waited_for_and_named(worker: AggregationWorker, tmp_path: Path) -> None:
+def test_absent_party_is_waited_for_and_named(worker: AggregationWorker, tmp_path: Path) -> None:
     four = Four(tmp_path, worker)
 
     def leaving(step: str) -> None:
@@ -171,7 +171,7 @@ def test_whoever_is_away_is_waited_for_and_named(worker: AggregationWorker, tmp_
     assert all(isinstance(ended, CommittedModel) for ended in four.ended.values()), four.ended
 
 
-def test_with_too_few_people_in_common_no_column_leaves_and_all_read_why(
+def test_too_few_people_in_common_end_the_task_before_any_column_is_sent(
     worker: AggregationWorker, tmp_path: Path
 ) -> None:
     four = Four(tmp_path, worker, count=1000)
@@ -185,7 +185,7 @@ def test_with_too_few_people_in_common_no_column_leaves_and_all_read_why(
     assert four.ledgers["Org1MSP"].exchange(TASK, 1, 4).records == ()
 
 
-def test_who_is_slower_reads_afterwards_why_the_others_have_ended_it(
+def test_slow_party_still_learns_why_the_others_ended_the_task(
     worker: AggregationWorker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     four = Four(tmp_path, worker, count=1000)

@@ -1,4 +1,4 @@
-"""Masked tasks on the ledger in memory: the real rules, three participants, and nobody who reads an update."""
+"""Masked tasks (secure aggregation) with three participants on the in-memory ledger."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_a_masked_task_runs_to_its_end_and_every_round_replays(consortium: Conso
     assert replay.identical, replay
 
 
-def test_what_is_published_looks_like_noise_and_the_private_key_is_gone_at_the_end(consortium: Consortium) -> None:
+def test_published_updates_look_like_noise_and_masking_keys_are_deleted_at_the_end(consortium: Consortium) -> None:
     consortium.create_task(**MASKED)
     consortium.run()
     for update, reveal in consortium.ledgers["Org1MSP"].updates(TASK, 1):
@@ -69,7 +69,7 @@ def test_a_rebuilt_model_lacks_a_whole_group_and_never_a_single_member(consortiu
     assert [round_.included for round_ in rounds] == [(), (), ()]
 
 
-def test_nobody_masks_with_a_key_that_its_owner_has_not_signed(consortium: Consortium) -> None:
+def test_member_rejects_a_masking_key_that_its_owner_has_not_signed(consortium: Consortium) -> None:
     consortium.create_task(**MASKED)
     ledger = consortium.chain.client("Org1MSP")
     honest = ledger.call_behind
@@ -100,7 +100,7 @@ def gone_after_joining(step: str, _task: str, _number: int) -> None:
 
 
 @pytest.mark.parametrize("lost", [False, True])
-def test_who_waits_for_a_member_masks_anew_what_it_has_trained(consortium: Consortium, lost: bool) -> None:
+def test_rerun_round_masks_the_same_update_again_without_retraining(consortium: Consortium, lost: bool) -> None:
     consortium.create_task(**MASKED, rounds=1)
     ledger = consortium.ledgers["Org1MSP"]
     consortium.tolerated = True
@@ -136,7 +136,7 @@ def test_who_waits_for_a_member_masks_anew_what_it_has_trained(consortium: Conso
     assert undisturbed.ledgers["Org1MSP"].latest_model(TASK).digest == ledger.latest_model(TASK).digest
 
 
-def test_a_trainer_that_does_not_say_how_many_examples_it_has_trains_first(consortium: Consortium) -> None:
+def test_trainer_without_an_example_count_trains_before_it_joins(consortium: Consortium) -> None:
     class Silent:
         def __init__(self, own: Any) -> None:
             self.check, self.train, self.evaluate, self.close = own.check, own.train, own.evaluate, own.close
@@ -155,7 +155,7 @@ def test_a_trainer_that_does_not_say_how_many_examples_it_has_trains_first(conso
     }
 
 
-def test_a_folder_without_the_key_does_not_mask_and_the_others_wait_until_the_key_is_back(
+def test_round_waits_for_a_member_whose_masking_key_is_missing_until_it_is_restored(
     consortium: Consortium, caplog: pytest.LogCaptureFixture
 ) -> None:
     consortium.create_task(**MASKED, rounds=1)
@@ -259,7 +259,7 @@ def test_after_an_older_backup_the_update_that_the_ledger_knows_is_masked_anew(
     assert undisturbed.ledgers["Org1MSP"].latest_model(TASK).digest == ledger.latest_model(TASK).digest
 
 
-def test_the_members_of_one_group_are_paid_alike_and_the_metrics_are_opened(consortium: Consortium) -> None:
+def test_members_of_one_group_are_paid_equally_and_metrics_are_published(consortium: Consortium) -> None:
     consortium.create_task(**MASKED | {"scoring": {"rule": "standing"}, "budget": 900, "rounds": 2})
     consortium.run()
     board = consortium.ledgers["Org1MSP"].scores(TASK)
@@ -279,7 +279,7 @@ def checked(paid: int) -> int:
     return 37 if paid > 120 else 0
 
 
-def test_keys_of_tasks_that_ended_meanwhile_go_at_the_next_start_and_no_others(consortium: Consortium) -> None:
+def test_masking_keys_are_deleted_at_the_next_start_only_for_ended_tasks(consortium: Consortium) -> None:
     consortium.create_task(**MASKED)
     private = consortium.folder / "Org3MSP" / "private"
     consortium.tolerated = True
@@ -296,7 +296,7 @@ def test_keys_of_tasks_that_ended_meanwhile_go_at_the_next_start_and_no_others(c
     assert tasks_with_keys(private) == ["of-another-ledger"]
 
 
-def test_validators_open_no_exact_numbers_of_their_holdouts(consortium: Consortium) -> None:
+def test_validators_publish_rounded_holdout_metrics_without_example_counts(consortium: Consortium) -> None:
     scored = MASKED | {"scoring": {"rule": "standing"}, "rounds": 2}
     consortium.create_task(**scored, stop={"metric": "accuracy", "direction": "max", "target": 2_000_000})
     consortium.run()
@@ -338,7 +338,9 @@ def test_a_restored_ledger_does_not_lead_to_two_updates_under_the_same_masks(con
     assert len(digests) == 1
 
 
-def test_what_was_approved_stands_beside_the_key_and_the_others_take_it_as_signed(consortium: Consortium) -> None:
+def test_approval_digest_is_recorded_with_the_masking_key_and_passes_the_signature_check(
+    consortium: Consortium,
+) -> None:
     consortium.create_task(**MASKED)
     participants = [consortium.participant(msp_id) for msp_id in ORGANISATIONS]
     vars(participants[1])["run"] = partial(participants[1].run, approval="a" * 64)

@@ -1,4 +1,4 @@
-"""Members of masked tasks keep their weight, so that several sums on the same data show nobody."""
+"""Members keep their weight across masked tasks, so that several sums over the same data reveal no single update."""
 
 from __future__ import annotations
 
@@ -43,7 +43,9 @@ def weights(consortium: Consortium, name: str) -> dict[str, int]:
     return {record.participant: record.num_examples for record in records}
 
 
-def test_who_has_more_records_now_counts_as_before(members: Consortium, caplog: pytest.LogCaptureFixture) -> None:
+def test_member_with_more_records_keeps_its_weight_from_earlier_tasks(
+    members: Consortium, caplog: pytest.LogCaptureFixture
+) -> None:
     create(members, "before")
     join(members, "before", dict(zip(ORGANISATIONS, (3, 4, 5), strict=True)))
     create(members, "after")
@@ -64,7 +66,7 @@ def test_a_task_that_would_lower_a_weight_is_refused(members: Consortium) -> Non
     assert require_hidden(ledger, {**spec, "max_examples": 5}) == ()
 
 
-def test_nothing_is_sent_where_the_others_have_joined_with_weights_that_show_somebody(members: Consortium) -> None:
+def test_member_sends_nothing_if_the_others_weights_would_expose_an_update(members: Consortium) -> None:
     create(members, "w1")
     join(members, "w1", dict(zip(ORGANISATIONS, (100, 150, 300), strict=True)))
     create(members, "w2")
@@ -78,7 +80,7 @@ def test_nothing_is_sent_where_the_others_have_joined_with_weights_that_show_som
     assert members.ledgers["Org1MSP"].updates("w2", 1) == ()
 
 
-def test_sums_from_other_models_are_warned_of_and_those_of_the_next_model_are_not_allowed(
+def test_exposure_is_a_warning_from_another_initial_model_and_an_error_from_the_newest(
     members: Consortium,
 ) -> None:
     ledger = members.ledgers["Org1MSP"]
@@ -95,7 +97,7 @@ def test_sums_from_other_models_are_warned_of_and_those_of_the_next_model_are_no
         require_hidden(ledger, newest)
 
 
-def test_studies_add_up_the_same_records_whatever_they_ask(members: Consortium) -> None:
+def test_differencing_check_compares_analyses_whatever_their_models(members: Consortium) -> None:
     ledger = members.ledgers["Org1MSP"]
     create(members, "risk", max_examples=1)
     task = ledger.task("risk")

@@ -1,4 +1,4 @@
-"""What people do about masked tasks and are told of them: rehearsals, sentences, the task after a member has left."""
+"""Checks and notices of masked tasks: mask rehearsals, exposed updates, and the next task after a member has left."""
 
 from __future__ import annotations
 
@@ -58,12 +58,12 @@ def rehearse_together(consortium: Consortium, *who: str) -> dict[str, Rehearsed 
     return answers
 
 
-def test_a_rehearsal_finds_nothing_where_all_mask_rightly(joined: Consortium) -> None:
+def test_mask_rehearsal_passes_when_all_members_mask_correctly(joined: Consortium) -> None:
     assert rehearse_together(joined, *ORGANISATIONS) == dict.fromkeys(ORGANISATIONS, Rehearsed(1, ORGANISATIONS, {}))
     assert {rehearsed.number for rehearsed in rehearse_together(joined, *ORGANISATIONS).values()} == {2}  # type: ignore[union-attr]
 
 
-def test_a_rehearsal_says_for_whom_it_waits_and_goes_on_when_they_come(joined: Consortium) -> None:
+def test_mask_rehearsal_names_absent_members_and_continues_when_they_arrive(joined: Consortium) -> None:
     answer = rehearse_together(joined, "Org1MSP")["Org1MSP"]
     assert isinstance(answer, MaskingError)
     assert (answer.code, "Org2MSP, Org3MSP" in str(answer)) == ("FL-MASK-AWAITED", True)
@@ -74,7 +74,7 @@ def test_a_rehearsal_says_for_whom_it_waits_and_goes_on_when_they_come(joined: C
     )
 
 
-def test_a_rehearsal_names_whose_program_masks_wrongly(joined: Consortium, monkeypatch: Any) -> None:
+def test_mask_rehearsal_names_the_member_that_masks_incorrectly(joined: Consortium, monkeypatch: Any) -> None:
     honest = mask_check._masked
     asked = iter(range(100))
 
@@ -89,7 +89,7 @@ def test_a_rehearsal_names_whose_program_masks_wrongly(joined: Consortium, monke
     ), answers
 
 
-def test_a_rehearsal_names_who_masks_with_another_key(joined: Consortium) -> None:
+def test_mask_rehearsal_names_the_member_that_uses_another_key(joined: Consortium) -> None:
     journal = Journal(joined.folder / "Org3MSP" / "private", TASK)
     entry = journal.masking()
     assert entry is not None
@@ -100,7 +100,7 @@ def test_a_rehearsal_names_who_masks_with_another_key(joined: Consortium) -> Non
     ), answers
 
 
-def test_people_are_told_who_reads_what_and_for_whom_a_round_waits(joined: Consortium) -> None:
+def test_masking_notices_name_readers_awaited_members_and_a_dominant_weight(joined: Consortium) -> None:
     ledger = joined.ledgers["Org1MSP"]
     status = ledger.status(TASK)
     assert "members read only sums over Org1MSP, Org2MSP, Org3MSP" in privacy(status.task)
@@ -151,7 +151,7 @@ def with_a_fourth_one(joined: Consortium) -> dict[str, Any]:
     return task_specification(joined.folder, joined.stores["Org1MSP"], **MASKED | changes)
 
 
-def test_who_creates_a_task_that_shows_somebody_is_told_whom_and_what_would_pass(joined: Consortium) -> None:
+def test_require_hidden_names_the_exposed_member_and_a_safe_set_of_trainers(joined: Consortium) -> None:
     ledger = joined.ledgers["Org1MSP"]
     joined.chain.client("Org4MSP").register("Org4MSP")
     spec = with_a_fourth_one(joined)
@@ -165,8 +165,10 @@ def test_who_creates_a_task_that_shows_somebody_is_told_whom_and_what_would_pass
     )  # the contract says what is wrong
 
 
-def test_who_would_be_shown_joins_only_if_it_accepts_that(joined: Consortium, caplog: pytest.LogCaptureFixture) -> None:
-    """Of four, the fourth one is shown beside a task of the other three, and so it alone is asked."""
+def test_exposed_member_joins_only_if_it_accepts_the_exposure(
+    joined: Consortium, caplog: pytest.LogCaptureFixture
+) -> None:
+    """A task of four exposes the fourth member beside a task of the other three, so only that member is asked."""
     ledger = joined.ledgers["Org1MSP"]
     newcomer = joined.chain.client("Org4MSP")
     newcomer.register("Org4MSP")
@@ -191,7 +193,7 @@ def test_who_would_be_shown_joins_only_if_it_accepts_that(joined: Consortium, ca
     assert {record.participant for record in ledger.records(Masking, {"task": "larger"})} == {"Org1MSP", "Org4MSP"}
 
 
-def test_a_task_that_ended_before_its_first_round_shows_nobody(consortium: Consortium) -> None:
+def test_task_cancelled_before_its_first_round_is_ignored_by_the_differencing_check(consortium: Consortium) -> None:
     consortium.create_task(**MASKED)
     ledger = consortium.ledgers["Org1MSP"]
     assert [task.id for task in masked_tasks(ledger)] == [TASK]
@@ -200,7 +202,7 @@ def test_a_task_that_ended_before_its_first_round_shows_nobody(consortium: Conso
     assert masked_tasks(ledger) == []
 
 
-def test_who_takes_part_in_masked_tasks_only_refuses_a_plain_one(consortium: Consortium) -> None:
+def test_masked_only_participant_rejects_a_plain_task(consortium: Consortium) -> None:
     consortium.create_task()
     me = consortium.participant("Org1MSP")
     me._member.masked_only = True

@@ -27,7 +27,7 @@ def total_tokens(consortium: Consortium) -> int:
     return sum(consortium.ledgers["Org1MSP"].balance(msp_id) for msp_id in ORGANISATIONS)
 
 
-def test_a_task_runs_to_its_end_and_everybody_holds_the_same_model(consortium: Consortium) -> None:
+def test_task_finishes_and_all_participants_hold_the_same_model(consortium: Consortium) -> None:
     consortium.create_task()
     consortium.run()
     ledger = consortium.ledgers["Org1MSP"]
@@ -38,7 +38,7 @@ def test_a_task_runs_to_its_end_and_everybody_holds_the_same_model(consortium: C
     assert all(len(round_.selected) == 2 and round_.status == "committed" for round_ in ledger.rounds(TASK))
 
 
-def test_who_is_stopped_right_after_a_commit_leaves_with_the_model_in_its_store(consortium: Consortium) -> None:
+def test_participant_stopped_right_after_a_commit_has_the_model_in_its_store(consortium: Consortium) -> None:
     consortium.create_task()
 
     def stop_everybody(step: str, _task: str, _number: int) -> None:
@@ -52,7 +52,7 @@ def test_who_is_stopped_right_after_a_commit_leaves_with_the_model_in_its_store(
     assert all(consortium.stores[msp_id].has(newest.digest) for msp_id in ORGANISATIONS)
 
 
-def test_nothing_is_said_to_the_ledger_before_the_models_that_were_published_are_on_the_disk(
+def test_published_models_are_synced_to_disk_before_the_next_transaction(
     consortium: Consortium,
 ) -> None:
     waited_for: set[str] = set()
@@ -197,7 +197,7 @@ class Silent(FLLedger):
         raise LedgerRefused("FL-TEST-SILENT", "this participant does not reveal")
 
 
-def test_who_submits_and_never_reveals_delays_a_round_and_no_more(consortium: Consortium) -> None:
+def test_trainer_that_never_reveals_is_excluded_and_marked_as_missed(consortium: Consortium) -> None:
     consortium.create_task(k=3, rounds=1)
     first, second = (consortium.participant(msp_id) for msp_id in ("Org1MSP", "Org3MSP"))
     consortium.tolerated = True
@@ -209,9 +209,7 @@ def test_who_submits_and_never_reveals_delays_a_round_and_no_more(consortium: Co
     assert ledger.scores(TASK).participants["Org2MSP"].missed == 1
 
 
-def test_an_update_that_one_validator_alone_can_read_is_left_out_for_all_alike(
-    consortium: Consortium, tmp_path: Path
-) -> None:
+def test_update_that_only_one_validator_can_read_is_excluded_by_all(consortium: Consortium, tmp_path: Path) -> None:
     consortium.create_task(k=3, rounds=1, q=3)
     nothing = BlobStore(tmp_path / "nothing")
     hidden = {**consortium.stores, "Org3MSP": nothing}
@@ -225,7 +223,7 @@ def test_an_update_that_one_validator_alone_can_read_is_left_out_for_all_alike(
     assert ledger.model(TASK, 1).attested_by == ORGANISATIONS
 
 
-def test_a_validator_that_was_outvoted_over_an_update_that_it_alone_could_read_does_not_open_its_scores(
+def test_outvoted_validator_does_not_reveal_scores_of_an_excluded_update(
     consortium: Consortium, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """It has scored an update that did not count: the contract would refuse them for ever."""
@@ -240,9 +238,7 @@ def test_a_validator_that_was_outvoted_over_an_update_that_it_alone_could_read_d
     assert "FL-SCORE-OPENING" not in caplog.text
 
 
-def test_bytes_that_do_not_match_their_digest_are_refused_by_every_validator_alike(
-    consortium: Consortium, tmp_path: Path
-) -> None:
+def test_update_that_does_not_match_its_digest_is_excluded(consortium: Consortium, tmp_path: Path) -> None:
     consortium.create_task(k=3, rounds=1)
     store = Damaging(tmp_path / "forger")
     others = {**consortium.stores, "Org2MSP": store}
@@ -254,7 +250,7 @@ def test_bytes_that_do_not_match_their_digest_are_refused_by_every_validator_ali
     assert ledger.model(TASK, 1).included == ("Org1MSP", "Org3MSP")
 
 
-def test_an_update_copied_from_another_participant_cannot_be_opened(consortium: Consortium) -> None:
+def test_commitment_copied_from_another_participant_cannot_be_revealed(consortium: Consortium) -> None:
     class Thief(FLLedger):
         """Submit the commitment of whoever submitted before, and reveal as one's own what that one revealed."""
 
@@ -311,7 +307,9 @@ def test_a_task_that_waits_loses_no_round_to_the_trainer_that_comes_last(consort
     assert sorted(joined) == list(ORGANISATIONS), "each joins once, also when it is started again"
 
 
-def test_honest_organisations_earn_about_as_much_by_their_standing(consortium: Consortium, tmp_path: Path) -> None:
+def test_honest_organisations_earn_similar_amounts_under_the_standing_rule(
+    consortium: Consortium, tmp_path: Path
+) -> None:
     consortium.create_task(start="joined", k=3, min_updates=3, rounds=5, patience_s=60, scoring={"rule": "standing"})
     consortium.run()
     ledger = consortium.ledgers["Org1MSP"]
@@ -324,18 +322,18 @@ def test_honest_organisations_earn_about_as_much_by_their_standing(consortium: C
 
 
 class TestBadInput:
-    def test_a_task_that_does_not_exist(self, consortium: Consortium) -> None:
+    def test_run_rejects_an_unknown_task(self, consortium: Consortium) -> None:
         consortium.create_task()
         with consortium.participant("Org1MSP") as me, pytest.raises(LedgerRefused, match="FL-TASK-UNKNOWN"):
             me.run("task-9")
 
-    def test_a_participant_that_is_not_registered(self, consortium: Consortium) -> None:
+    def test_unregistered_participant_cannot_submit_an_update(self, consortium: Consortium) -> None:
         consortium.create_task()
         outsider = consortium.chain.client("Org4MSP")
         with pytest.raises(LedgerRefused, match="FL-PARTICIPANT-UNKNOWN"):
             outsider.submit_update(TASK, 1, "0" * 64)
 
-    def test_a_model_that_nobody_serves(self, consortium: Consortium, tmp_path: Path) -> None:
+    def test_latest_raises_if_no_store_has_the_model(self, consortium: Consortium, tmp_path: Path) -> None:
         consortium.create_task()
         lonely = consortium.participant("Org2MSP", store=BlobStore(tmp_path / "own"), others={})
         with lonely, pytest.raises(BlobUnavailableError) as failure:

@@ -1,4 +1,4 @@
-"""A participant goes on only with the task that its people were asked about."""
+"""A participant continues only with the task that matches the approved plan."""
 
 import dataclasses
 from types import SimpleNamespace
@@ -74,7 +74,7 @@ def changed(task, **plan):
     )
 
 
-def test_who_approves_the_counting_reads_what_leaves_for_the_answer(file):
+def test_approval_of_the_initial_counts_also_lists_what_the_analysis_discloses(file):
     counting, made = counted(read_task_file(file()))
 
     first, then = (statement(task, "Org2MSP", {"Org2MSP": "Uniklinik"}, None) for task in (counting, made))
@@ -86,20 +86,20 @@ def test_who_approves_the_counting_reads_what_leaves_for_the_answer(file):
     assert {"The result, from the records of all organisations."} <= {*first.known} & {*then.known}
 
 
-def test_a_plan_says_what_leaves_a_house(file):
+def test_plan_text_says_what_leaves_an_organisation(file):
     told = planned(counted(read_task_file(file()))[0])
 
     assert "no record leaves its organisation, only totals over its records, such as how many had relapse" in told
 
 
-def test_the_task_that_was_planned_is_taken(file):
+def test_require_plan_accepts_the_planned_task(file):
     counting, made = counted(read_task_file(file()))
 
     require_plan(Ledger({counting.id: counting}), counting)
     require_plan(Ledger({counting.id: counting}), made)
 
 
-def test_another_plan_other_people_or_another_model_stop_it(file):
+def test_require_plan_rejects_a_changed_question_trainers_or_model(file):
     counting, made = counted(read_task_file(file()))
     ledger = Ledger({counting.id: counting})
     other = new_study("logistic", {"organisations": 3, "columns": ["age"]}, DataSpec.from_text(made.data))
@@ -115,7 +115,7 @@ def test_another_plan_other_people_or_another_model_stop_it(file):
         assert error.value.code == "FL-PLAN-CHANGED"
 
 
-def test_the_curves_beside_an_answer_are_those_of_the_plan(file):
+def test_require_plan_accepts_only_the_planned_curves(file):
     options = {"time": "age", "by": "therapy"}
     planned = f"{FILE % '2020-01-31'}  curves: {{time: age, by: therapy}}\n"
     counting, made = counted(read_task_file(file(planned)))
@@ -131,7 +131,7 @@ def test_the_curves_beside_an_answer_are_those_of_the_plan(file):
         require_plan(ledger, drawing(step=10))
 
 
-def test_nobody_joins_after_the_last_day(file):
+def test_require_plan_rejects_a_task_that_has_not_begun_by_its_last_day(file):
     counting, made = counted(read_task_file(file(FILE % "2020-01-31")))
 
     with pytest.raises(PlanError, match="was to begin by 31 January 2020") as error:
@@ -140,7 +140,7 @@ def test_nobody_joins_after_the_last_day(file):
     require_plan(Ledger({counting.id: counting}), made)  # what has begun goes on
 
 
-def test_a_task_without_a_plan_says_nothing_of_one(file):
+def test_task_without_a_plan_has_no_plan_in_its_data_spec(file):
     text = FILE.partition("plan:")[0]
     made = read_task_file(file(text)).spec["data"]
 
@@ -156,7 +156,7 @@ def test_a_task_without_a_plan_says_nothing_of_one(file):
         ('  until: "2026-02-30"\n', "expected a day such as 2026-01-31"),
     ],
 )
-def test_a_plan_that_cannot_be_is_refused_with_its_line(file, said, why):
+def test_invalid_plan_is_rejected_with_its_line_number(file, said, why):
     text = FILE.partition("  about:")[0] + said
 
     with pytest.raises(TaskFileError, match=f"line .*{why}"):

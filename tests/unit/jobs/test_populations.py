@@ -32,7 +32,7 @@ def joined(hospitals, question):
 
 
 @pytest.mark.parametrize("named", [True, False], ids=["with populations", "without"])
-def test_births_and_then_heart_patients_are_all_analysed(hospitals, named):
+def test_questions_about_different_populations_exclude_no_patients(hospitals, named):
     births = hospitals.ask("births", named and "Newborns", numbered(at_each(60, 1, *BIRTHS), "B"))
     hearts = hospitals.ask("hearts", named and "Heart failure", numbered(at_each(66, 2, *HEARTS), "H"))
 
@@ -40,7 +40,7 @@ def test_births_and_then_heart_patients_are_all_analysed(hospitals, named):
     assert (hearts.flow.available, hearts.flow.analysed) == (198, 198)
 
 
-def test_a_fourth_hospital_is_asked_and_asks_after_two_questions_about_other_patients(hospitals):
+def test_new_hospital_can_join_and_ask_questions_about_a_new_population(hospitals):
     hospitals.ask("births", "Newborns", numbered(at_each(30, 1, *BIRTHS), "B"))
     hospitals.ask("hearts", "Heart failure", numbered(at_each(30, 2, *HEARTS), "H"))
     hospitals.admit_fourth()
@@ -74,7 +74,7 @@ def test_a_further_column_that_three_patients_lack_excludes_ten_and_the_flow_say
         )
 
 
-def test_another_name_for_the_same_patients_stops_at_the_data_manager(hospitals):
+def test_renamed_population_with_the_same_patients_needs_the_data_managers_answer(hospitals):
     tables = at_each(60, 1, *HEARTS)
     hospitals.ask("first", "Heart failure", tables)
     draft = hospitals.send("second", "Invented", {msp_id: table[1:] for msp_id, table in tables.items()})
@@ -87,7 +87,7 @@ def test_another_name_for_the_same_patients_stops_at_the_data_manager(hospitals)
     assert hospitals.answer(draft).flow.analysed == 150
 
 
-def test_another_name_does_not_hide_that_a_fourth_hospital_would_be_read(hospitals):
+def test_renamed_population_does_not_bypass_the_differencing_check(hospitals):
     tables = at_each(30, 1, *HEARTS, hospitals=HOSPITALS)
     hospitals.ask("first", "Heart failure", {msp_id: tables[msp_id] for msp_id in ORGANISATIONS})
     hospitals.admit_fourth()

@@ -1,4 +1,4 @@
-"""A budget is spent once, also where the ledger was restored from a backup and has forgotten it."""
+"""A privacy budget is spent only once, even if the ledger was restored from an older backup."""
 
 from __future__ import annotations
 
@@ -33,7 +33,9 @@ def spent(consortium: Consortium) -> set[tuple[int, ...]]:
     return {consortium.ledgers["Org1MSP"].budget(msp_id, "credit").spent for msp_id in ORGANISATIONS}
 
 
-def test_a_restored_ledger_learns_what_was_spent_before_more_is(tmp_path: Path, worker: AggregationWorker) -> None:
+def test_spent_budget_is_reported_to_a_restored_ledger_before_more_is_spent(
+    tmp_path: Path, worker: AggregationWorker
+) -> None:
     first = network(tmp_path, worker, rounds=4)
     first.run()
     assert spent(first) == {privacy_accountant.added(ROUND, ROUND, 3)}
@@ -44,7 +46,9 @@ def test_a_restored_ledger_learns_what_was_spent_before_more_is(tmp_path: Path, 
     assert spent(restored) == {privacy_accountant.added(ROUND, ROUND, 5)}  # four on the ledger that is gone, and two
 
 
-def test_who_has_lost_the_file_is_asked_and_answers_once(tmp_path: Path, worker: AggregationWorker) -> None:
+def test_organisation_without_its_spent_file_is_asked_once_for_the_amount(
+    tmp_path: Path, worker: AggregationWorker
+) -> None:
     first = network(tmp_path, worker, rounds=2)
     first.run()
     (tmp_path / "Org1MSP" / "spent.json").unlink()
@@ -62,7 +66,7 @@ def test_who_has_lost_the_file_is_asked_and_answers_once(tmp_path: Path, worker:
     restored.run()
 
 
-def test_who_has_budgets_of_an_earlier_version_begins_with_what_the_ledger_says(tmp_path: Path) -> None:
+def test_budget_of_an_earlier_version_initialises_the_spent_file_from_the_ledger(tmp_path: Path) -> None:
     consortium = Consortium(tmp_path)
     ledger = consortium.ledgers["Org1MSP"]
     ledger.init_consortium()
@@ -78,7 +82,7 @@ def test_who_has_budgets_of_an_earlier_version_begins_with_what_the_ledger_says(
     assert file.path.stat().st_mode & 0o777 == 0o600
 
 
-def test_a_file_that_cannot_be_read_stops_and_says_what_to_do(tmp_path: Path) -> None:
+def test_unreadable_spent_file_raises_an_error_with_a_remedy(tmp_path: Path) -> None:
     file = SpentFile(tmp_path / "spent.json", tmp_path)
     for text in (
         "",
@@ -93,7 +97,7 @@ def test_a_file_that_cannot_be_read_stops_and_says_what_to_do(tmp_path: Path) ->
         assert "Restore a copy of it" in str(refused.value.remedy)
 
 
-def test_no_number_in_the_file_ever_falls(tmp_path: Path) -> None:
+def test_spent_file_never_lowers_an_amount(tmp_path: Path) -> None:
     file = SpentFile(tmp_path / "spent.json", tmp_path)
     file.keep({"credit": ROUND})
     file.keep({"credit": (0,) * 16, "sepsis": ROUND})
@@ -101,7 +105,7 @@ def test_no_number_in_the_file_ever_falls(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("epsilon", [0.5, 1.63, 7.4])
-def test_an_epsilon_that_a_person_names_is_what_is_shown_afterwards(epsilon: float) -> None:
+def test_stated_epsilon_is_shown_as_spent_and_cannot_lower_the_amount(epsilon: float) -> None:
     nothing = Budget("Org1MSP", "credit", "3", "0.00001", (0,) * 16)
     told = Budget("Org1MSP", "credit", "3", "0.00001", as_told(nothing, epsilon))
     assert spent_of(told) == f"{epsilon:.2f}"

@@ -1,4 +1,4 @@
-"""An update that nobody can use: whoever sent it and everybody who waits are told why."""
+"""When an update is rejected, its sender and the waiting members are told why."""
 
 import pytest
 from organisations import ORGANISATIONS, TASK
@@ -40,7 +40,7 @@ def participants(consortium):
     return participants
 
 
-def test_the_program_that_made_it_refuses_it_and_the_others_get_none(consortium, participants):
+def test_update_of_a_wrong_shape_fails_locally_and_is_not_submitted(consortium, participants):
     consortium.tolerated = True
     consortium.run(participants, until=lambda: "Org2MSP" in consortium.failures, seconds=300)
     failure = consortium.failures["Org2MSP"]
@@ -49,7 +49,9 @@ def test_the_program_that_made_it_refuses_it_and_the_others_get_none(consortium,
     assert "Org2MSP" not in consortium.ledgers["Org1MSP"].status(TASK).submitted
 
 
-def test_one_of_an_older_program_is_explained_wherever_people_look(consortium, participants, monkeypatch):
+def test_rejected_update_of_an_older_program_is_explained_in_notices_progress_and_next_steps(
+    consortium, participants, monkeypatch
+):
     monkeypatch.setattr(
         roles_trainer, "train_and_validate", lambda trainer, *given: trainer.train(*given)
     )  # as released
@@ -73,7 +75,7 @@ def test_one_of_an_older_program_is_explained_wherever_people_look(consortium, p
     assert next(all_refusals(ledger, TASK)) == (1, ("Org2MSP",), "FL-BLOB-SIZE")
 
 
-def test_every_reason_has_words_and_who_is_left_out_without_a_fault_is_not_blamed():
+def test_every_rejection_code_has_a_sentence_unless_the_member_is_blameless():
     for code in REFUSALS:
         told = refusals(4, {"Org3MSP": code, "Org2MSP": code})
         assert bool(told) == (code not in BLAMELESS)

@@ -1,4 +1,4 @@
-"""What a task's horizon leaves in stores and private folders."""
+"""Retention: which blobs and private files are kept once rounds are past a task's horizon."""
 
 import logging
 
@@ -53,7 +53,7 @@ def best(consortium, before):
     return ledger.model(TASK, min(settled, key=lambda scored: scored.settlement.metrics["loss"]).j).digest
 
 
-def test_everybody_keeps_the_rounds_within_the_horizon_and_the_best_model(consortium, tmp_path):
+def test_horizon_retention_keeps_recent_rounds_and_the_best_model(consortium, tmp_path):
     consortium.create_task(**PLAIN, rounds=6, training=DIVERGING)
     consortium.run([consortium.participant(msp_id, keep="horizon") for msp_id in ORGANISATIONS])
     old = best(consortium, before=4)
@@ -82,7 +82,7 @@ def test_sixty_rounds_take_no_more_room_than_six(tmp_path, worker, record_proper
     assert taken["horizon"][1] <= taken["all"][1]
 
 
-def test_without_being_asked_nobody_deletes_anything(consortium):
+def test_default_retention_deletes_nothing(consortium):
     consortium.create_task(**PLAIN, rounds=4)
     consortium.run()
     for msp_id in ORGANISATIONS:
@@ -93,9 +93,7 @@ class Killed(BaseException):
     pass
 
 
-def test_an_ended_task_is_cleared_when_somebody_asks_later_also_by_a_process_that_is_killed_meanwhile(
-    consortium, monkeypatch
-):
+def test_cleanup_of_an_ended_task_resumes_after_the_process_is_killed(consortium, monkeypatch):
     deleted, delete = [], BlobStore.delete
 
     def killing(store, digest):
@@ -117,7 +115,7 @@ def test_an_ended_task_is_cleared_when_somebody_asks_later_also_by_a_process_tha
     assert blobs(consortium, "Org2MSP") >= named(consortium, first=1)
 
 
-def test_a_store_that_refuses_is_named_once_and_cleared_when_it_lets_go(consortium, monkeypatch, caplog):
+def test_store_that_refuses_deletion_causes_one_warning_and_is_cleaned_up_later(consortium, monkeypatch, caplog):
     def refuse(_store, _digest):
         raise BlobRefusedError("this store does not allow deletion")
 
@@ -147,7 +145,7 @@ def test_a_store_of_two_organisations_is_never_cleared(consortium, caplog):
     assert blobs(consortium, "Org1MSP") >= named(consortium, first=1)
 
 
-def test_what_another_task_names_stays(consortium):
+def test_retention_keeps_a_blob_that_another_task_refers_to(consortium):
     ledger = consortium.ledgers["Org1MSP"]
     started = []
 
@@ -190,7 +188,7 @@ def test_a_late_validator_attests_what_is_within_the_horizon(consortium):
     consortium.run([late], until=lambda: attested() == [False, False, False, True, True])
 
 
-def test_nobody_can_have_others_delete_a_blob_by_calling_it_an_update(tmp_path):
+def test_retention_does_not_delete_a_foreign_blob_that_was_revealed_as_an_update(tmp_path):
     script = Script(tmp_path, horizon_rounds=1)
     store = script.consortium.stores["Org1MSP"]
     header = UpdateHeader("task-2", 1, "Org2MSP", "0" * 64, 10, 24)

@@ -52,7 +52,7 @@ def test_a_value_that_only_an_older_contract_rejects_is_blamed_on_it(consortium)
     assert "older" not in refused.value.remedy
 
 
-def test_the_version_belongs_to_scaffold(consortium):
+def test_training_version_is_rejected_without_scaffold(consortium):
     with pytest.raises(LedgerRefused, match=r"training\.v belongs to the algorithm scaffold"):
         consortium.create_task(training=specification()["training"] | {"v": 2})
 

@@ -52,7 +52,7 @@ def replayed(consortium, tmp_path):
     return replay_task(consortium.ledgers[FIRST], reader, TASK, tmp_path / "replay")
 
 
-def test_models_and_payments_are_those_of_two_steps_and_an_auditor_replays_them(consortium, worker, tmp_path):
+def test_sealed_sending_gives_the_models_and_payments_of_two_steps_and_replays(consortium, worker, tmp_path):
     task = {"k": 3, "min_updates": 3, "q": 3, "rounds": 3, "scoring": MERIT, "patience_s": 300}
     in_two_steps = Consortium(tmp_path / "two", worker=worker)
     outcomes = []
@@ -84,7 +84,7 @@ def test_no_store_has_an_update_while_another_can_still_be_sent(consortium, monk
     assert Counter(who for who, step, _ in consortium.steps if step == "trained") == dict.fromkeys(ORGANISATIONS, 1)
 
 
-def test_the_digest_does_not_follow_from_the_update(consortium, worker, tmp_path):
+def test_random_salt_makes_the_digests_of_equal_updates_differ(consortium, worker, tmp_path):
     files = []
     for organisations in consortium, Consortium(tmp_path / "again", worker=worker):
         organisations.create_task(**SEALED)

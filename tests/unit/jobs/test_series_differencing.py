@@ -1,4 +1,4 @@
-"""No sum or difference of the studies of a series tells of fewer than `least` people or three organisations.
+"""No sum or difference of a series' analyses reveals fewer than `least` people or three organisations.
 
 Hospitals live through random quarters with the program's own rules: at home who takes part and which number a table
 has, on the ledger whether a study opens. Then a slow search looks at all ways to add and subtract what was opened.
@@ -110,7 +110,7 @@ def lived(folder, seed, *, guarded=True):
 
 
 @pytest.mark.soak
-def test_no_difference_of_studies_tells_of_few_people_or_of_two_hospitals(tmp_path, record_property):
+def test_no_difference_of_analyses_reveals_few_people_or_two_hospitals(tmp_path, record_property):
     histories = times(6, 300)
     record_property("count", histories)
     series = [lived(tmp_path, seed) for seed in range(histories)]

@@ -19,7 +19,7 @@ def clock(monkeypatch):
     return now
 
 
-def test_a_blob_that_nobody_has_is_waited_for_with_the_tasks_patience(clock):
+def test_missing_blob_is_waited_for_as_long_as_the_tasks_patience(clock):
     told = []
     waiting = Outage(300, told.append)
     waiting.raise_unless_transient(MISSING)
@@ -32,7 +32,7 @@ def test_a_blob_that_nobody_has_is_waited_for_with_the_tasks_patience(clock):
 
 
 @pytest.mark.parametrize("error", [AWAY, FULL], ids=["read", "write"])
-def test_a_store_that_is_away_for_an_hour_costs_an_hour(clock, error):
+def test_call_is_retried_until_the_store_is_back_after_an_hour(clock, error):
     told = []
     waiting = Outage(300, told.append)
 
@@ -46,7 +46,7 @@ def test_a_store_that_is_away_for_an_hour_costs_an_hour(clock, error):
     assert [error.message in sentence and error.remedy in sentence for sentence in told] == [True]
 
 
-def test_after_an_outage_the_next_one_has_the_whole_time_again(clock):
+def test_each_store_outage_gets_the_full_waiting_time(clock):
     waiting = Outage(300, print)
     for _ in range(3):
         waiting.raise_unless_transient(FULL)

@@ -1,4 +1,4 @@
-"""A trainer that has joined since: the others do not know its store until somebody names it."""
+"""A trainer that joined later, whose store the other members have not configured yet."""
 
 import itertools
 
@@ -11,7 +11,7 @@ from fabric_fl.jobs.unknown_stores import Newcomers
 NEWCOMER = "Org3MSP"
 
 
-def test_whose_store_nobody_knows_is_named_at_once_and_trains_as_soon_as_it_is_known(consortium):
+def test_unknown_store_is_reported_at_once_and_used_as_soon_as_it_is_configured(consortium):
     """Nobody starts a job again: the store is named while they run."""
     consortium.create_task(k=3, min_updates=3, rounds=1, patience_s=60)
     known = {msp_id: dict(consortium.stores) for msp_id in ORGANISATIONS}
@@ -48,7 +48,7 @@ def watch(missing, tell=lambda _: None, models=()):
         newcomers.look([NEWCOMER] if is_missing else [], model)
 
 
-def test_a_job_ends_after_a_minute_in_which_nobody_has_given_the_update():
+def test_job_fails_after_an_update_has_been_unreadable_for_a_minute():
     told = []
     watch([True] * 60, told.append)
     assert len(told) == 1
@@ -56,14 +56,14 @@ def test_a_job_ends_after_a_minute_in_which_nobody_has_given_the_update():
         watch([True] * 61)
 
 
-def test_a_minute_over_several_runs_for_one_model_is_a_minute_too():
+def test_unreadable_time_accumulates_over_reruns_for_one_model():
     run = [True] * 20 + [False] * 20  # then the round is given up, and all train again
     watch(run * 3)
     with pytest.raises(StoreUnknownError):
         watch(run * 4)
 
 
-def test_what_others_have_fetched_in_time_counts_for_nothing_in_the_next_model():
+def test_unreadable_time_is_reset_for_each_new_model():
     told = []
     watch([True] * 200, told.append, models=[second // 50 for second in range(50, 250)])
     assert len(told) == 4

@@ -1,4 +1,4 @@
-"""From others' stores to the sum: what is read once, what is kept, and what happens when a store lies."""
+"""Fetching updates from other members' stores: what is hashed once, what is kept, and stores with wrong bytes."""
 
 import hashlib
 import threading
@@ -110,7 +110,7 @@ def no_file_is_hashed(monkeypatch):
     monkeypatch.setattr("fabric_fl.blobs.local.file_digest", lambda file: pytest.fail("hashed again"))
 
 
-def test_what_lies_in_others_directories_is_hashed_once_copied_and_summed_in_one_pass(round_, monkeypatch):
+def test_updates_in_local_stores_are_hashed_copied_and_summed_in_one_pass(round_, monkeypatch):
     no_file_is_hashed(monkeypatch)
     gathered = round_.gather()
     assert round_.worker.hashed == 0
@@ -124,7 +124,7 @@ def test_what_lies_in_others_directories_is_hashed_once_copied_and_summed_in_one
     assert sorted(path.name for path in round_.folder.iterdir()) == ["model.safetensors", "state.safetensors"]
 
 
-def test_a_second_sum_of_what_was_summed_hashes_nothing_again(round_):
+def test_second_aggregation_hashes_no_update_again(round_):
     inputs, _ = round_.sum(round_.gather())
     again, result = round_.sum(inputs.updates)
     assert (again, result.result) == (inputs, round_.expected.result)
@@ -132,7 +132,7 @@ def test_a_second_sum_of_what_was_summed_hashes_nothing_again(round_):
     assert round_.gather() == inputs.updates  # and a restart finds them in the own store
 
 
-def test_what_comes_while_others_are_awaited_is_fetched_and_only_added_later(round_, monkeypatch):
+def test_updates_fetched_early_are_not_hashed_again_when_summed(round_, monkeypatch):
     early = round_.gather(round_.revealed[:2], copying=False)
     assert [update.path for update in early] == [round_.kept(0), round_.kept(1)]
     no_file_is_hashed(monkeypatch)
@@ -168,7 +168,7 @@ def test_wrong_bytes_in_a_directory_are_not_kept_and_another_store_is_tried(roun
     assert inputs.updates[1].path == round_.kept(1)
 
 
-def test_what_nobody_has_right_is_not_gathered_again(round_):
+def test_update_that_is_corrupt_in_every_store_is_not_gathered_again(round_):
     flip(round_.store_file(1))
     with pytest.raises(AggregationError):
         round_.sum(round_.gather())
@@ -176,7 +176,7 @@ def test_what_nobody_has_right_is_not_gathered_again(round_):
 
 
 @pytest.mark.parametrize("spoil", ["link", "cut", "gone"])
-def test_what_is_no_file_of_the_right_size_is_not_read(round_, spoil, tmp_path):
+def test_gather_skips_a_linked_truncated_or_missing_file(round_, spoil, tmp_path):
     path = round_.store_file(0)
     if spoil == "cut":
         path.chmod(0o600)
@@ -228,7 +228,7 @@ def test_robust_rules_hash_an_update_once_however_often_they_read_it(tmp_path, m
     assert all(update.path == round_.kept(index) for index, update in enumerate(inputs.updates))
 
 
-def test_an_update_of_invalid_content_is_kept_too_because_everybody_refuses_it(round_):
+def test_invalid_update_is_rejected_but_kept_in_the_own_store(round_):
     path = round_.inputs.updates[1].path
     data = bytearray(path.read_bytes())
     data[-4:] = (2**20 + 1).to_bytes(4, "little")
@@ -253,7 +253,7 @@ def test_two_participants_who_revealed_the_same_bytes_are_both_read_and_one_of_t
     assert round_.sum(inputs.updates) == (inputs, result)
 
 
-def test_without_room_for_copies_nothing_is_lost(round_):
+def test_aggregation_can_be_repeated_after_copying_fails(round_):
     gathered = round_.gather()
     round_.folder.rmdir()
     with pytest.raises(AggregationError) as failure:
@@ -263,7 +263,7 @@ def test_without_room_for_copies_nothing_is_lost(round_):
     assert round_.sum(round_.gather())[1].result == round_.expected.result
 
 
-def test_what_a_killed_process_left_half_copied_is_overwritten(round_):
+def test_partial_copy_of_a_killed_process_is_overwritten(round_):
     gathered = round_.gather()
     (round_.folder / f".{gathered[0].copy.name}.part").write_bytes(b"x" * (gathered[0].size + 100))
     inputs, _ = round_.sum(gathered)
@@ -290,7 +290,7 @@ class SlowReader:
         return self.path
 
 
-def test_a_store_that_takes_its_time_does_not_keep_the_others_waiting(tmp_path):
+def test_gather_does_not_block_on_a_slow_store(tmp_path):
     reader = SlowReader(tmp_path / "blob")
     intake = UpdateFetcher(reader, None)
     update = UpdateInput("Org1MSP", None, "0" * 64, 7, 1)
@@ -307,7 +307,7 @@ def test_a_store_that_takes_its_time_does_not_keep_the_others_waiting(tmp_path):
     assert not intake.fetching
 
 
-def test_what_is_on_its_way_when_the_sum_begins_is_waited_for_and_not_read_again(round_, monkeypatch):
+def test_gather_waits_for_a_running_fetch_and_does_not_repeat_it(round_, monkeypatch):
     begun, go_on, copy_from = threading.Event(), threading.Event(), BlobStore.copy_from
 
     def hold(*arguments, **options):

@@ -20,7 +20,7 @@ def look(clients, announcers, task="t1"):
     announcers.look(clients["Org1MSP"].status(task))
 
 
-def test_who_has_not_joined_is_named_at_once_and_again_when_it_changes(clients, said):
+def test_announcer_names_members_that_have_not_joined_and_reports_changes(clients, said):
     clients["Org1MSP"].create_task(specification(start="joined"))
     mine = Announcer(clients["Org1MSP"], "Org1MSP", said.append)
     look(clients, mine)
@@ -37,7 +37,7 @@ def test_who_has_not_joined_is_named_at_once_and_again_when_it_changes(clients, 
 @pytest.mark.parametrize(
     ("soon", "expected"), [(NEVER, []), (AT_ONCE, ["heart waits for Hospital 2 (Org2MSP) to train"])]
 )
-def test_within_a_round_only_a_long_wait_is_worth_a_line(clients, said, monkeypatch, soon, expected):
+def test_announcer_reports_only_long_waits_within_a_round(clients, said, monkeypatch, soon, expected):
     monkeypatch.setattr(wait_notices, "_SOON_S", soon)
     clients["Org1MSP"].create_task(specification(id="heart-data", model__kind="counts"))
     clients["Org3MSP"].submit_update("heart-data", 1, "a" * 64)
@@ -45,7 +45,7 @@ def test_within_a_round_only_a_long_wait_is_worth_a_line(clients, said, monkeypa
     assert said == expected
 
 
-def test_nobody_is_awaited_to_recompute_a_round_that_gives_no_model(clients, said, monkeypatch):
+def test_announcer_reports_a_rejected_update_instead_of_awaited_validators(clients, said, monkeypatch):
     monkeypatch.setattr(wait_notices, "_SOON_S", AT_ONCE)
     clients["Org1MSP"].create_task(specification())
     base = clients["Org1MSP"].status("t1").round.base

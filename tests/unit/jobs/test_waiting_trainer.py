@@ -1,4 +1,4 @@
-"""A trainer that waits for others: its organisation goes on meanwhile."""
+"""An organisation keeps validating while its trainer is waiting."""
 
 from __future__ import annotations
 

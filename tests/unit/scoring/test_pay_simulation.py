@@ -1,4 +1,4 @@
-"""`make bench-scores` in small: whole tasks with real updates, the real scores and the real contract."""
+"""`make bench-scores` at a small size: whole tasks with real updates, scores and contract."""
 
 import re
 from concurrent.futures import ThreadPoolExecutor
@@ -41,7 +41,7 @@ def test_more_data_earns_more():
     assert min(pay[0], pay[3]) > max(pay[1:3])
 
 
-def test_claimed_examples_change_nothing_but_the_models_weights():
+def test_inflated_example_count_does_not_change_the_payment():
     assert pay_of(lambda part: Member(part, claimed=5))[0] == pytest.approx(pay_of()[0], rel=0.1)
 
 
@@ -84,7 +84,7 @@ def test_the_simulated_networks_have_the_gradient_of_the_products_trainer():
     assert gradient == pytest.approx(expected, abs=1e-6)
 
 
-def test_a_cell_has_the_worst_setting_and_a_cross_if_it_misses_its_goal(monkeypatch):
+def test_fairness_table_shows_the_worst_setting_and_marks_missed_goals(monkeypatch):
     monkeypatch.setattr(goals, "COLUMNS", {"one": (0.2, 0.4)})
     monkeypatch.setattr(goals, "GOALS", (goals.Goal("most", None, 0.35), goals.Goal("least", None, 0.2, is_least=True)))
     monkeypatch.setattr(

@@ -1,4 +1,4 @@
-"""Each kind answers for everything that is said about it, and a new kind needs only its class and one line."""
+"""Each kind of analysis provides all its texts, and a new kind needs only its class and one line."""
 
 import inspect
 import re
@@ -73,7 +73,7 @@ def test_no_kind_lacks_its_sentence_methods_limits_plan_or_picture(kind):
 
 
 @pytest.mark.parametrize("kind", EXAMPLES)
-def test_each_of_them_says_something(kind):
+def test_each_kind_gives_complete_sentences_a_plan_and_a_picture(kind):
     *_, analysis, report = example(kind)
 
     sentences = [analysis.answer(report, Context()).sentence, *analysis.methods(report), *analysis.limits(report)]
@@ -141,7 +141,7 @@ def test_a_new_kind_appears_in_plan_report_and_paper_without_another_file(welch,
     assert [figure.caption for figure in paper.figures] == ["Differences of age, with 95% intervals"]
 
 
-def test_a_study_that_is_no_analysis_says_what_its_report_says(welch, monkeypatch):
+def test_plugin_study_without_an_analysis_class_uses_its_reports_title(welch, monkeypatch):
     from fabric_fl.analyses import registry as studies
     from fabric_fl.plugins import AddedKind
 

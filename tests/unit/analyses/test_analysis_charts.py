@@ -1,4 +1,4 @@
-"""What the task's page draws of a study: places in the picture, and names that stay text."""
+"""The charts of an analysis on its task page: coordinates, ticks and escaped names."""
 
 import re
 
@@ -67,7 +67,7 @@ def test_the_axis_of_ratios_has_no_more_marks_than_there_is_room_for(low, high, 
     assert " ".join(tick.text for tick in shown(drawn).ticks) == ticks
 
 
-def test_an_interval_without_end_stops_at_the_edge():
+def test_very_wide_interval_is_clipped_at_the_edge_of_the_plot():
     wide = Report(
         RATIOS.title, RATIOS.header, RATIOS.lines[:1], [record("<b>age</b>", 2.0, 1e-9, 1e12)], picture="ratios"
     )
@@ -75,14 +75,14 @@ def test_an_interval_without_end_stops_at_the_edge():
     assert 0 <= row.low < row.at < row.high <= WIDTH
 
 
-def test_names_stay_text_on_the_page():
+def test_names_are_html_escaped():
     page = rendered(RATIOS)
     assert "&lt;b&gt;age&lt;/b&gt;" in page
     assert "<b>" not in page
     assert page.count("<svg") == 4  # three rows and the axis
 
 
-def test_curves_fall_at_their_events_and_say_who_was_watched():
+def test_survival_curves_step_down_at_events_and_list_the_numbers_at_risk():
     steps = [("a", 5.0, 20, 0.9), ("a", 10.0, 18, 0.5), ("b", 10.0, 7, 1.0)]
     records = [
         {"group": group, "time": time, "at_risk": watched, "survival": share, "low": share - 0.1, "high": share}
@@ -132,7 +132,7 @@ def test_importance_is_drawn_as_bars():
     assert [row.high for row in shown(report).rows] == [WIDTH, WIDTH / 3]
 
 
-def test_the_table_for_people_lets_a_sentence_run_on():
+def test_printed_table_lets_a_long_note_span_columns():
     lines = list(printed(RATIOS))
     assert lines[1:5] == [
         "            odds ratio  95 % interval       p",

@@ -83,7 +83,7 @@ def installed(tmp_path, monkeypatch):
     added_kind.cache_clear()
 
 
-def test_the_pages_study_agrees_with_scipy_and_an_audit_needs_its_package(installed, wheel, tmp_path, worker):
+def test_example_plugin_agrees_with_scipy_and_an_audit_needs_its_package(installed, wheel, tmp_path, worker):
     installed.add(wheel)
     people = lifelines.datasets.load_rossi()
     release = Study(tmp_path, worker, "{kind: welch, by: fin}", SCHEMA, people)
@@ -118,7 +118,7 @@ def test_the_pages_study_agrees_with_scipy_and_an_audit_needs_its_package(instal
         release.participant(0).analysis_table("release")
 
 
-def test_the_pages_files_fit_each_other_and_mistakes_name_their_line(installed, wheel, tmp_path):
+def test_example_task_file_is_valid_and_its_mistakes_name_their_line(installed, wheel, tmp_path):
     installed.add(wheel)
     (tmp_path / "schema.yaml").write_text(FILES["schema.yaml"])
     path = tmp_path / "ages.yaml"
@@ -163,7 +163,7 @@ def test_a_package_can_add_a_kind_that_is_no_study(installed):
 MEANS = Kind(describe="fabric_fl.coordinator:read_task_file")
 
 
-def test_a_package_that_cannot_be_used_is_named_and_pages_go_on(installed, caplog):
+def test_broken_plugin_is_named_in_a_warning_or_an_error(installed, caplog):
     installed.add_entry("fl-broken", "broken", "fl_nowhere:Study")
     assert kind_of("broken") == Kind()
     assert "the package fl-broken adds the kind broken, and fl_nowhere:Study cannot be imported" in caplog.text

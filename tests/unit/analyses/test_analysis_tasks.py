@@ -1,4 +1,4 @@
-"""Studies as tasks: from a file of five lines to the table, with masks, quorum and stop rule as they are."""
+"""Analyses as whole tasks, from a five-line task file to the table of results."""
 
 import numpy as np
 import pandas as pd
@@ -29,7 +29,7 @@ def study(tmp_path, worker):
     return lambda model: Study(tmp_path, worker, model, ARRESTS, lifelines.datasets.load_rossi())
 
 
-def test_a_cox_model_takes_five_lines_and_ends_by_itself(study):
+def test_cox_task_from_five_lines_converges_to_the_statsmodels_fit(study):
     release = study("{kind: cox, time: week, columns: [fin, age, prio]}")
     task = release.create()
     assert (task.masking.groups, task.max_examples, task.k, task.rounds, task.stop.target) == (1, 1, 3, 12, 10)
@@ -63,7 +63,7 @@ def test_a_cox_model_takes_five_lines_and_ends_by_itself(study):
     assert np.ptp(ratios - people[names].to_numpy(float) @ fitted.params) < 1e-10
 
 
-def test_a_study_goes_on_with_the_records_it_began_with(study, caplog):
+def test_analysis_continues_with_its_original_records_after_the_table_changes(study, caplog):
     release = study("{kind: logistic, columns: [fin, age, prio]}")
     release.create()
     ledger = release.consortium.ledgers["Org1MSP"]
@@ -109,7 +109,7 @@ def test_trees_hold_out_records_and_are_measured_on_them(study):
     assert release.report().title == "arrest: 3 trees of depth 2, grown by 3 organisations"
 
 
-def test_an_audit_names_the_round_in_which_somebody_has_written_other_trees(study, monkeypatch, tmp_path):
+def test_audit_names_the_round_in_which_a_member_wrote_other_trees(study, monkeypatch, tmp_path):
     release = study("{kind: trees, trees: 3, columns: [fin, age, prio]}")
     release.create()
 
@@ -135,7 +135,7 @@ def test_an_audit_names_the_round_in_which_somebody_has_written_other_trees(stud
     assert "not write the same trees" in rounds[1].told
 
 
-def test_results_as_a_frame(study):
+def test_analysis_table_returns_a_data_frame(study):
     release = study("{kind: survival, time: week, by: fin}")
     release.create()
     release.run()
@@ -146,7 +146,7 @@ def test_results_as_a_frame(study):
     assert frame.groupby("group")["events"].sum().to_dict() == pytest.approx({"fin: no": 66, "fin: yes": 48}, abs=6)
 
 
-def test_too_few_people_are_told_before_the_task_is_created(study):
+def test_analysis_with_too_few_people_is_rejected_before_the_task_is_created(study):
     release = study("{kind: cox, time: week, columns: [fin, age, prio, 'age:age', 'prio:prio', 'age:prio', 'fin:age']}")
     for file in release.files:
         pd.read_csv(file).head(20).to_csv(file, index=False)
@@ -181,7 +181,7 @@ def test_a_study_is_always_masked(study):
         draft.plain()
 
 
-def test_a_copy_with_more_organisations_than_the_study_counts_with_is_refused(study):
+def test_task_with_more_trainers_than_its_analysis_expects_is_rejected(study):
     draft = read_task_file(study("{kind: logistic, columns: [age]}").task_file)
     model, data = draft.spec["model"], draft.spec["data"]
     task = TrainingTask("logistic", model["architecture"], "none", "sgd", "1", 1, 1, 1, data=data, organisations=4)
@@ -189,7 +189,7 @@ def test_a_copy_with_more_organisations_than_the_study_counts_with_is_refused(st
         study_of(task)
 
 
-def test_privacy_in_a_study_is_refused_before_anybody_counts(study):
+def test_task_file_rejects_privacy_for_an_analysis(study):
     release = study("{kind: logistic, columns: [age]}")
     release.task_file.write_text(release.task_file.read_text() + "privacy: {epsilon: 3}\n")
     with pytest.raises(
@@ -198,7 +198,7 @@ def test_privacy_in_a_study_is_refused_before_anybody_counts(study):
         read_task_file(release.task_file)
 
 
-def test_a_column_that_names_the_organisations_is_found_out(study):
+def test_column_that_names_the_organisations_is_rejected(study):
     release = study("{kind: logistic, columns: [age, prison]}")
     prisons = "- {name: prison, kind: category, levels: [{name: east, aliases: [Easton Gaol]}, weston gaol]}\n"
     (release.folder / "schema.yaml").write_text(ARRESTS.replace("- {name: week", f"{prisons}- {{name: week"))
@@ -213,7 +213,7 @@ def test_a_column_that_names_the_organisations_is_found_out(study):
     require_unnamed(ledgers["Org1MSP"], read_task_file(release.task_file).spec)  # nothing is added up by it
 
 
-def test_counts_of_an_earlier_version_will_do(study):
+def test_initial_counts_of_an_earlier_version_are_reused(study):
     release = study("{kind: logistic, columns: [fin, age]}")
     ledgers, stores = release.consortium.ledgers, release.consortium.stores
     ledgers["Org1MSP"].init_consortium()

@@ -1,4 +1,4 @@
-"""A browser solves each kind of study again from its committed sums: here Node runs the same script."""
+"""The browser's script, run here by Node, recomputes each kind of analysis from its committed sums."""
 
 import base64
 import json
@@ -91,7 +91,7 @@ def numbers(it):
 
 
 @needs_node
-def test_every_number_of_every_kind_of_study_follows_from_its_sums():
+def test_browser_script_recomputes_every_number_of_every_kind_of_analysis():
     cases = {name: prepared(name) for name in STUDIES}
     answers = dict(zip(cases, solved(cases.values()), strict=True))
     assert {name: answer["wrong"] for name, answer in answers.items()} == {name: [] for name in STUDIES}
@@ -102,7 +102,7 @@ def test_every_number_of_every_kind_of_study_follows_from_its_sums():
 
 
 @needs_node
-def test_a_digit_that_was_changed_in_a_table_is_found():
+def test_browser_script_detects_a_changed_digit_in_a_result():
     cases = [prepared(name) for name in ("logistic", "the first cox", "summary", "trees")]
     fields = []
     for _, it in cases:

@@ -1,4 +1,4 @@
-"""The sum that a calculator's page computes says of each record what the model says of it."""
+"""The risk calculator gives the same prediction for each record as the model."""
 
 import math
 from dataclasses import replace
@@ -47,7 +47,7 @@ def slowly(it, values):
 
 
 @pytest.mark.parametrize("name", STUDIES)
-def test_a_calculator_says_of_each_record_what_the_model_says(name):
+def test_calculator_predicts_the_same_as_the_model_for_each_record(name):
     kind, fields, text = STUDIES[name]
     made, model = study(kind, text=text, **fields)
     frame = patients(5, 40).astype(object)
@@ -63,7 +63,7 @@ def test_a_calculator_says_of_each_record_what_the_model_says(name):
         assert slowly(it, joined) == pytest.approx(said[row], rel=1e-9)
 
 
-def test_a_calculator_warns_where_fewer_than_ten_people_were():
+def test_calculator_range_excludes_tails_with_fewer_than_ten_people():
     made, model = study("logistic", columns=["age", "stage"])
     age, stage = calculator_of(made, model).fields
     counts = made.terms.counts["age"][1:]
@@ -100,6 +100,6 @@ def test_the_interval_of_a_risk_is_that_of_the_pooled_records(fields):
 
 
 @pytest.mark.parametrize("name", ["the first logistic", "linear", "trees"])
-def test_other_models_have_no_interval(name):
+def test_calculators_of_other_models_have_no_interval(name):
     kind, fields, text = STUDIES[name]
     assert calculator_of(*study(kind, text=text, **fields)).covariance == ()

@@ -1,4 +1,4 @@
-"""A summary that leaves nobody out, compared with pandas on the pooled records."""
+"""The descriptive summary excludes no records, and is compared with pandas on the pooled records."""
 
 import re
 
@@ -57,7 +57,7 @@ def test_means_shares_and_correlations_are_those_of_the_pooled_records(described
     assert told["shock: yes"]["r died: yes"] == pytest.approx(people.shock.astype(float).corr(died), abs=1e-10)
 
 
-def test_a_few_people_are_told_as_fewer_than_20_and_never_as_none(described):
+def test_small_counts_are_shown_as_fewer_than_20_and_never_as_zero(described):
     _, report, _ = described
     lines = {line[0]: line for line in report.lines}
     assert lines["hiv: yes"][2:4] == ("-", "fewer than 20")
@@ -67,7 +67,7 @@ def test_a_few_people_are_told_as_fewer_than_20_and_never_as_none(described):
     assert not any(cell == "0.0%" for line in report.lines for cell in line)
 
 
-def test_who_alone_lacks_a_value_counts_with_the_mean_of_his_hospital(described, patients):
+def test_single_missing_value_is_imputed_with_the_hospitals_mean(described, patients):
     study, report, _ = described
     filled = pd.concat([frame.age.fillna(frame.age.mean()) for frame in patients])
     told = next(record for record in report.records if record["term"] == "age")

@@ -181,7 +181,7 @@ def test_a_plan_that_calls_the_outcome_impossible_in_no_usable_level_is_rejected
         notes(tmp_path, COX, f"about: transplant, impossible: {{{levels}}}")
 
 
-def test_no_outcome_is_asked_about_only_if_chance_does_not_explain_it():
+def test_absent_outcome_is_asked_about_only_if_chance_does_not_explain_it():
     table = patients(lambda frame: frame.days < 0)
 
     (question,) = cox(table, design=True, counts=(0, 1280, 120)).table_questions(table)

@@ -1,4 +1,4 @@
-"""Was it worth it, for all together? A round after the last model adds up what everybody has held out, under masks."""
+"""The combined benefit of a task: a masked round after the last model adds up all members' held-out errors."""
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -53,7 +53,7 @@ def learnt(release):
     return sentences
 
 
-def test_everybody_reads_the_sums_of_all_and_nobody_those_of_one(release, monkeypatch):
+def test_benefit_is_the_same_masked_sum_for_every_organisation(release, monkeypatch):
     release.create()
     release.run()
     added, keep = [], HoldoutPredictions.differences
@@ -79,7 +79,7 @@ def test_everybody_reads_the_sums_of_all_and_nobody_those_of_one(release, monkey
     assert learnt(release) == sentences  # asked again, it answers at once
 
 
-def test_who_has_held_out_nothing_adds_nothing_and_learns_it_all_the_same(release, monkeypatch):
+def test_organisation_without_a_holdout_adds_nothing_and_still_gets_the_benefit(release, monkeypatch):
     release.create()
     release.run()
     connect = release.participant
@@ -105,7 +105,7 @@ def test_benefit_is_the_field_that_the_ledger_calls_worth(release):
         release.create()
 
 
-def test_a_task_says_that_nobody_asks_what_it_was_worth(release):
+def test_worth_false_disables_the_benefit(release):
     release.task_file.write_text(release.task_file.read_text() + "worth: false\n")
     task = release.create()
     release.run()
@@ -114,7 +114,7 @@ def test_a_task_says_that_nobody_asks_what_it_was_worth(release):
     assert learnt(release) == ["", "", ""]
 
 
-def test_another_task_under_this_name_is_not_taken_for_it(release):
+def test_unrelated_task_with_the_benefit_tasks_id_is_not_used(release):
     task = release.create()
     release.run()
     spec = task.to_json() | {"id": "release-worth"}
@@ -172,7 +172,7 @@ def test_the_wait_for_a_task_ends_when_its_question_is_withdrawn_after_the_count
     me.close()
 
 
-def test_a_few_held_out_records_are_not_added(tmp_path, worker, caplog):
+def test_holdout_of_fewer_than_ten_people_is_not_added_to_the_benefit(tmp_path, worker, caplog):
     few = Study(tmp_path, worker, "{kind: numpy-mlp, hidden: 0}", SCHEMA, people(75))
     few.task_file.write_text(f"{few.task_file.read_text()}masking: {{groups: 1}}\nrounds: 1\n")
     few.create()

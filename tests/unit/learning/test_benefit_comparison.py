@@ -1,4 +1,4 @@
-"""The common model beside an organisation's own: which one is nearer to the truth, and how that is said."""
+"""Compare the common model with an organisation's local model on held-out records, and state the result."""
 
 import json
 
@@ -32,7 +32,7 @@ def compared(x, y, common, own, **kind):
     return compare(trainer, task(**kind), "heart", 9, common, own)
 
 
-def test_the_sentence_tells_by_how_much_the_errors_differ():
+def test_comparison_sentence_states_by_how_much_the_errors_differ():
     # 12 no at -1, 12 yes at +1, and 6 yes at -2, which only the own model's wrong way round finds
     x, y = [-1] * 12 + [1] * 12 + [-2] * 6, [0] * 12 + [1] * 18
     comparison = compared(x, y, common=line(1), own=line(-1))
@@ -50,7 +50,7 @@ def test_the_sentence_tells_by_how_much_the_errors_differ():
     assert (comparison.only_common, comparison.only_own, comparison.verdict) == (24, 6, "common")
 
 
-def test_models_that_say_the_same_cannot_be_told_apart():
+def test_identical_models_show_no_difference():
     x, y = [-1] * 28 + [1] * 10, [0] * 28 + [1] * 10
     comparison = compared(x, y, common=line(1), own=line(1))
     assert comparison.sentence == (
@@ -59,14 +59,14 @@ def test_models_that_say_the_same_cannot_be_told_apart():
     )
 
 
-def test_fewer_than_ten_of_one_answer_are_too_few_whatever_the_models_say():
+def test_comparison_is_inconclusive_with_fewer_than_ten_records_of_one_class():
     x, y = [-1] * 95 + [1] * 5, [0] * 95 + [1] * 5
     comparison = compared(x, y, common=line(1), own=line(-1))
     assert (comparison.verdict, comparison.usual.right) == ("few", 95)
     assert comparison.sentence.endswith("Too few are held out to detect a difference.")
 
 
-def test_of_numbers_the_errors_are_squared_as_those_of_chances_are():
+def test_comparison_of_numeric_outcomes_uses_squared_errors():
     # the truth is x; the common model is off by 1 everywhere and the own one by 3: 1 is 89 % less than 9
     x = [1, 2, 3, 4] * 3
     comparison = compared(x, x, common=line(1, 1), own=line(1, 3), loss="mean_squared_error")
@@ -92,7 +92,7 @@ def test_a_model_that_is_nearer_in_more_records_and_far_off_in_a_few_is_not_call
     assert comparison.verdict == "own"
 
 
-def test_who_tries_several_models_on_the_same_records_is_told_so(tmp_path):
+def test_comparison_counts_the_models_tried_on_the_same_records(tmp_path):
     x = np.array([-1] * 15 + [1] * 15, np.float32).reshape(-1, 1)
     trainer = NumpyTrainer((x, (x[:, 0] > 0).astype(int)), (x, (x[:, 0] > 0).astype(int)))
     said = [
@@ -103,7 +103,7 @@ def test_who_tries_several_models_on_the_same_records_is_told_so(tmp_path):
     assert said[0] == said[2]
 
 
-def test_a_small_table_is_better_served_by_a_ridge_regression_than_by_a_network_that_hardly_trains(tmp_path):
+def test_local_baseline_is_a_ridge_regression_if_the_network_barely_trains(tmp_path):
     random = np.random.default_rng(0)
     ages = random.integers(20, 80, 150)
     rows = [f"{age},{'yes' if age + random.normal() * 10 > 50 else 'no'}" for age in ages]
@@ -122,7 +122,7 @@ def test_a_small_table_is_better_served_by_a_ridge_regression_than_by_a_network_
     assert comparison.verdict == "own"
 
 
-def test_the_own_model_starts_where_the_common_one_did_and_trains_as_often():
+def test_local_model_starts_from_the_initial_weights_and_trains_for_the_given_rounds():
     x = np.linspace(-1, 1, 40, dtype=np.float32).reshape(-1, 1)
     trainer = NumpyTrainer((x, (x[:, 0] > 0).astype(int)))
     initial = describe_mlp([1, 1]).initial
@@ -133,7 +133,7 @@ def test_the_own_model_starts_where_the_common_one_did_and_trains_as_often():
     assert once.tensors.arrays()[0] < twice.tensors.arrays()[0]
 
 
-def test_a_trainer_that_cannot_be_compared_is_told_what_it_lacks():
+def test_compare_names_the_method_that_a_trainer_lacks():
     class Own:
         pass
 

@@ -1,4 +1,4 @@
-"""How often the sums of all held-out records tell the truth: simulated tasks of which the true gain is known."""
+"""How often the benefit's verdict and interval are right, in simulated tasks with a known true gain."""
 
 import numpy as np
 import pytest
@@ -48,7 +48,7 @@ def told(sites, size, columns, unlike):
         ((3, 1000, 10, 0.8), {"common": (0, 0), "own": (TASKS, TASKS)}),  # each has a truth of its own
     ],
 )
-def test_added_up_differences_tell_the_truth(case, expected):
+def test_benefit_verdict_and_interval_agree_with_the_true_gain(case, expected):
     verdicts, held = told(*case)
 
     for verdict, (fewest, most) in expected.items():

@@ -90,7 +90,7 @@ def with_numbers(table, first=0, header="patient"):
         "only one changed column could tell",
     ],
 )
-def test_a_table_of_another_population_is_checked(hospital, table, outcome):
+def test_table_under_another_population_name_is_checked_for_the_same_patients(hospital, table, outcome):
     assert hospital.analysed(table, "Others") == outcome
 
 
@@ -120,7 +120,7 @@ def test_the_error_names_the_option_and_the_argument(hospital):
     [(HEARTS[1:], 190), (OTHERS, 203), (NEWBORNS, 203), (HEARTS[["age", "sex"]][1:], 190)],
     ids=["the same patients", "strangers", "only sex is shared", "few columns"],
 )
-def test_a_task_without_a_population_is_never_stopped_and_still_compared(hospital, table, analysed):
+def test_task_without_a_population_asks_nothing_but_is_still_guarded(hospital, table, analysed):
     assert hospital.analysed(table, None) == analysed
 
 
@@ -138,7 +138,7 @@ def test_new_patients_raise_the_tables_number_after_any_other_analysis(tmp_path,
     assert numbers[0] == numbers[1] < numbers[2]
 
 
-def test_the_analyst_is_proposed_yes_and_never_no(hospital):
+def test_population_is_proposed_only_if_the_patients_match(hospital):
     known = [Population.named("Newborns"), Population.named("Heart  failure")]
 
     def proposal(table):
@@ -152,7 +152,7 @@ def test_the_analyst_is_proposed_yes_and_never_no(hospital):
     assert "shares patient numbers" in proposal(with_numbers(NEWBORNS)).reason
 
 
-def test_a_proposal_stays_an_open_question(hospital, tmp_path):
+def test_proposed_population_still_needs_the_analysts_answer(hospital, tmp_path):
     HEARTS[5:].to_csv(tmp_path / "table.csv", index=False)
     history = History(hospital.private, [Population.named("Heart failure")])
 

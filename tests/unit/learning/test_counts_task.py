@@ -1,4 +1,4 @@
-"""The model that a counting task commits, foretold from the totals: plain and masked."""
+"""`totals_model` predicts the model that a task of initial counts commits, plain or masked."""
 
 import numpy as np
 import pytest
@@ -33,7 +33,7 @@ def counts_of(model):
 
 
 @given(COUNTS)
-def test_the_mean_of_plain_counts_is_foretold(quantisation, counts):
+def test_totals_model_equals_the_aggregated_mean_of_plain_counts(quantisation, counts):
     f = quantisation["f"]
     by_place = np.array(counts, np.int64)
     mean = ring.dequantise((by_place << f).sum(axis=1), by_place.shape[1], f)
@@ -41,7 +41,7 @@ def test_the_mean_of_plain_counts_is_foretold(quantisation, counts):
 
 
 @given(COUNTS)
-def test_the_mean_of_masked_counts_is_foretold(quantisation, counts):
+def test_totals_model_equals_the_aggregated_mean_of_masked_counts(quantisation, counts):
     f, bound = quantisation["f"], quantisation["bound"]
     by_place = np.array(counts, np.int64)
     organisations = by_place.shape[1]

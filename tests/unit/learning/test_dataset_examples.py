@@ -1,4 +1,4 @@
-"""Examples as people hold them: DataFrames, weights."""
+"""`Examples` from data frames, object arrays and sample weights."""
 
 from decimal import Decimal
 
@@ -34,7 +34,7 @@ def test_true_and_false_beside_numbers_are_1_and_0(pd):
     np.testing.assert_array_equal(Examples.of((ward.values, [1, 0, 1])).x, examples.x)
 
 
-def test_a_frame_of_one_type_keeps_it(pd):
+def test_frame_with_one_dtype_keeps_that_dtype(pd):
     frame = pd.DataFrame({"a": [1, 2], "b": [3, 4]}, dtype="float32")
     assert Examples.of((frame, [0, 1])).x.dtype == np.float32
 
@@ -67,7 +67,7 @@ def test_an_array_of_objects_is_read_by_its_columns():
     assert refusal_of((rows, [1, 0]))[1] == "there are no numbers in the column 1 of the features"
 
 
-def test_a_frame_of_polars_is_read_likewise():
+def test_polars_frame_is_read_like_a_pandas_frame():
     import polars as pl
 
     examples = Examples.of((pl.DataFrame({"age": [61.0, 54.0], "smoker": [True, False]}), pl.Series([1, 0])))
@@ -87,7 +87,7 @@ def test_labels_in_a_frame_of_one_column_are_taken(pd):
     assert Examples.of((ward[["age"]], ward[["smoker"]])).y.tolist() == [[True], [False], [True]]
 
 
-def test_weights_are_one_an_example_and_for_training_alone():
+def test_sample_weights_are_validated_and_rejected_for_a_holdout():
     x, y = np.zeros((3, 2)), np.zeros(3)
     assert refusal_of((x, y, [1, 2]))[0] == "FL-DATA-SHAPE"
     assert refusal_of((x, y, [1, 2, -1]))[0] == "FL-DATA-WEIGHTS"
@@ -97,7 +97,7 @@ def test_weights_are_one_an_example_and_for_training_alone():
 
 
 @pytest.mark.parametrize("loss", ["binary_crossentropy", "sparse_categorical_crossentropy", "mean_squared_error"])
-def test_an_example_that_counts_twice_is_as_one_that_is_there_twice(loss):
+def test_weight_of_two_equals_a_duplicated_example(loss):
     random = np.random.default_rng(0)
     x, y = random.normal(size=(6, 3)), np.array([0, 1, 0, 1, 1, 0])
     described = describe_mlp([3, 4, 2 if loss.startswith("sparse") else 1], loss)
@@ -114,7 +114,7 @@ def test_an_example_that_counts_twice_is_as_one_that_is_there_twice(loss):
     np.testing.assert_allclose(step_of(NumpyTrainer((x, y), class_weight=classes), 6), step_of(twice, 9), rtol=1e-9)
 
 
-def test_what_may_be_wrong_with_a_table_is_said_before_it_is_counted(tmp_path, caplog):
+def test_table_warnings_are_logged_when_the_table_is_read(tmp_path, caplog):
     (tmp_path / "schema.yaml").write_text(
         "columns:\n- {name: creatinine, kind: number, low: 0, high: 15}\n- {name: dead, kind: yes-no}\ntarget: dead\n"
     )

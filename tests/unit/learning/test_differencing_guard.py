@@ -1,4 +1,4 @@
-"""This study and each earlier one differ in at least ten of an organisation's patients, or in none."""
+"""The differencing guard: two analyses differ in at least ten of an organisation's patients, or in none."""
 
 from collections import Counter
 from itertools import chain, combinations
@@ -52,7 +52,7 @@ def told(caplog):
     return messages
 
 
-def test_two_new_patients_wait_and_ten_take_part(hospital, caplog):
+def test_new_patients_are_excluded_until_there_are_ten(hospital, caplog):
     table = people(160)
     assert len(hospital.send(table[:150], hospital.task("heart"))) == 150
     assert told(caplog) == []
@@ -64,7 +64,7 @@ def test_two_new_patients_wait_and_ten_take_part(hospital, caplog):
     assert len(hospital.send(table, hospital.task("heart-3"))) == 160
 
 
-def test_who_lacks_a_value_in_the_second_study_is_not_alone_in_their_difference(hospital, caplog):
+def test_one_missing_value_in_a_later_analysis_excludes_ten_patients(hospital, caplog):
     table = people(150)
     table["income"] = table["income"].astype(float)
     table.loc[7, "income"] = np.nan
@@ -80,7 +80,7 @@ def test_who_lacks_a_value_in_the_second_study_is_not_alone_in_their_difference(
     ]
 
 
-def test_a_corrected_value_costs_ten_patients_or_waits(hospital, caplog):
+def test_one_corrected_value_excludes_ten_patients(hospital, caplog):
     table = people(60)
     hospital.send(table, hospital.task("first"))
     table.loc[5, "age"] += 1
@@ -105,14 +105,14 @@ def test_corrected_values_wait_until_ten_patients_have_new_ones(hospital, caplog
     assert told(caplog) == []
 
 
-def test_a_study_of_other_columns_leaves_nobody_out_for_a_correction(hospital):
+def test_corrected_value_in_an_unused_column_excludes_nobody(hospital):
     table = people(60)
     hospital.send(table, hospital.task("first", columns=["age"]))
     table.loc[5, "weight"] += 1
     assert len(hospital.send(table, hospital.task("second", columns=["weight"]))) == 60
 
 
-def test_who_is_left_out_is_drawn_anew_for_each_study(hospital):
+def test_excluded_patients_are_drawn_again_for_each_analysis(hospital):
     table = people(150)
     hospital.send(table, hospital.task("first"))
     drawn = []
@@ -122,7 +122,7 @@ def test_who_is_left_out_is_drawn_anew_for_each_study(hospital):
     assert len(set(drawn)) == 3
 
 
-def test_a_table_of_which_too_many_would_be_left_out_takes_no_part(hospital):
+def test_table_is_rejected_if_too_many_patients_would_be_excluded(hospital):
     table = people(15)
     hospital.send(table, hospital.task("first"))
     with pytest.raises(DataError, match="differ in fewer than ten patients") as refused:
@@ -131,7 +131,7 @@ def test_a_table_of_which_too_many_would_be_left_out_takes_no_part(hospital):
     assert len(hospital.send(table, hospital.task("second"))) == 15  # with the earlier table it does
 
 
-def test_a_killed_program_goes_on_with_the_same_people(hospital, caplog):
+def test_restarted_analysis_continues_with_the_same_patients(hospital, caplog):
     table = people(152)
     hospital.send(table[:150], hospital.task("first"))
     second = hospital.send(table, hospital.task("second"))
@@ -153,7 +153,7 @@ def test_without_copies_a_changed_table_is_refused_while_a_study_runs(tmp_path):
         hospital.send(table[1:], hospital.task("first"))
 
 
-def test_copies_are_deleted_when_their_studies_have_ended_but_for_the_last_one(hospital, tmp_path):
+def test_table_copies_of_ended_analyses_are_deleted_except_the_latest(hospital, tmp_path):
     for name in ("one", "two", "three", "four"):
         hospital.send(people(50), hospital.task(name))
     DifferencingGuard(tmp_path).forget_copies(lambda task: task == "two")
@@ -162,7 +162,7 @@ def test_copies_are_deleted_when_their_studies_have_ended_but_for_the_last_one(h
     assert list(tmp_path.rglob("*.table")) == []
 
 
-def test_a_patient_who_asks_for_it_is_forgotten_and_still_counts_as_one(tmp_path):
+def test_erased_patient_is_deleted_and_still_counts_in_the_difference(tmp_path):
     hospital = Organisation(tmp_path, NAMED)
     table = people(60)
     hospital.send(table, hospital.task("heart"))
@@ -178,12 +178,12 @@ def test_a_patient_who_asks_for_it_is_forgotten_and_still_counts_as_one(tmp_path
     assert len(hospital.send(table.drop(index=7), hospital.task("heart-2"))) == 50
 
 
-def test_nothing_is_written_down_before_the_first_sum(hospital, tmp_path):
+def test_nothing_is_stored_before_the_first_sum(hospital, tmp_path):
     hospital.trainer(people(50))._records(hospital.task("first"))
     assert list(tmp_path.rglob("*.npz")) == []
 
 
-def test_a_study_that_began_meanwhile_counts(hospital):
+def test_guard_considers_an_analysis_that_began_after_the_table_was_read(hospital):
     table = people(151)
     slow, task = hospital.trainer(table), hospital.task("slow")
     assert len(slow._records(task)[1]) == 151
@@ -243,7 +243,7 @@ least: 4
 
 @pytest.mark.soak
 @pytest.mark.parametrize("names", ["", "group: {name: patient}\n"], ids=["without names", "with names"])
-def test_no_two_studies_of_random_histories_tell_of_fewer_than_least(tmp_path, names, record_property):
+def test_no_two_analyses_of_random_histories_differ_in_fewer_than_least_patients(tmp_path, names, record_property):
     histories = times(8, 400)
     record_property("count", histories)
     told, free = [], []

@@ -1,4 +1,4 @@
-"""What an organisation reads of its own patients before it joins a study, and what it may refuse."""
+"""An organisation's own disclosure rules: warnings before it joins an analysis, and analyses that it rejects."""
 
 import numpy as np
 import pandas as pd
@@ -32,7 +32,7 @@ def people():
     return table
 
 
-def test_who_is_alone_is_told_before_joining(tmp_path, caplog):
+def test_unique_patients_cause_a_warning_before_joining(tmp_path, caplog):
     hospital = Organisation(tmp_path, SCHEMA)
     study = hospital.task("risk", "logistic", columns=["age", *MARKS])
     hospital.trainer(people())._records(study)
@@ -42,14 +42,14 @@ def test_who_is_alone_is_told_before_joining(tmp_path, caplog):
     ]
 
 
-def test_two_records_of_one_patient_leave_him_alone(tmp_path, caplog):
+def test_uniqueness_warning_counts_a_patient_with_two_records_once(tmp_path, caplog):
     hospital, table = Organisation(tmp_path, SCHEMA), people()
     table = pd.concat([table, table[7:8]])
     hospital.trainer(table)._records(hospital.task("risk", "logistic", columns=["age", *MARKS]))
     assert "2 of your patients are unique" in caplog.text
 
 
-def test_an_organisation_that_allows_nobody_to_be_alone_joins_no_such_study(tmp_path):
+def test_rule_against_unique_patients_rejects_such_an_analysis(tmp_path):
     hospital = Organisation(tmp_path, SCHEMA, OwnRules(alone=0))
     with pytest.raises(DataError, match="2 of your patients are unique in their combination") as refused:
         hospital.send(people(), hospital.task("risk", "logistic", columns=["age", *MARKS]))
@@ -57,7 +57,7 @@ def test_an_organisation_that_allows_nobody_to_be_alone_joins_no_such_study(tmp_
     assert len(hospital.send(people(), hospital.task("age", "logistic", columns=["age"]))) == 60
 
 
-def test_a_smaller_least_than_the_own_one_is_refused_or_told(tmp_path):
+def test_small_minimum_count_is_a_warning_or_an_error_by_the_own_rule(tmp_path):
     small = Organisation(tmp_path, SCHEMA + "least: 5\n").terms.schema
     assert "`least: 5`" in OwnRules().require_least(small, "risk")
     with pytest.raises(DataError, match="asks for 10"):
@@ -65,7 +65,7 @@ def test_a_smaller_least_than_the_own_one_is_refused_or_told(tmp_path):
     assert OwnRules(least=5).require_least(small, "risk") == ""
 
 
-def test_rare_properties_of_new_patients_are_told(tmp_path, caplog):
+def test_rare_values_among_new_patients_cause_a_warning(tmp_path, caplog):
     hospital, table = Organisation(tmp_path, SCHEMA), people()
     table.loc[55, "smoker"] = "yes"
     hospital.send(table[:45], hospital.task("spring", "logistic", columns=["age", "smoker"]))

@@ -1,4 +1,4 @@
-"""Training with noise: what is drawn, what is shortened, and that nothing follows from a seed."""
+"""DP-SGD: Poisson sampling, per-example clipping, and Gaussian noise that no seed reproduces."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def records(loss: str, count: int = 40) -> tuple[np.ndarray, np.ndarray]:
 
 
 @pytest.mark.parametrize("loss", LOSSES)
-def test_a_step_adds_up_what_a_loop_over_single_records_shortens(loss: str) -> None:
+def test_clipped_gradients_equal_the_sum_of_per_example_clipped_gradients(loss: str) -> None:
     described = describe_mlp([4, 5, LOSSES[loss]], loss=loss, seed=3)
     weights = [array.astype(np.float64) for array in described.initial.tensors.arrays()]
     x, y = records(loss)
@@ -46,7 +46,7 @@ def test_a_step_adds_up_what_a_loop_over_single_records_shortens(loss: str) -> N
     assert all(np.allclose(a, b, rtol=0, atol=1e-10) for a, b in zip(clipped, expected, strict=True))
 
 
-def test_one_record_moves_the_sum_by_at_most_the_longest_gradient() -> None:
+def test_one_record_changes_the_sum_by_at_most_the_clipping_norm() -> None:
     described = describe_mlp([4, 5, 1], seed=3)
     weights = [array.astype(np.float64) for array in described.initial.tensors.arrays()]
     x, y = records("binary_crossentropy")
@@ -72,7 +72,7 @@ def test_noise_is_normal_and_of_the_deviation_that_was_asked_for() -> None:
     assert abs(step.std() - 2 * 0.5 * 4 / 400) < 1e-4, "divided by how many records a step has on average"
 
 
-def test_each_record_is_drawn_by_itself_and_a_step_may_have_none() -> None:
+def test_poisson_sampling_draws_records_independently_and_can_be_empty() -> None:
     random = seeded()
     noise = DPSGD(1, 1, 10)
     sizes = [len(noise.poisson_sample(20, random)) for _ in range(2_000)]
@@ -82,7 +82,7 @@ def test_each_record_is_drawn_by_itself_and_a_step_may_have_none() -> None:
     assert list(DPSGD(1, 1, 1).poisson_sample(3)) == [0, 1, 2]
 
 
-def test_no_seed_repeats_what_was_trained_with_noise(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_training_with_noise_is_not_reproducible_from_the_seed(monkeypatch: pytest.MonkeyPatch) -> None:
     described = describe_mlp([4, 5, 1], seed=3)
     spec = PrivacySpec(batches=2, clip="1", noise="1")
     task = TrainingTask("numpy-mlp", described.architecture, described.loss, "sgd", "0.1", 3, 16, 1000, privacy=spec)

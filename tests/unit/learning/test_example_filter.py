@@ -42,7 +42,7 @@ def train(folder, name, trainer, data=None):
     return trainer.train(said, initial, 1).num_examples
 
 
-def test_one_new_example_waits_and_ten_are_trained_on(tmp_path, examples, caplog):
+def test_new_examples_are_excluded_until_there_are_ten(tmp_path, examples, caplog):
     x, y = examples
     assert train(tmp_path, "monday", NumpyTrainer((x[:150], y[:150]))) == 150
     assert train(tmp_path, "tuesday", NumpyTrainer((x[:151], y[:151]))) == 150
@@ -52,7 +52,7 @@ def test_one_new_example_waits_and_ten_are_trained_on(tmp_path, examples, caplog
     assert train(tmp_path, "friday", NumpyTrainer((x[:160], y[:160]))) == 160
 
 
-def test_the_same_update_comes_of_the_same_examples(tmp_path, examples):
+def test_excluded_example_does_not_affect_the_update(tmp_path, examples):
     x, y = examples
     train(tmp_path, "monday", NumpyTrainer((x[:150], y[:150])))
     more, same = NumpyTrainer((x[:151], y[:151])), NumpyTrainer((x[:150], y[:150]))
@@ -62,7 +62,7 @@ def test_the_same_update_comes_of_the_same_examples(tmp_path, examples):
     assert np.array_equal(*deltas)
 
 
-def test_a_trainer_that_has_left_somebody_out_of_one_task_asks_anew_in_the_next(tmp_path, examples):
+def test_examples_are_selected_again_for_each_task(tmp_path, examples):
     x, y = examples
     train(tmp_path, "first", NumpyTrainer((x[:150], y[:150])))
     trainer = NumpyTrainer((x[:149], y[:149]))
@@ -71,7 +71,7 @@ def test_a_trainer_that_has_left_somebody_out_of_one_task_asks_anew_in_the_next(
     assert len(trainer._selected[0]) == 149
 
 
-def test_a_program_that_starts_again_goes_on_with_the_same_examples(tmp_path, examples):
+def test_restarted_task_continues_with_the_same_examples(tmp_path, examples):
     x, y = examples
     train(tmp_path, "first", NumpyTrainer((x[:150], y[:150])))
     assert train(tmp_path, "second", NumpyTrainer((x[:155], y[:155]))) == 150
@@ -80,7 +80,7 @@ def test_a_program_that_starts_again_goes_on_with_the_same_examples(tmp_path, ex
     assert train(tmp_path, "second", NumpyTrainer((x[1:150], y[1:150]))) == 140  # one is gone, and nine more leave
 
 
-def test_training_on_a_table_and_a_study_know_of_each_other(tmp_path):
+def test_training_on_a_table_and_analyses_share_one_differencing_guard(tmp_path):
     hospital = Organisation(tmp_path, SCHEMA)
     rng = np.random.default_rng(1)
     columns = {"age": rng.integers(30, 90, 60), "smoker": rng.integers(0, 2, 60), "ill": rng.integers(0, 2, 60)}
@@ -91,7 +91,7 @@ def test_training_on_a_table_and_a_study_know_of_each_other(tmp_path):
     assert len(hospital.send(table[:54], hospital.task("another study"))) == 50
 
 
-def test_clients_and_data_sets_leave_out_examples_too(tmp_path, examples):
+def test_tff_clients_can_be_restricted_to_selected_examples(tmp_path, examples):
     from fabric_fl.learning.tff.clients import Clients
 
     x, y = examples

@@ -1,4 +1,4 @@
-"""A committed model on an organisation's own table with answers."""
+"""External validation: a committed model, evaluated on an organisation's own table with outcomes."""
 
 from functools import cache
 
@@ -17,7 +17,7 @@ def trained(kind, **fields):
     return task, ModelBlob(Tensors.in_order([("sums", model)]))
 
 
-def test_a_table_with_answers_is_compared_with_what_the_model_says(tmp_path):
+def test_check_model_reports_concordance_calibration_and_excluded_records(tmp_path):
     file = tmp_path / "own.csv"
     table = patients(9).astype(object)
     table.loc[0, "age"] = "old"
@@ -30,13 +30,13 @@ def test_a_table_with_answers_is_compared_with_what_the_model_says(tmp_path):
     assert notes[-1] == "2 of 300 records are excluded, because they lack a value or have one that does not fit."
 
 
-def test_a_cox_model_is_checked_by_who_had_the_answer_first():
+def test_check_model_reports_only_concordance_for_a_cox_model():
     made, _ = check_model(*trained("cox", time="days"), patients(9))
     assert (made.said, made.seen) == (None, None)
     assert made.pairs > 90  # whoever is older is diabetes earlier
 
 
-def test_an_answer_that_is_a_number_is_refused_with_another_way():
+def test_check_model_rejects_a_numeric_outcome_and_suggests_predict():
     task, model = trained("logistic")
     about = {"data": task.data.replace('"target":"diabetes"', '"target":"age"')}
     with pytest.raises(DataError, match="age is of the kind number") as caught:
@@ -49,6 +49,6 @@ def test_columns_that_the_model_does_not_read_may_be_missing():
     assert check_model(*trained("logistic"), part) == check_model(*trained("logistic"), whole)
 
 
-def test_a_table_without_the_answer_says_what_is_missing():
+def test_check_model_names_a_missing_outcome_column():
     with pytest.raises(DataError, match="no column for diabetes"):
         check_model(*trained("logistic"), patients(9).drop(columns="diabetes"))

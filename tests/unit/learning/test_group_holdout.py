@@ -50,7 +50,7 @@ def test_all_records_of_a_patient_are_on_one_side(schema, visits):
     assert not one & other
 
 
-def test_a_patient_stays_on_his_side_when_further_visits_and_patients_come(tmp_path, schema, visits):
+def test_patient_stays_on_one_side_when_visits_and_patients_are_added(tmp_path, schema, visits):
     _, before = OwnTable(visits(range(50)), 0.2).records(schema)
     _, after = OwnTable(visits(range(100), visits=7), 0.2).records(schema)
     pack_table(visits(range(50)), schema, tmp_path / "packed")
@@ -58,7 +58,7 @@ def test_a_patient_stays_on_his_side_when_further_visits_and_patients_come(tmp_p
     assert ages(packed) == ages(before) == [{age for age in ages(after)[0] if int(age) < 50}]
 
 
-def test_of_a_few_machines_one_at_least_is_held_out_and_one_trained_on(schema, visits):
+def test_at_least_one_group_is_held_out_and_one_is_trained_on(schema, visits):
     for first in range(20):
         for share in (0.01, 0.99):
             trained, kept = OwnTable(visits(range(first, first + 2)), share).records(schema)
@@ -67,7 +67,7 @@ def test_of_a_few_machines_one_at_least_is_held_out_and_one_trained_on(schema, v
         OwnTable(visits([1]), 0.2).records(schema)
 
 
-def test_who_is_in_a_holdout_of_its_own_is_not_trained_on(schema, visits, caplog):
+def test_patients_in_a_separate_holdout_are_not_trained_on(schema, visits, caplog):
     trained, kept = OwnTable(visits(range(30)), visits(range(25, 40))).records(schema)
     assert ages(trained, kept) == [{str(age) for age in range(25)}, {str(age) for age in range(25, 40)}]
     assert caplog.messages == [
@@ -75,13 +75,13 @@ def test_who_is_in_a_holdout_of_its_own_is_not_trained_on(schema, visits, caplog
     ]
 
 
-def test_a_holdout_of_cases_alone_is_doubted(tmp_path, schema, visits, caplog):
+def test_holdout_with_only_cases_causes_a_warning(tmp_path, schema, visits, caplog):
     (tmp_path / "cases.csv").write_text("patient,age,pressure,sick\n" + "A,1,2,yes\n" * 12)
     OwnTable(visits(range(30)), tmp_path / "cases.csv").records(schema)
     assert caplog.messages == ["the holdout: sick: all 12 records say yes. Were only the cases exported?"]
 
 
-def test_records_that_name_nobody_are_held_out_one_by_one(tmp_path, schema):
+def test_records_without_a_patient_id_are_held_out_individually(tmp_path, schema):
     lines = [f",{number % 100},{number},yes" for number in range(1000)]
     (tmp_path / "visits.csv").write_text("\n".join(["patient,age,pressure,sick", *lines]))
     _, kept = OwnTable(tmp_path / "visits.csv", 0.2).records(schema)

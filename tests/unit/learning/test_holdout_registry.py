@@ -1,4 +1,4 @@
-"""What was held out once is held out in every later task, whatever columns that has."""
+"""Records that were held out once stay held out in every later task, whatever its columns."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_the_same_patients_are_held_out_when_a_task_has_other_columns(patients: 
     assert list(FirstSchemas(private)) == [FIRST]
 
 
-def test_a_table_that_no_earlier_schema_reads_begins_anew(patients: Path, tmp_path: Path) -> None:
+def test_table_that_fits_no_earlier_schema_gets_a_new_holdout(patients: Path, tmp_path: Path) -> None:
     FirstSchemas(tmp_path).add(Schema((Number("height", low="0", high="300"), DIED), "died"))
     assert held_out(patients, tmp_path, MORE) == held_out(patients, None, MORE)
     assert list(FirstSchemas(tmp_path))[1:] == [MORE]

@@ -62,7 +62,7 @@ def from_the_ledger(factory, folder):
 
 @pytest.mark.parametrize("factory", ["subprocess:run", "trap:net"])
 @pytest.mark.parametrize("use", [from_a_file, from_the_ledger])
-def test_a_task_of_somebody_else_imports_nothing(factory, use, tmp_path, trap):
+def test_factory_is_not_imported_unless_its_exact_name_is_allowed(factory, use, tmp_path, trap):
     for names in ((), ("trap",), ("subprocess",), ("trap:*", "*"), ("trap:network",)):
         with allowing(*names), pytest.raises(ModelError, match=f"{factory}, code that is not allowed here") as refused:
             use(factory, tmp_path)
@@ -109,12 +109,12 @@ LARGE = GIVEN | {"probe": {"shape": [1 << 20, 1 << 20], "high": None, "answers":
 @pytest.mark.parametrize(
     "text", ["[]", "{}", "null", "no JSON", "[" * 100_000, json.dumps(LARGE), json.dumps(GIVEN | {"more": 1})]
 )
-def test_an_architecture_that_is_none_is_refused(text):
+def test_recipe_rejects_a_malformed_architecture(text):
     with pytest.raises(ModelError, match="does not describe a PyTorch module"):
         Recipe.from_text(text)
 
 
-def test_a_recipe_comes_back_as_it_was_written():
+def test_recipe_round_trips_through_text():
     args, lora = {"n": [1, 2.5, None, True]}, {"r": 2, "target_modules": ["q"]}
     recipe = Recipe("a:b", args, ("fc.*",), lora, {"torch": "2.9"}, "f" * 64, Probe((2, 3), 7, (0.5,)))
     assert Recipe.from_text(recipe.to_text()) == recipe
@@ -125,7 +125,7 @@ def test_a_recipe_comes_back_as_it_was_written():
 
 
 @pytest.mark.skipif(importlib.util.find_spec("torch") is not None, reason="PyTorch is installed")
-def test_without_pytorch_the_command_that_installs_it_is_told(tmp_path):
+def test_missing_pytorch_error_names_the_install_command(tmp_path):
     with allowing("subprocess:run"), pytest.raises(LearningUnavailableError, match="PyTorch is not installed") as told:
         from_a_file("subprocess:run", tmp_path)
     assert "install torch" in told.value.remedy

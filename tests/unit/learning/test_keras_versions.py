@@ -61,12 +61,12 @@ def test_a_task_is_made_of_a_model_that_keras_3_wrote(task_file):
         (layer("Lambda", name="lambda"), "'Lambda', which is not among the layers"),
     ],
 )
-def test_what_not_every_trainer_can_build_is_refused_before_there_is_a_task(task_file, unfit, message):
+def test_keras_3_feature_that_keras_2_lacks_is_rejected_in_the_task_file(task_file, unfit, message):
     with pytest.raises(TaskFileError, match=f"model.architecture: .*{message}"):
         read_task_file(task_file(keras_3(unfit)))
 
 
-def test_both_ways_lead_back():
+def test_architecture_round_trips_between_keras_2_and_keras_3():
     text = describe_image_model(12, 12).architecture
     assert as_keras_2(text) == text
     older, there_and_back = json.loads(text), json.loads(as_keras_2(json.dumps(without_version(as_keras_3(text)))))
@@ -74,14 +74,14 @@ def test_both_ways_lead_back():
         assert after["config"] == before["config"]
 
 
-def test_what_a_model_answers_is_read_over_by_whoever_does_not_know_it():
+def test_probe_field_of_an_architecture_is_ignored_by_check_and_conversion():
     text = describe_image_model(12, 12).architecture
     answering = json.dumps(json.loads(text) | {"probe": {"answers": [0.25, 1e-7], "library": "Keras 2.14.0"}})
     assert check_architecture(answering)["config"] == check_architecture(text)["config"]
     assert as_keras_2(answering) == answering
 
 
-def test_keras_3_counts_the_calls_of_a_model_from_0():
+def test_keras_3_conversion_numbers_the_calls_of_a_nested_model_from_0():
     inner = {"class_name": "Sequential", "config": {"name": "inner", "layers": [layer("Dense", name="first")]}}
     layers = [
         layer("InputLayer", name="x", batch_input_shape=[None, 4]) | {"name": "x", "inbound_nodes": []},

@@ -68,7 +68,7 @@ UNSAFE = {
 
 
 @pytest.mark.parametrize("name", UNSAFE)
-def test_an_architecture_that_is_more_than_data_is_refused(name):
+def test_unsafe_architecture_is_rejected(name):
     with pytest.raises(ModelError) as refusal:
         check_architecture(json.dumps(UNSAFE[name]))
     assert refusal.value.code == "FL-MODEL-UNSAFE"

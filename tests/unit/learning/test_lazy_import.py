@@ -1,4 +1,4 @@
-"""Packages that run as soon as somebody asks for what is in them, and not before."""
+"""Lazy imports: a package's `__init__` runs only when one of its attributes is used."""
 
 import sys
 from contextlib import contextmanager
@@ -33,13 +33,13 @@ def forget(package):
         del sys.modules[name]
 
 
-def test_a_module_is_imported_without_the_packages_around_it(ran):
+def test_submodule_is_imported_without_running_its_packages(ran):
     from slow.part.light import half
 
     assert (half, ran) == (21, [])
 
 
-def test_a_package_runs_once_when_it_is_asked_for_more(ran):
+def test_package_runs_once_on_first_attribute_access(ran):
     import slow
 
     assert ran == []
@@ -47,19 +47,19 @@ def test_a_package_runs_once_when_it_is_asked_for_more(ran):
     assert ran == ["slow.part", "slow"]
 
 
-def test_who_looks_through_all_modules_runs_none(ran):
+def test_dunder_lookup_does_not_run_a_postponed_package(ran):
     assert not hasattr(sys.modules["slow"], "__wrapped__")
     assert ran == []
 
 
-def test_what_a_package_lacks_is_an_attribute_error(ran):
+def test_missing_attribute_of_a_postponed_package_raises_attribute_error(ran):
     import slow
 
     with pytest.raises(AttributeError, match="'slow' has no attribute 'nothing'"):
         _ = slow.nothing
 
 
-def test_a_package_that_is_not_installed_is_left_to_the_import(ran):
+def test_postpone_ignores_a_package_that_is_not_installed(ran):
     postpone("slower", running=None)
     assert "slower" not in sys.modules
 
@@ -73,7 +73,7 @@ def late(tmp_path, monkeypatch):
     forget("late")
 
 
-def test_a_function_is_there_before_its_module_and_imports_that_when_it_is_called(late):
+def test_deferred_function_imports_its_module_on_the_first_call(late):
     with called_later("late", "double"):
         from late import double
     assert "late" not in sys.modules
@@ -81,12 +81,12 @@ def test_a_function_is_there_before_its_module_and_imports_that_when_it_is_calle
     assert sys.modules["late"].double(4) == 8
 
 
-def test_who_asks_for_more_meanwhile_gets_the_module_itself(late):
+def test_importing_another_name_loads_the_deferred_module(late):
     with called_later("late", "double"):
         from late import half
     assert (half(84), sys.modules["late"].half) == (42, half)
 
 
-def test_a_module_that_is_not_installed_stays_so():
+def test_deferred_import_of_a_missing_module_raises_import_error():
     with called_later("later", "double"), pytest.raises(ImportError):
         import later  # noqa: F401

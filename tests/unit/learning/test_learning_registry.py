@@ -1,4 +1,4 @@
-"""The table of kinds names what is there, and a new kind is one entry of it."""
+"""The registry of model kinds: its entries can be imported, and a new kind needs only one entry."""
 
 import dataclasses
 import json
@@ -38,11 +38,11 @@ def named(kind):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_everything_that_the_table_names_is_there(kind):
+def test_every_name_in_the_registry_can_be_imported(kind):
     assert all(callable(imported(text)) for text in named(KINDS[kind]))
 
 
-def test_the_table_is_read_without_numpy():
+def test_registry_is_imported_without_numpy():
     program = "import sys, fabric_fl.learning.registry; print('numpy' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", program], capture_output=True, check=True).stdout == b"False\n"
 
@@ -78,7 +78,7 @@ def test_a_task_takes_five_lines(task_file, kind):
         ("k: 2", 2),
     ],
 )
-def test_what_a_file_leaves_out_goes_with_what_it_says(task_file, line, fewest):
+def test_default_min_updates_follows_from_masking_rule_and_k(task_file, line, fewest):
     assert created(read_task_file(task_file("keras", line))).min_updates == fewest
 
 
@@ -118,7 +118,7 @@ def test_a_kind_fixes_what_its_tasks_need(task_file, means):
         read_task_file(task_file("means")).plain()
 
 
-def test_a_model_is_made_again_of_what_was_counted(task_file, means):
+def test_model_is_described_again_from_the_initial_counts(task_file, means):
     draft = read_task_file(task_file("means"))
     schema = DataSpec.from_text(draft.spec["data"]).schema
     counts = {"age": (30, *[0] * 64), "sick": (0, 10, 20)}
@@ -130,7 +130,7 @@ def test_a_model_is_made_again_of_what_was_counted(task_file, means):
     assert DataSpec.from_text(ready.spec["data"]).counted == "loans-data"
 
 
-def test_the_first_trainer_is_taken_that_runs_here(means, monkeypatch):
+def test_make_trainer_takes_the_first_available_trainer(means, monkeypatch):
     def unavailable(*_, **__):
         raise LearningUnavailableError("not installed")
 
@@ -141,7 +141,7 @@ def test_the_first_trainer_is_taken_that_runs_here(means, monkeypatch):
     assert isinstance(trainer, NumpyTrainer)
 
 
-def test_a_sponsors_own_kind_names_files_and_is_trained_from_a_program(task_file, tmp_path):
+def test_custom_kind_needs_model_files_and_a_custom_trainer(task_file, tmp_path):
     with pytest.raises(TaskFileError, match=r"line 5: model: 'own' is not among .*; name architecture, loss, initial"):
         read_task_file(task_file("own"))
     with pytest.raises(ModelError, match="'own': no trainer is known for it") as refused:
@@ -152,7 +152,7 @@ def test_a_sponsors_own_kind_names_files_and_is_trained_from_a_program(task_file
 
 
 @pytest.mark.parametrize("kind", ["counts", "own"])
-def test_what_a_kind_lacks_is_refused_with_what_there_is_instead(kind):
+def test_unsupported_prediction_or_export_of_a_kind_is_rejected(kind):
     with pytest.raises(ModelError, match="anything for single records"):
         part_of(kind, "outputs")
     with pytest.raises(ModelError, match="not exported as keras") as refused:

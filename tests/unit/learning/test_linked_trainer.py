@@ -1,4 +1,4 @@
-"""Which of its records an organisation brings to a cross-industry task."""
+"""The records that an organisation contributes to a linked analysis."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_a_few_new_people_wait_so_that_the_difference_of_two_studies_does_not_sh
     assert len(third.keys) == len(first.keys) + 12
 
 
-def test_who_runs_it_reads_how_many_records_can_be_matched_with_nobody(task, tmp_path, caplog):
+def test_records_that_cannot_be_linked_are_reported_as_excluded(task, tmp_path, caplog):
     file = tmp_path / "Insurer.csv"
     file.write_text(file.read_text() + "9001,Twice,01.01.1990,30,yes\n" * 2 + ",,,30,yes\n")
 
@@ -58,7 +58,7 @@ def test_who_runs_it_reads_how_many_records_can_be_matched_with_nobody(task, tmp
     assert "3 of 1075 records are excluded" in caplog.text
 
 
-def test_a_task_goes_on_with_the_records_with_which_it_began(task, tmp_path):
+def test_linked_task_rejects_a_table_that_changed_after_it_began(task, tmp_path):
     first = brought(tmp_path, task)
     assert brought(tmp_path, task).columns.tolist() == first.columns.tolist()
     file = tmp_path / "Insurer.csv"
@@ -68,7 +68,7 @@ def test_a_task_goes_on_with_the_records_with_which_it_began(task, tmp_path):
     assert caught.value.code == "FL-DATA-CHANGED"
 
 
-def test_who_brings_columns_needs_a_table_and_others_need_none(task, tmp_path):
+def test_only_parties_that_provide_columns_need_a_table(task, tmp_path):
     trainer = CrossingTrainer(NoData(), tmp_path / "private")
 
     assert trainer.brought(task, "University") is None

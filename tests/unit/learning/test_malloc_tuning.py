@@ -1,4 +1,4 @@
-"""What is freed stays with a process that trains, and is given back afterwards; seen from the kernel's counters."""
+"""Freed memory is kept while a process trains and returned afterwards, as the kernel's counters show."""
 
 from __future__ import annotations
 
@@ -58,6 +58,6 @@ def test_freed_memory_is_used_again_until_the_last_holder_releases_it() -> None:
     assert pages["after"] >= PAGES
 
 
-def test_what_the_environment_says_of_allocation_stays() -> None:
+def test_malloc_settings_in_the_environment_are_not_overridden() -> None:
     pages = run(MALLOC_MMAP_THRESHOLD_="1048576", MALLOC_TRIM_THRESHOLD_="1048576")
     assert pages["held"] >= PAGES

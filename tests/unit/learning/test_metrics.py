@@ -1,3 +1,5 @@
+"""Classification and regression metrics, compared with values worked out by hand."""
+
 import numpy as np
 import pytest
 
@@ -44,24 +46,24 @@ def test_the_auc_is_the_share_of_pairs_in_the_right_order(loss):
     assert metrics["auc"] == pytest.approx(np.mean(each), abs=2e-3)
 
 
-def test_what_the_examples_cannot_tell_is_left_out():
+def test_undefined_metrics_are_omitted():
     healthy = measure("binary_crossentropy", np.array([[0.2], [0.7]]), np.zeros((2, 1)), EVERY)
     assert healthy == {"accuracy": 0.5, "recall.0": 0.5}
     assert measure("binary_crossentropy", np.array([[0.2]]), np.ones((1, 1)), ["recall.2"]) == {"accuracy": 0.0}
 
 
-def test_several_labels_an_example_are_judged_one_by_one():
+def test_multilabel_metrics_are_computed_per_label():
     answers, true = np.array([[2.0, -1.0], [1.0, 3.0]]), np.array([[1, 0], [0, 1]])
     metrics = measure("binary_crossentropy_from_logits", answers, true, ["precision", "precision.each"])
     assert metrics == {"accuracy": 0.75, "precision": 0.75, "precision.0": 0.5, "precision.1": 1.0}
 
 
-def test_numbers_are_judged_by_their_distance():
+def test_regression_metrics_are_mae_and_rmse():
     metrics = measure("huber", np.array([[1.0], [4.0]]), np.array([[1.0], [0.0]]), EVERY)
     assert metrics == {"mae": 2.0, "rmse": pytest.approx(8**0.5)}
 
 
-def test_a_metric_that_nobody_measures_is_refused_with_those_that_are():
+def test_check_metrics_rejects_a_metric_that_does_not_fit_the_loss():
     check_metrics("binary_crossentropy", ["loss", "accuracy", "auc", "recall.each", "f1.12"])
     check_metrics("mean_squared_error", ["loss", "rmse"])
     for loss, name in (

@@ -1,4 +1,4 @@
-"""A sponsor learns on its own records whether a task with noise is worth its budget, before anybody pays."""
+"""The noise trial: before any budget is spent, the creator checks on its own records that a noisy task can learn."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def task(noise: str, loss: str = "binary_crossentropy") -> tuple[TrainingTask, N
 
 @pytest.mark.parametrize("loss", ["binary_crossentropy", "mean_squared_error"])
 @pytest.mark.parametrize(("noise", "learns"), [("8.198", True), ("100000", False)])
-def test_noise_that_a_budget_of_three_buys_leaves_something_to_learn(loss: str, noise: str, learns: bool) -> None:
+def test_noise_trial_beats_the_baseline_only_with_moderate_noise(loss: str, noise: str, learns: bool) -> None:
     asked, trainer = task(noise, loss)
     worth = rehearse_noise(
         trainer, asked, "heart", "Org1MSP", describe_mlp([3, 1], loss).initial, rounds=6, organisations=3
@@ -34,7 +34,7 @@ def test_noise_that_a_budget_of_three_buys_leaves_something_to_learn(loss: str, 
     assert worth.is_better == learns
 
 
-def test_the_simplest_guess_says_how_frequent_each_answer_is() -> None:
+def test_baseline_loss_is_the_entropy_of_the_class_frequencies() -> None:
     asked, trainer = task("8.198")
     worth = worth_of(trainer, asked, describe_mlp([3, 1]).initial)
     _, labels = trainer.holdout_answers(asked, describe_mlp([3, 1]).initial)
@@ -44,7 +44,7 @@ def test_the_simplest_guess_says_how_frequent_each_answer_is() -> None:
     assert worth.guess == pytest.approx(-share * math.log(share) - (1 - share) * math.log(1 - share))
 
 
-def test_nothing_is_rehearsed_without_records_that_are_held_out() -> None:
+def test_noise_trial_is_skipped_without_a_holdout() -> None:
     asked, _ = task("8.198")
     trainer = NumpyTrainer((np.ones((4, 3), np.float32), np.ones(4, np.float32)))
     initial = describe_mlp([3, 1]).initial

@@ -1,3 +1,5 @@
+"""`NumpyTrainer`: gradients, seeds, checks of data and task, and the updates made from its results."""
+
 import math
 import subprocess
 import sys
@@ -77,7 +79,7 @@ def test_the_gradient_of_a_holdout_is_that_of_its_loss_by_every_weight():
         assert (losses[0] - losses[1]) / 0.02 == pytest.approx(np.abs(gradient[name]).sum(), rel=0.01)
 
 
-def test_a_loss_worked_out_by_hand():
+def test_evaluate_matches_a_loss_worked_out_by_hand():
     description = describe_mlp([1, 1])
     model = ModelBlob(Tensors.in_order([("k", np.array([[2.0]], np.float32)), ("b", np.array([-1.0], np.float32))]))
     trainer = NumpyTrainer(([[0.0]], [0]), holdout=(np.array([[0.0], [1.0]]), np.array([0, 0])))
@@ -218,7 +220,7 @@ def test_a_name_that_learning_does_not_have_is_an_attribute_error():
         _ = fabric_fl.learning.Nothing
 
 
-def test_an_update_is_shortened_to_the_norm_bound_of_its_task():
+def test_make_update_clips_to_the_tasks_norm_bound():
     delta = Tensors.in_order([("k", np.array([3.0, -4.0, 0.0], np.float32))])
     facts = {"task": "t", "round": 2, "participant": "Org1MSP", "base": "ab" * 32, "f": 20, "bound": 2**31 - 1}
     result = TrainResult(delta, 7)

@@ -1,4 +1,4 @@
-"""Rules for decisions: what is learnt from a log, which logs are refused, and a task from its file to an action."""
+"""Offline reinforcement learning: policies learnt from logs, rejected logs, and a task from its file to an action."""
 
 import dataclasses
 import logging
@@ -62,7 +62,7 @@ class Corridor:
         return np.array(SECOND if self.room else FIRST), float(ended), ended, not self.left, {}
 
 
-def test_rounds_lead_to_the_values_that_follow_by_hand():
+def test_fitted_q_iteration_converges_to_the_values_worked_out_by_hand():
     task, model = rule()
     trainer = LogTrainer(CORRIDOR)
     for seed in range(60):
@@ -72,7 +72,7 @@ def test_rounds_lead_to_the_values_that_follow_by_hand():
     assert [decide(task, model, state) for state in (FIRST, SECOND)] == [GO, GO]
 
 
-def test_a_round_follows_from_model_log_and_seed_alone():
+def test_log_trainer_is_deterministic_for_model_log_and_seed():
     task, model = rule(hidden=3)
     results = [LogTrainer(CORRIDOR).train(task, model, 5) for _ in range(2)]
     for one, other in zip(*(result.delta.arrays() for result in results), strict=True):
@@ -80,7 +80,7 @@ def test_a_round_follows_from_model_log_and_seed_alone():
     assert results[0].num_examples == 4
 
 
-def test_what_no_log_has_taken_is_never_decided():
+def test_policy_never_chooses_an_action_that_no_log_contains():
     first = Tensors.in_order(
         [("dense_0/kernel", np.zeros((2, 3), np.float32)), ("dense_0/bias", np.float32([1, 2, 3]))]
     )
@@ -90,7 +90,7 @@ def test_what_no_log_has_taken_is_never_decided():
     assert decide(rule(actions, counts)[0], ModelBlob(first), FIRST) == 1
 
 
-def test_an_environment_gives_a_log_and_the_reward_of_a_rule():
+def test_play_records_a_log_and_evaluate_measures_the_policys_reward():
     log = play(Corridor(), lambda state: GO, 3, seed=1)
     assert log.state.tolist() == [FIRST, SECOND, FIRST]
     assert (log.reward.tolist(), log.end.tolist()) == ([0, 1, 0], [False, True, False])
@@ -145,7 +145,7 @@ def test_an_action_that_a_log_lacks_is_named_once(caplog):
     ]
 
 
-def test_a_task_leads_from_its_file_to_an_action(tmp_path):
+def test_policy_task_runs_from_its_file_to_a_decision(tmp_path):
     (tmp_path / "task.yaml").write_text("""\
 id: corridor
 trainers: [Org1MSP]
@@ -189,7 +189,7 @@ rounds: 2
             me.predict(model, {"stay": "yes"})
 
 
-def test_a_task_ends_when_its_rule_earns_enough(tmp_path):
+def test_policy_task_stops_at_its_reward_target(tmp_path):
     (tmp_path / "task.yaml").write_text("""\
 id: corridor
 trainers: [Org1MSP]
@@ -218,7 +218,7 @@ def test_the_example_trains_as_its_task_file_says(tmp_path):
     assert {name: getattr(task, name) for name in spec["training"]} == spec["training"]
 
 
-def test_plants_learn_more_together_than_alone():
+def test_common_policy_earns_more_than_the_plants_local_policies():
     common, *others = trial(0, rounds=40)
     alone = [tried.earned for tried in others if "own log" in tried.rule]
     assert common.rule == COMMON

@@ -64,7 +64,7 @@ def test_nested_arrays_keep_their_containers_and_types_and_integers_stay_local(t
     assert [(model["steps"].tolist(), model["steps"].dtype) for model in seen] == [([7], "i2"), ([8], "i2")]
 
 
-def test_the_job_has_the_data_untouched_and_the_same_seed_draws_the_same_numbers(tmp_path):
+def test_fit_gets_the_original_data_and_seeded_random_generators(tmp_path):
     task, jobs = OwnTask(tmp_path, LINE, training={"epochs": 3, "learning_rate": 0.5}), []
 
     def fit(model, job):
@@ -96,7 +96,7 @@ def test_a_fit_that_cannot_be_used_is_rejected(line, fit, kind, said):
         line.update(DATA, model=LINE, fit=fit)
 
 
-def test_a_fit_that_has_changed_weights_before_may_keep_them_also_after_a_restart(line, caplog):
+def test_unchanged_weights_only_warn_if_an_earlier_round_changed_them(line, caplog):
     line.update(DATA, model=LINE, fit=step)
     trainer, later = line.trainer(DATA, model=LINE, fit=lambda model, job: None), line.training.for_round(2)
 
@@ -158,7 +158,7 @@ def test_tasks_that_own_code_cannot_honour_are_rejected(tmp_path):
         stopping.trainer(DATA, DATA, model=LINE, fit=step, evaluate=loss)
 
 
-def test_only_the_metrics_that_the_task_names_leave(tmp_path):
+def test_only_metrics_that_the_task_names_are_published(tmp_path):
     task = OwnTask(tmp_path, LINE, metrics=["dice", "auc"])
     measured = {"loss": np.float32(2), "accuracy": 0.5, "dice": 0.25, "auc": np.nan, "sick": 3, "matrix": np.eye(2)}
 
@@ -187,7 +187,7 @@ def test_a_masked_task_rejects_a_metric_that_is_no_proportion(tmp_path, count):
         trainer(metrics=["sick"])
 
 
-def test_what_has_no_effect_is_a_warning(line, caplog):
+def test_arguments_without_effect_cause_a_warning(line, caplog):
     line.trainer(DATA, DATA, model=LINE, fit=step)
     line.trainer(DATA, model=LINE, fit=step, evaluate=loss)
     line.update(DATA, 0.2, model=LINE, fit=step, evaluate=loss)
@@ -223,7 +223,7 @@ def test_examples_are_counted_and_split_in_their_own_form(data):
     assert count_examples(trained) + count_examples(held_out) == 100
 
 
-def test_a_share_keeps_rows_together_and_a_record_on_its_side():
+def test_holdout_split_keeps_columns_aligned_and_each_record_on_its_side():
     (inputs, labels), (held, held_labels) = split(({"a": X, "b": -X}, Y), Share(0.3))
     _, (fewer, _) = split(({"a": X[:40:-1], "b": -X[:40:-1]}, Y[:40:-1]), Share(0.3))
 
@@ -235,7 +235,7 @@ def test_a_share_keeps_rows_together_and_a_record_on_its_side():
 
 
 @pytest.mark.parametrize("data", [(X, Y[:50]), {"train": X, "test": X[:9]}, "scans/", None, iter(X)])
-def test_data_whose_number_is_unclear_need_it_given(line, data):
+def test_uncountable_data_need_an_explicit_number_of_examples(line, data):
     assert count_examples(data) is None
     assert line.update(data, model=LINE, fit=step, examples=12).num_examples == 12
 
@@ -270,7 +270,7 @@ def test_a_client_gets_integer_arrays_in_their_place_and_type(tmp_path):
     assert trainer.holdout_examples(task.training, task.initial) == 20
 
 
-def test_a_large_integer_array_is_not_in_the_task_but_asked_of_the_client(tmp_path):
+def test_large_integer_array_is_read_from_the_client_and_not_stored_in_the_task(tmp_path):
     parameters = [np.ones(2), np.arange(5000)]
     task, client = OwnTask(tmp_path, parameters), Client()
     assert json.loads(task.record.model.architecture)["unsent"][0]["values"] is None
@@ -283,7 +283,7 @@ def test_a_large_integer_array_is_not_in_the_task_but_asked_of_the_client(tmp_pa
     assert client.calls[0][0][1].tolist() == list(range(5000))
 
 
-def test_the_integer_arrays_of_a_model_that_is_no_clients_list_are_not_on_the_ledger(tmp_path):
+def test_nonzero_integer_arrays_of_a_dict_model_are_not_put_on_the_ledger(tmp_path):
     model = {"weight": np.ones(2), "seen": np.array(731), "patients": np.array([4711, 4712]), "new": np.zeros(2, int)}
     task, client = OwnTask(tmp_path, model), Client()
     assert [array["values"] for array in json.loads(task.record.model.architecture)["unsent"]] == [0, None, [0, 0]]

@@ -1,4 +1,4 @@
-"""Data in files: the same bits as from memory, with less of it."""
+"""Packed tables and array files give the same results as data in memory, and need less memory."""
 
 import json
 import os
@@ -122,7 +122,7 @@ def test_no_folder_appears_where_packing_fails(tmp_path, schema, patients):
     assert sorted(tmp_path.iterdir()) == before
 
 
-def test_a_table_that_was_packed_in_other_terms_is_refused(tmp_path, schema, patients):
+def test_table_packed_for_another_schema_is_rejected(tmp_path, schema, patients):
     pack_table(patients, schema, tmp_path / "packed")
     (tmp_path / "other.yaml").write_text(SCHEMA.replace("high: 220", "high: 250"), encoding="utf-8")
     with pytest.raises(DataError, match="packed for a task with another schema") as refusal:
@@ -153,7 +153,7 @@ def test_arrays_in_files_give_the_bits_of_those_in_memory(tmp_path, loss, output
     assert measured[0] == measured[1] == measured[2]
 
 
-def test_a_share_of_arrays_is_held_out_with_all_that_is_equal(tmp_path):
+def test_holdout_share_of_packed_arrays_keeps_duplicates_together(tmp_path):
     x = np.repeat(np.random.default_rng(2).normal(size=(1000, 2)), 2, axis=0)  # each example twice
     trainer = NumpyTrainer(write(tmp_path / "packed", x, np.zeros(2000)), holdout=0.2)
     described = describe_mlp([2, 1])
@@ -196,7 +196,7 @@ def test_rows_of_a_file_are_those_of_its_array(tmp_path):
         file[[500]]
 
 
-def test_pack_says_how_to_go_on(tmp_path, schema, patients):
+def test_data_pack_reports_its_records_and_does_not_overwrite_a_folder(tmp_path, schema, patients):
     arguments = [str(patients), "--schema", str(tmp_path / "patients.yaml"), "--out", str(tmp_path / "packed")]
     packed = CliRunner().invoke(main, ["data", "pack", *arguments, "--format", "json"])
     assert json.loads(packed.stdout) == {

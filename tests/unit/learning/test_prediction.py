@@ -1,4 +1,4 @@
-"""What a committed model says of new records, one by one and in tables."""
+"""Predictions of a committed model for single records and for tables."""
 
 import math
 
@@ -43,7 +43,7 @@ def probability(age):
     return 1 / (1 + math.exp(-(age - 59) / 20.5))  # without counts: the middle and a quarter of 18 to 100
 
 
-def test_a_file_is_predicted_whatever_else_stands_in_it(model, tmp_path):
+def test_predict_table_ignores_extra_columns_and_gives_nan_for_incomplete_rows(model, tmp_path):
     (tmp_path / "new.csv").write_text(ROWS)
     table, predictions = predict_table(*model, tmp_path / "new.csv")
     assert table.rows.tolist() == [2, 3, 4]
@@ -77,7 +77,7 @@ def test_a_column_of_which_most_does_not_fit_is_refused_with_its_rows(model, tmp
         predict_table(*model, tmp_path / "new.csv")
 
 
-def test_few_numbers_that_would_all_be_plausible_in_another_unit_are_asked_for(model, tmp_path):
+def test_values_that_are_plausible_in_another_unit_ask_for_the_unit(model, tmp_path):
     (tmp_path / "new.csv").write_text("age,glucose\n80,5.5\n70,31\n61,33\n")
     with pytest.raises(DataError, match="as mmol/l they would be: --unit glucose=mmol/l"):
         predict_table(*model, tmp_path / "new.csv")
@@ -85,7 +85,7 @@ def test_few_numbers_that_would_all_be_plausible_in_another_unit_are_asked_for(m
     assert table.given("glucose").tolist() == [False, True, True]
 
 
-def test_a_data_frame_gets_one_of_the_same_rows(model):
+def test_predictions_for_a_data_frame_keep_its_type_and_index(model):
     import polars as pl
 
     frame = pd.DataFrame({"age": [None, 80.0, None], "glucose": [None, 90, 100]}, index=["x", "y", "z"])
@@ -104,7 +104,7 @@ def test_a_misspelt_header_never_counts_as_missing_values(model, tmp_path):
     assert np.array_equal(predictions["yes"], [0.5])
 
 
-def test_a_table_is_read_as_the_organisations_other_ones(model, tmp_path):
+def test_predict_table_uses_the_organisations_usual_reading_options(model, tmp_path):
     usual = ReadingOptions(columns={"Alter": "age", "Krank": "sick"}, units={"glucose": "mmol/l"})
     (tmp_path / "new.csv").write_text("Alter,glucose\n80,10\n")
     table, predictions = predict_table(*model, tmp_path / "new.csv", usual=usual)

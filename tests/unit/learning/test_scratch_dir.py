@@ -1,4 +1,4 @@
-"""What training writes: it goes with its process, or when the next one starts."""
+"""The scratch folder of a training process is removed when it ends, or when the next process starts."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ os.kill(os.getpid(), 9)
 """
 
 
-def test_what_a_killed_process_has_left_goes_and_what_is_in_use_stays(tmp_path: Path) -> None:
+def test_clear_left_behind_removes_a_killed_processs_folder_and_keeps_those_in_use(tmp_path: Path) -> None:
     private = tmp_path / "private"
     clear_left_behind(private)
     used = TrainingFolder(private)
@@ -32,7 +32,7 @@ def test_what_a_killed_process_has_left_goes_and_what_is_in_use_stays(tmp_path: 
     assert not used.path.exists()
 
 
-def test_without_a_private_folder_it_lies_in_the_temporary_directory() -> None:
+def test_scratch_folder_without_a_private_folder_is_owner_only_and_removable() -> None:
     folder = TrainingFolder(None)
     assert folder.path.stat().st_mode & 0o777 == 0o700
     folder.remove()

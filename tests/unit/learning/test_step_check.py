@@ -32,14 +32,14 @@ def changed_gradients(keras):
 
 
 @pytest.mark.parametrize("case", [*keras_steps.LOST, weak_penalty_of_the_model, changed_gradients])
-def test_what_a_task_would_lose_is_rejected_with_the_weights_that_differ(case):
+def test_step_check_rejects_lost_behaviour_and_names_the_weights_that_differ(case):
     model, fields, names = case(tensorflow().keras)
 
     with pytest.raises(ModelError, match=f"would lose.*{names}"):
         keras_steps.drafted(model, **fields)
 
 
-def test_what_a_task_keeps_is_compared_and_accepted(caplog):
+def test_step_check_accepts_models_that_a_task_trains_faithfully(caplog):
     caplog.set_level(logging.INFO, "fabric_fl")
     for model, fields in keras_steps.kept(tensorflow().keras):
         keras_steps.drafted(model, **fields)

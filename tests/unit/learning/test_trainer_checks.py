@@ -1,4 +1,4 @@
-"""What a trainer of somebody's own returns: whatever can be understood is taken, and all else has a sentence."""
+"""Results of a custom trainer: every usable form is accepted, and any other gets a clear error."""
 
 import logging
 import re
@@ -64,7 +64,7 @@ def test_a_model_of_one_array_takes_that_array():
     assert result.delta == Tensors.in_order([("line", np.arange(3, dtype=np.float32))])
 
 
-def test_what_only_looks_like_a_result_is_taken_as_before():
+def test_duck_typed_train_result_is_accepted():
     delta = Tensors.in_order([("coef", COEF), ("intercept", INTERCEPT)])
     assert changed(SimpleNamespace(delta=delta, num_examples=3.0)) == TrainResult(delta, 3)
 
@@ -84,12 +84,12 @@ def test_what_only_looks_like_a_result_is_taken_as_before():
         (lambda: TrainResult([], 7), "TrainResult was given no arrays"),
     ],
 )
-def test_any_other_update_is_refused_with_the_method_s_name_and_what_it_returns(answer, said):
+def test_malformed_train_result_is_rejected_with_method_name_and_returned_value(answer, said):
     with pytest.raises(TrainerError, match=re.escape(said)):
         changed(answer)
 
 
-def test_more_examples_than_the_task_allows_are_told_before_anything_is_sent():
+def test_train_result_with_too_many_examples_is_rejected():
     with pytest.raises(DataError, match=r"Own\.train has trained on 101 examples, and heart allows 100") as refused:
         changed(TrainResult([COEF, INTERCEPT], 101))
     assert refused.value.code == "FL-DATA-TOO-MANY"
@@ -109,7 +109,7 @@ def test_metrics_are_numbers_by_name(answer, said):
         measured(Own(answer), TASK, MODEL)
 
 
-def test_a_missing_loss_is_told_where_models_are_compared():
+def test_missing_loss_is_an_error_if_models_are_compared():
     assert measured(Own({"accuracy": 0.5}), TASK, MODEL) == {"accuracy": 0.5}
     with pytest.raises(TrainerError, match=r"Own\.evaluate returned no loss, by which models are compared"):
         check_trainer_outputs(Own({"accuracy": 0.5}), TASK, MODEL, compares=True)
@@ -117,7 +117,7 @@ def test_a_missing_loss_is_told_where_models_are_compared():
         check_trainer_outputs(type("SimpleOwn", (), {"__module__": "mine"})(), TASK, MODEL, compares=False)
 
 
-def test_before_the_first_round_metrics_are_looked_at_and_what_went_well_before_goes_on(caplog):
+def test_odd_metrics_before_the_first_round_cause_only_warnings(caplog):
     def unfit():
         raise AttributeError("not trained yet")
 
@@ -134,7 +134,7 @@ def test_before_the_first_round_metrics_are_looked_at_and_what_went_well_before_
     ]
 
 
-def test_optional_methods_are_looked_at_as_well():
+def test_results_of_optional_trainer_methods_are_validated():
     assert slope(Own(None), [COEF, INTERCEPT], MODEL.tensors).flat().tolist() == [1, 2, 3, 4]
     with pytest.raises(TrainerError, match=r"Own.holdout_gradient returned \(3,\) for coef"):
         slope(Own(None), [COEF[0], INTERCEPT], MODEL.tensors)
@@ -154,7 +154,7 @@ def test_optional_methods_are_looked_at_as_well():
         ({"000:coef": COEF, "001:intercept": INTERCEPT.astype(np.float32)}, r"to one type, such as float32"),
     ],
 )
-def test_whoever_makes_tensors_is_told_how_and_not_to_fetch_a_blob(arrays, remedy):
+def test_invalid_tensors_error_explains_how_to_build_them(arrays, remedy):
     with pytest.raises(BlobError) as refused:
         Tensors(arrays)
     assert re.search(remedy, refused.value.remedy)

@@ -1,4 +1,4 @@
-"""The scores of merit and standing against a slow version that follows the formulas word by word."""
+"""The gains that `merit` and `standing` score, compared with a slow, literal implementation of the formulas."""
 
 import math
 from dataclasses import replace
@@ -53,7 +53,7 @@ def blob(*weights):
     return ModelBlob(Tensors.in_order([("w", np.array(weights, np.float32))]))
 
 
-def test_a_gain_worked_out_by_hand():
+def test_gains_match_an_example_worked_out_by_hand():
     # From 0 towards 4: movements of 2 and 1, halved because there are two. Halfway is 0.75, where the slope is -3.25.
     evaluate, gradient = bowl(4.0)
     gained = gains(rows([-2.0], [-1.0]), 2, F, blob(0.0), lambda model: evaluate(model)["loss"], gradient)
@@ -73,7 +73,7 @@ def test_gains_are_those_of_the_formulas(seed, known):
     assert gained == pytest.approx(slow(deltas, list(earlier), base, 0.5), abs=1e-5)
 
 
-def test_without_a_gradient_the_losses_at_both_ends_say_the_same():
+def test_gains_from_loss_differences_equal_those_from_the_gradient():
     generator = np.random.default_rng(5)
     updates, base = rows(*generator.normal(size=(5, 30))), blob(*generator.normal(size=30))
     evaluate, gradient = bowl(0.5)
@@ -86,7 +86,7 @@ def test_without_a_gradient_the_losses_at_both_ends_say_the_same():
 
 @pytest.mark.parametrize("has_gradient", [True, False])
 @pytest.mark.parametrize("known", [0, 2])
-def test_under_merit_the_model_is_known_like_an_earlier_update(known, has_gradient):
+def test_merit_treats_the_base_model_like_an_earlier_update(known, has_gradient):
     generator = np.random.default_rng(known)
     deltas, earlier = generator.normal(size=(4, 30)), generator.normal(size=(known, 30))
     base = generator.normal(size=30).astype(np.float32)
@@ -97,14 +97,14 @@ def test_under_merit_the_model_is_known_like_an_earlier_update(known, has_gradie
     assert new == pytest.approx(slow(deltas, [*earlier, base], base, 0.5), abs=1e-4)
 
 
-def test_shrinking_the_first_model_helps_and_is_not_new():
+def test_shrinking_the_initial_model_helps_but_has_no_novelty():
     # The weights go from (3, 4) half the way to the best ones, (0, 0): the loss falls from 12.5 to 3.125.
     _, gradient = bowl(0.0)
     helped, new = Movements(rows([1.5, 2.0]), 1, F, blob(3.0, 4.0), model_is_known=True).scores(None, gradient)
     assert (helped, new) == ([pytest.approx(9.375)], [pytest.approx(0, abs=1e-6)])
 
 
-def test_what_was_in_the_last_round_earns_nothing_again():
+def test_copies_of_last_rounds_updates_gain_nothing():
     generator = np.random.default_rng(6)
     earlier = generator.normal(size=(3, 30))
     copies = [earlier[1], earlier.mean(axis=0), 0.3 * earlier[0] + 0.4 * earlier[2]]
@@ -113,7 +113,7 @@ def test_what_was_in_the_last_round_earns_nothing_again():
     assert max(gained) < 1e-5
 
 
-def test_equal_updates_in_the_last_round_are_no_obstacle():
+def test_gains_ignore_duplicate_and_zero_updates_of_the_last_round():
     generator = np.random.default_rng(7)
     honest, known = generator.normal(size=(2, 30))
     _, gradient = bowl(1.0)
@@ -124,14 +124,14 @@ def test_equal_updates_in_the_last_round_are_no_obstacle():
     assert one == pytest.approx(three, abs=1e-6)
 
 
-def test_zero_gains_nothing_and_costs_the_others_nothing():
+def test_zero_update_gains_nothing():
     _, gradient = bowl(4.0)
     gained = gains(rows([-2.0], [-2.0], [0.0]), 3, F, blob(0.0), None, gradient)
     assert gained[2] == 0
     assert gained[0] == gained[1] > 0
 
 
-def test_a_slope_that_is_no_number_scores_nobody():
+def test_gains_are_none_if_the_loss_is_nan():
     assert gains(rows([-2.0], [-1.0]), 2, F, blob(0.0), lambda model: math.nan) is None
 
 
@@ -190,7 +190,7 @@ def test_after_aborted_runs_each_member_is_credited_with_its_first_update(tmp_pa
     assert list(scores.new.values()) == pytest.approx(1e6 * np.minimum(helped, new), abs=5)
 
 
-def test_the_last_rounds_updates_are_not_read_again(tmp_path):
+def test_cached_updates_of_the_last_round_are_not_read_again(tmp_path):
     evaluate, gradient = bowl(3.0)
     held, earlier = Held(), []
     for number, count in enumerate((3, 5, 2, 4, 4)):
@@ -204,7 +204,7 @@ def test_the_last_rounds_updates_are_not_read_again(tmp_path):
         earlier = inputs.rows(inputs.updates)
 
 
-def test_a_round_without_a_finite_slope_still_has_metrics(tmp_path):
+def test_round_with_an_infinite_loss_has_metrics_but_no_scores(tmp_path):
     inputs = make_round(tmp_path, bound=1 << 20)
     result = aggregate(inputs, tmp_path)
     scores = score_gains(inputs, result, [], lambda model: {"loss": math.inf, "accuracy": 0.5})
@@ -220,7 +220,7 @@ def masked_gains(folder, groups):
     return round_, deltas, score_gains(inputs, aggregate(inputs, folder), [], evaluate, gradient)
 
 
-def test_of_a_masked_round_the_means_of_whole_groups_are_scored(tmp_path):
+def test_masked_round_scores_the_mean_of_each_group(tmp_path):
     round_, deltas, scores = masked_gains(tmp_path, 2)
     names = [member.name for member in round_.members]
     means = [
@@ -231,7 +231,7 @@ def test_of_a_masked_round_the_means_of_whole_groups_are_scored(tmp_path):
     assert scores.scores == pytest.approx(expected, abs=20)
 
 
-def test_a_single_masked_group_has_nothing_to_be_compared_with(tmp_path):
+def test_single_masked_group_gets_no_score(tmp_path):
     _, _, scores = masked_gains(tmp_path, 1)
     assert scores.scores == {}
     assert set(scores.metrics) == {"loss"}

@@ -1,3 +1,5 @@
+"""Leave-one-out scores of updates, and their rounding to millionths."""
+
 import math
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""Tasks with the rule merit, scored by whole participants on a ledger in memory, and audited."""
+"""Tasks with the scoring rule `merit`, run by real participants on the in-memory ledger and audited."""
 
 from __future__ import annotations
 

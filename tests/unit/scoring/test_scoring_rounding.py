@@ -1,4 +1,4 @@
-"""What validators of a masked task open of their holdouts."""
+"""The rounding of holdout metrics that validators of a masked task publish."""
 
 import pytest
 
@@ -19,20 +19,20 @@ EXACT = {"loss": 693_147, "accuracy": 925_000, "recall.1": 800_000, "num_example
         (None, 1_000_000, 800_000),  # a trainer that does not tell
     ],
 )
-def test_shares_are_opened_no_finer_than_they_are_certain(examples, accuracy, recall):
+def test_proportions_are_rounded_to_their_sampling_precision(examples, accuracy, recall):
     assert rounded(EXACT, examples) == {"accuracy": accuracy, "loss": 693_000, "recall.1": recall}
 
 
-def test_of_fewer_than_ten_examples_no_share_is_opened():
+def test_proportions_of_fewer_than_ten_examples_are_withheld():
     assert rounded(EXACT, 9) == {"loss": 693_000}
 
 
-def test_what_the_stop_rule_compares_stays_exact():
+def test_metric_of_the_stop_rule_is_not_rounded():
     assert rounded(EXACT, 40, "accuracy")["accuracy"] == 925_000
     assert rounded(EXACT, 9, "recall.1") == {"loss": 693_000, "recall.1": 800_000}
 
 
-def test_errors_have_three_digits_whatever_their_size():
+def test_losses_are_rounded_to_three_significant_digits():
     assert rounded({"loss": 999, "mae": 1_234_567, "rmse": 10**12}, 100) == {
         "loss": 999,
         "mae": 1_230_000,
@@ -41,5 +41,5 @@ def test_errors_have_three_digits_whatever_their_size():
     assert rounded({"loss": -693_147}, 100) == {"loss": -693_000}
 
 
-def test_a_share_is_never_more_than_everybody():
+def test_rounded_proportion_never_exceeds_one():
     assert rounded({"accuracy": 999_999}, 30) == {"accuracy": 1_000_000}

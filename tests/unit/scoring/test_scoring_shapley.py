@@ -1,4 +1,4 @@
-"""Exact Shapley values: what defines them, and the values of a whole round."""
+"""Exact Shapley values: their defining axioms, and the values of a whole round."""
 
 from dataclasses import replace
 from fractions import Fraction
@@ -25,13 +25,13 @@ def games(draw, most=5):
 
 
 @given(games())
-def test_values_add_up_to_what_all_gain_together(game):
+def test_shapley_values_add_up_to_the_gain_of_the_full_coalition(game):
     players, worth = game
     assert sum(shapley(players, worth).values()) == worth(frozenset(players)) - worth(frozenset())
 
 
 @given(games(most=4))
-def test_a_value_is_the_mean_over_every_order_of_joining(game):
+def test_shapley_value_is_the_mean_marginal_gain_over_all_orders(game):
     players, worth = game
     orders = list(permutations(players))
     gained = dict.fromkeys(players, 0)
@@ -43,7 +43,7 @@ def test_a_value_is_the_mean_over_every_order_of_joining(game):
 
 
 @given(games())
-def test_who_changes_no_coalition_has_nothing(game):
+def test_shapley_gives_a_null_player_zero(game):
     players, worth = game
     values = shapley(players + "N", lambda coalition: worth(coalition - {"N"}))
 
@@ -51,7 +51,7 @@ def test_who_changes_no_coalition_has_nothing(game):
 
 
 @given(games())
-def test_two_who_can_stand_for_each_other_have_the_same(game):
+def test_shapley_gives_symmetric_players_equal_values(game):
     players, worth = game
     first = players[0]
 
@@ -63,7 +63,7 @@ def test_two_who_can_stand_for_each_other_have_the_same(game):
     assert values[first] == values["T"]
 
 
-def test_eleven_are_refused_before_anything_is_computed():
+def test_shapley_rejects_eleven_players_before_evaluating_any_coalition():
     with pytest.raises(FabricFLError, match="11 updates make 2,048 combinations") as refusal:
         shapley([str(number) for number in range(11)], lambda coalition: pytest.fail("was asked"))
     assert refusal.value.code == "FL-SHAPLEY-MANY"
@@ -89,7 +89,7 @@ def test_a_rounds_values_add_up_to_what_its_committed_model_gained(tmp_path, rul
     assert sum(values.values()) == gained(inputs, result) != 0
 
 
-def test_an_update_of_zeros_is_worth_nothing_and_equal_ones_the_same(tmp_path):
+def test_shapley_round_gives_a_zero_update_nothing_and_equal_updates_equal_values(tmp_path):
     inputs = make_round(tmp_path, count=4, bound=1 << 22)
     base = read_model(inputs.model.path, inputs.model.digest, inputs.model.size).tensors
     some = Tensors({name: np.full(array.shape, 1 << 20, np.int32) for name, array in base.items()})

@@ -13,7 +13,7 @@ from fabric_fl.learning import NumpyTrainer, TrainingTask
 STANDING = {"rule": "standing", "checking_percent": 25, "cap_percent": 200}
 
 
-def test_a_task_by_standing_opens_gains_and_how_many_examples_they_rest_on(consortium: Consortium) -> None:
+def test_standing_task_publishes_gains_and_holdout_sizes(consortium: Consortium) -> None:
     consortium.create_task(k=3, min_updates=3, scoring=STANDING)
     consortium.run()
     ledger = consortium.ledgers["Org1MSP"]
@@ -39,7 +39,7 @@ class Plain:
         return self._whole.evaluate(task, model)
 
 
-def test_a_trainer_without_gradients_scores_the_same_from_differences(
+def test_trainer_without_gradients_is_scored_from_loss_differences(
     consortium: Consortium, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     consortium.create_task(k=3, min_updates=3, rounds=2, scoring=STANDING)
@@ -56,7 +56,7 @@ def test_a_trainer_without_gradients_scores_the_same_from_differences(
         assert NUM_EXAMPLES not in opened.metrics
 
 
-def test_who_starts_again_compares_with_the_last_rounds_updates_as_far_as_anybody_has_them(
+def test_restarted_scorer_uses_the_last_rounds_updates_that_are_still_available(
     consortium: Consortium, caplog: pytest.LogCaptureFixture
 ) -> None:
     consortium.create_task(k=3, min_updates=3, rounds=1, scoring=STANDING)

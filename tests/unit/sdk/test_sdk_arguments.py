@@ -34,7 +34,7 @@ def share(tmp_path):
 
 
 @pytest.mark.parametrize("columns", [2, 7])
-def test_a_share_of_flags_holds_out_that_share_of_each_outcome_and_never_takes_a_record_back(columns, share, caplog):
+def test_holdout_share_of_binary_features_is_stratified_and_stable(columns, share, caplog):
     random = np.random.default_rng(columns)
     x, y = random.integers(0, 2, (4000, columns)), random.integers(0, 2, 4000)
     held = share.chosen([(x, y)])
@@ -47,7 +47,7 @@ def test_a_share_of_flags_holds_out_that_share_of_each_outcome_and_never_takes_a
     assert "Few of the records differ" in caplog.text
 
 
-def test_a_share_keeps_copies_together_as_before_if_many_records_differ(share, caplog):
+def test_holdout_share_keeps_duplicates_together_if_most_records_differ(share, caplog):
     x, y = np.tile(X, (12, 1)), np.tile(Y, 12)
 
     assert share.chosen([(x, y)]).tolist() == [hash_ < 0.2 * 2**64 for hash_ in hashes_of([(x, y)])]
@@ -142,7 +142,7 @@ def test_a_continued_task_inherits_all_but_the_reward_budget(network, first):
     assert network["South"].create_task("more", {"from": "first"}, accept=True) == more
 
 
-def test_what_is_given_replaces_what_is_inherited_and_what_depends_on_it(network, first):
+def test_explicit_fields_override_inherited_ones_and_their_dependants(network, first):
     fields = {"training": {"algorithm": "scaffold"}, "server": {"step": "fedavg"}, "masking": False, "stop": False}
     other = network["North"].create_task("other", {"from": "first"}, k=2, rounds=5, **fields)
 
@@ -173,7 +173,7 @@ def test_repeating_the_call_returns_a_stored_task_whose_fields_exclude_inherited
         north.create_task("adam-2", {"from": "drift"}, **fields)
 
 
-def test_what_the_ledger_leaves_out_also_replaces_what_is_inherited(network):
+def test_fields_that_the_ledger_omits_also_override_inherited_ones(network):
     north = network["North"]
     sealed = north.create_task("sealed", MODEL, rounds=1, benefit=False)
     other = north.create_task("two-steps", {"from": "sealed"}, sending="in two steps", benefit=True)
@@ -205,7 +205,7 @@ def test_own_layers_continue_as_if_the_task_had_been_longer(network):
         np.testing.assert_allclose(actual, expected, atol=1e-6)
 
 
-def test_noise_is_turned_on_with_arrays_and_stays_on(tmp_path):
+def test_privacy_works_with_arrays_and_is_inherited_by_a_continued_task(tmp_path):
     with network_in_memory(tmp_path, []) as network:
         north, fields = network["North"], {"rounds": 1, "privacy": {"epsilon": 2, "clip": 0.5}}
         for purpose in ({}, {"purpose": "care"}):
@@ -223,7 +223,7 @@ def test_noise_is_turned_on_with_arrays_and_stays_on(tmp_path):
         assert north.declare("care", (X[:100], Y[:100])).number == 2
 
 
-def test_class_weight_from_json_counts(network):
+def test_class_weight_accepts_string_keys(network):
     digests = []
     for number, weights in enumerate(({0: 1, 1: 5}, {"0": 1, "1": 5}, None)):
         network["North"].create_task(f"weighted-{number}", MODEL, rounds=1, seed=1, trainers=["North"])

@@ -93,7 +93,7 @@ def test_without_numbers_of_records_there_is_no_mean_and_late_openings_do_not_co
     assert measured.range("loss") == (0.2, 0.5)
 
 
-def test_opened_metrics_keep_their_value_and_their_order_in_any_unit():
+def test_published_metrics_keep_their_value_and_order_at_any_scale():
     values = sorted(sign * 1.234567 * 10.0**power for sign in (1, -1) for power in (-40, -9, -7, -4, 6, 10, 40))
     opened = [opened_metrics({"loss": value}) for value in values]
 

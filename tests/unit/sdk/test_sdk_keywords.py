@@ -11,7 +11,7 @@ def test_every_field_is_a_keyword():
     assert {*FIELDS, "loss", "input"} <= set(inspect.signature(Participant.create_task).parameters)
 
 
-def test_help_has_the_meaning_and_the_default_of_the_call():
+def test_help_shows_each_fields_meaning_and_default():
     text = " ".join(pydoc.plain(pydoc.render_doc(Participant.create_task)).split())
 
     assert "rounds: after how many models the task ends. Default: 20; with `privacy`, 6." in text

@@ -1,4 +1,4 @@
-"""A registered name stands for an MSP ID, but never for another member's."""
+"""A registered name can replace an MSP ID, but never shadows another member's ID."""
 
 import pytest
 

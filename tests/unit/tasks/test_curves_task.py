@@ -1,4 +1,4 @@
-"""Curves are drawn beside an answer, as its plan says: from the same tables, with nobody asked again."""
+"""A second task computes the survival curves that a plan names, from the same tables and without a new approval."""
 
 import pytest
 from studies import lifelines
@@ -24,7 +24,7 @@ def study(tmp_path, worker):
     return made
 
 
-def test_curves_follow_the_answer_and_are_near_those_of_all_records_together(study):
+def test_planned_curves_task_runs_after_the_analysis_and_matches_pooled_kaplan_meier(study):
     study.create()
     study.run()
     ledger = study.consortium.ledgers["Org1MSP"]

@@ -1,4 +1,4 @@
-"""What an organisation declares tells nobody what is in its file."""
+"""Data declarations: the digest is keyed, so it reveals nothing about the file."""
 
 import hashlib
 import hmac
@@ -24,7 +24,7 @@ def file(tmp_path):
     return file
 
 
-def test_the_digest_follows_from_the_file_and_a_key_that_an_auditor_is_shown(ledger, file, tmp_path):
+def test_declaration_digest_is_the_hmac_of_the_file_under_the_private_key(ledger, file, tmp_path):
     declared = declare_data(ledger, "Org1MSP", "cancer", file, private=tmp_path / "private")
     key = bytes.fromhex((tmp_path / "private" / "declarations.key").read_text())
     assert declared.digest == hmac.digest(key, file.read_bytes(), "sha256").hex()
@@ -39,14 +39,14 @@ def test_declaring_an_unchanged_file_again_changes_nothing(ledger, file, tmp_pat
     assert declare_data(ledger, "Org1MSP", "cancer", file, private=tmp_path).number == 2
 
 
-def test_a_program_that_names_no_private_folder_has_one_key_too(ledger, file, tmp_path, monkeypatch):
+def test_declaration_without_a_private_folder_uses_a_persistent_default_key(ledger, file, tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     first = declare_data(ledger, "Org1MSP", "cancer", file)
     assert declare_data(ledger, "Org1MSP", "cancer", file) == first
     assert not is_plain(first, file)
 
 
-def test_a_declaration_of_an_earlier_version_stays(ledger, file, tmp_path):
+def test_unkeyed_declaration_of_an_earlier_version_is_kept(ledger, file, tmp_path):
     plain = hashlib.sha256(file.read_bytes()).hexdigest()
     before = ledger.declare("cancer", 1, digest=plain, num_examples=12)
     assert declare_data(ledger, "Org1MSP", "cancer", file, private=tmp_path) == before

@@ -1,4 +1,4 @@
-"""A table as a doctor has it becomes a question that others can answer."""
+"""Build a question, with its schema and task file, from a clinician's table."""
 
 import datetime
 import json
@@ -66,7 +66,7 @@ def column(seen, name):
     return next(each.line for each in seen.columns if each.line.name == name)
 
 
-def test_two_dates_and_a_yes_or_no_make_a_question_about_time(table):
+def test_two_dates_and_a_yes_no_column_suggest_a_time_to_event_question(table):
     seen = understand(table(records()), QuestionForm())
 
     assert seen.question == "Does therapy affect the time to relapse?"
@@ -83,7 +83,7 @@ def test_two_dates_and_a_yes_or_no_make_a_question_about_time(table):
     assert (size.first, size.column.low, size.column.high) == (["5 mm", "16 mm", "27 mm"], "0", "100")
 
 
-def test_its_task_file_is_one_that_the_command_line_takes(table, tmp_path):
+def test_generated_task_file_is_accepted_by_read_task_file(table, tmp_path):
     seen = answered(table(records()), QuestionForm(trial="yes", ranges={"Tumour size": ("1", "200")}))
     (tmp_path / "schema.yaml").write_text(seen.schema)
     text = task_file(seen, ["A", "B", "C"], {"therapy-relapse"}.__contains__, until="2026-01-31", message="Please!")
@@ -134,7 +134,7 @@ def test_people_in_whom_the_analyst_calls_the_outcome_impossible_are_excluded_by
 
 
 @pytest.mark.parametrize(("groups", "control"), [(("aspirin", "placebo"), "placebo"), (("liquorice", "sugar"), "")])
-def test_the_control_group_is_asked_for_with_a_hint_only_from_a_word_that_says_so(table, groups, control):
+def test_control_group_is_suggested_only_for_a_word_such_as_placebo(table, groups, control):
     seen = understand(table(records(Therapy=lambda number: groups[number % 2])), QuestionForm())
     (need,) = (need for need in seen.open if need.field == "control")
     assert "".join(option.value for option in need.options if option.hint) == control
@@ -167,7 +167,7 @@ def test_a_column_that_was_not_known_on_the_first_day_stops_the_question(table):
     assert stopped.open[0].text.startswith("People who got therapy later had to survive until then")
 
 
-def test_what_it_can_detect_says_between_whom(table):
+def test_detectable_difference_names_the_compared_groups(table):
     path = table(records(Grade=lambda number: ("I", "II", "III")[number % 3]))
 
     assert "or more by therapy." in understand(path, QuestionForm()).detectable
@@ -175,7 +175,7 @@ def test_what_it_can_detect_says_between_whom(table):
     assert understand(path, QuestionForm(about="Grade")).detectable == ""  # each grade has its own difference
 
 
-def test_a_wide_table_starts_with_the_columns_of_the_sentence_and_warns_of_too_many(table):
+def test_wide_table_uses_only_the_questions_columns_and_warns_of_too_many(table):
     path = table(records(**{f"Sign {each}": lambda number, each=each: number // each % 2 for each in range(2, 16)}))
 
     assert understand(path, QuestionForm()).said.used == ("Relapse", "Therapy", "time until then")
@@ -184,7 +184,7 @@ def test_a_wide_table_starts_with_the_columns_of_the_sentence_and_warns_of_too_m
     )  # 3 · 40 relapses
 
 
-def test_remarks_are_not_used_and_an_age_is_no_follow_up_time(table):
+def test_remarks_are_not_used_and_age_is_not_taken_for_a_follow_up_time(table):
     seen = understand(
         table(without_dates(records(Remarks=lambda number: ("ok", "call")[number % 5 > 0]))), QuestionForm()
     )
@@ -209,14 +209,14 @@ def test_no_curves_are_planned_if_there_are_no_groups(table):
     assert (bool(seen.schema), seen.plan.curves) == (True, {})
 
 
-def test_dates_are_taken_in_the_order_of_time(table):
+def test_date_columns_are_ordered_chronologically(table):
     turned = ({"Last seen": row.pop("Last seen"), **row} for row in records())
     seen = understand(table(turned), QuestionForm(trial="no"))
 
     assert (seen.said.since, seen.said.until) == ("Surgery", "Last seen")
 
 
-def test_codes_are_asked_about_and_stay_in_the_organisation(table):
+def test_numeric_outcome_codes_are_asked_about_and_kept_out_of_the_schema(table):
     def last(number):  # 2 has happened to each third, after 10 days and not after 100
         return f"{DAY + datetime.timedelta(number + (10 if number % 3 == 0 else 100)):%d.%m.%Y}"
 
@@ -261,7 +261,7 @@ def correction_of(first):
     ],
     ids=["labels", "time of comparison and dates", "column and unit of the time", "trees, kind and range"],
 )
-def test_a_correction_starts_as_the_earlier_question(table, said):
+def test_correction_form_reproduces_the_earlier_question(table, said):
     more = {"Score": lambda number: number % 5, "Stay": lambda number: 1 + 17 * number % 90}
     path = table(records(Discharge=lambda number: f"{DAY + datetime.timedelta(number + 9):%d.%m.%Y}", **more))
     first = answered(path, said, **({"trees": "1"} if said.trees else {}))
@@ -288,7 +288,7 @@ def test_a_draft_that_an_earlier_version_stored_opens():
     )
 
 
-def test_a_column_that_was_read_as_the_wrong_kind_gets_its_right_one(table):
+def test_analyst_can_override_the_inferred_kind_of_a_column(table):
     path = table(records(Ward=lambda number: number % 4 + 1, Score=lambda number: number % 5))
 
     assert column(understand(path, QuestionForm()), "Score").column.kind == "category"
@@ -297,7 +297,7 @@ def test_a_column_that_was_read_as_the_wrong_kind_gets_its_right_one(table):
     assert changed.left_out[-1].why == "free text, or too many different words"
 
 
-def test_two_words_that_are_called_yes_and_no_are_asked_about(table):
+def test_column_set_to_yes_no_asks_which_word_means_yes(table):
     path = table(records(Ward=lambda number: ("east", "west")[number % 3 > 0]))
     west = ReadingOptions(yes={"Ward": "west"})
 
@@ -334,7 +334,7 @@ def test_the_age_is_counted_from_a_date_of_birth(table):
     assert column(understand(table(rows), QuestionForm(born="Surgery")), "age").dates == ("Surgery", "Last seen")
 
 
-def test_a_range_that_is_none_is_said_and_harms_nothing(table):
+def test_invalid_plausible_range_is_reported_and_ignored(table):
     seen = understand(
         table(records()), QuestionForm(trial="no", ranges={"Age": ("90", "18"), "Tumour size": ("a", "inf")})
     )
@@ -346,7 +346,7 @@ def test_a_range_that_is_none_is_said_and_harms_nothing(table):
     assert column(seen, "Age").column.high == "120"
 
 
-def test_a_day_that_may_be_a_month_is_asked_about(table):
+def test_ambiguous_day_month_order_is_asked_about(table):
     def day(number):
         return f"{1 + number % 12:02}/{1 + number % 11:02}/{2010 + number // 100}"
 
@@ -365,7 +365,7 @@ def test_a_day_that_may_be_a_month_is_asked_about(table):
         (QuestionForm(kind=WHO), "summary"),
     ],
 )
-def test_each_sentence_has_its_model(table, said, kind):
+def test_each_kind_of_question_gets_its_model_kind(table, said, kind):
     assert understand(table(records()), said, keeps_reading=False).model["kind"] == kind
 
 
@@ -376,7 +376,7 @@ def test_a_table_with_only_the_cases_is_not_sent(table):
     assert need.text == "119 of 120 records have yes in “Relapse”."
 
 
-def test_what_is_no_table_is_refused(tmp_path):
+def test_understand_rejects_a_file_that_is_not_a_table(tmp_path):
     (tmp_path / "table").write_bytes(np.random.default_rng(0).bytes(4000))
 
     with pytest.raises(TableError):
@@ -397,7 +397,7 @@ def test_the_command_line_drafts_the_same_question(table):
     assert path.with_name("task.yaml").read_text() == task_file(seen, ["A", "B", "C"], lambda _: False)
 
 
-def test_the_command_line_says_what_only_people_know(table):
+def test_task_draft_names_the_option_that_answers_an_open_question(table):
     path = table(records(Relapse=lambda number: 2 if number % 3 == 0 else 1))
     refused = CliRunner().invoke(main, ["task", "draft", str(path), "--ask", "soon"])
 
@@ -405,13 +405,13 @@ def test_the_command_line_says_what_only_people_know(table):
     assert not path.with_name("task.yaml").exists()
 
 
-def test_two_columns_that_sound_the_same_keep_their_names(table):
+def test_columns_with_similar_names_keep_their_original_names(table):
     called = understand(table(records(relapsed=lambda number: number % 5)), QuestionForm(trial="no")).called
 
     assert (called["Relapse"], called["relapsed"], called["Therapy"]) == ("Relapse", "relapsed", "therapy")
 
 
-def test_that_a_column_was_randomised_does_not_pass_to_the_one_that_replaces_it():
+def test_randomisation_answer_is_cleared_when_the_exposure_becomes_the_outcome():
     said, form = QuestionForm(OFTEN, "relapse", "therapy", trial="yes"), {"about": "therapy", "trial": "yes"}
     assert said.with_form(form | {"target": "death"}, said).trial == "yes"
     assert said.with_form(form | {"target": "therapy"}, said).trial == ""

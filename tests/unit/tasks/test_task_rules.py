@@ -1,4 +1,4 @@
-"""Whole tasks under each robust rule and each server step: everybody recomputes them, and a replay gets them again."""
+"""Whole tasks under each robust rule and server step: validators recompute the models, and a replay reproduces them."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Reversing:
 
 
 @pytest.mark.parametrize(("aggregation", "server"), TASKS, ids=[str(rule["rule"]) for rule, _ in TASKS])
-def test_a_task_with_a_liar_ends_with_models_that_everybody_recomputed(
+def test_task_with_a_malicious_trainer_commits_models_that_replay_identically(
     tmp_path: Path, aggregation: dict[str, Any], server: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # A liar's program does not keep to the norm bound; the honest ones are within it without any help.

@@ -27,12 +27,12 @@ def fields(*arguments):
     return CliRunner().invoke(main, ["task", "fields", *arguments])
 
 
-def test_the_page_names_every_field():
+def test_tasks_page_names_every_field():
     table = PAGE.partition("\n| to decide |")[2].partition("\n\n")[0]
     assert set(re.findall(r"`(\w+)`", table)) == set(FIELDS) - {"schema"}
 
 
-def test_the_command_lists_every_field_with_its_default():
+def test_task_fields_lists_every_field_with_its_default():
     printed = fields().stdout
     assert re.findall(r"^(\w+)  ", printed, re.MULTILINE) == list(FIELDS)
     texts = json.loads(fields("--format", "json").stdout)
@@ -42,26 +42,26 @@ def test_the_command_lists_every_field_with_its_default():
     assert not [name for name, text in texts.items() if "null" in text]
 
 
-def test_every_field_of_the_ledger_can_stand_in_a_file():
+def test_task_file_fields_cover_the_fields_of_the_ledgers_task():
     # the ledger keeps `policy` and `plan` in `data`; `series` is written by `task next`
     known = {"schema", "policy", "plan", "link", "numbers", *(field.name for field in dataclasses.fields(Task))}
     assert set(FIELDS) == known - {"sponsor", "crossing", "series", "worth"} | {"benefit"}
 
 
 @pytest.mark.parametrize("kind", [name for name, kind in KINDS.items() if kind.describe])
-def test_the_command_lists_the_fields_of_each_kind(kind):
+def test_task_fields_lists_the_fields_of_each_kind(kind):
     assert kind in fields().stdout.partition("The kinds are")[2]
     assert re.findall(r"^(\w+)  ", fields(kind).stdout, re.MULTILINE) == list(KINDS[kind].fields)
 
 
-def test_an_unknown_kind_is_answered_with_the_known_ones():
+def test_task_fields_lists_the_known_kinds_for_an_unknown_one():
     result = fields("logstic")
     assert result.exit_code == 2
     assert re.search(r"'logstic' is not known here.* logistic", result.stderr)
 
 
 @pytest.mark.parametrize(("heading", "known"), [("Server step", STEPS), ("Rules against bad updates", RULES)])
-def test_the_page_names_each_with_its_options(heading, known):
+def test_tasks_page_lists_each_server_step_and_rule_with_its_options(heading, known):
     fields = {}
     for row in rows(heading):
         name, options, meaning = (cell.strip() for cell in row.strip("|").split("|"))

@@ -1,3 +1,5 @@
+"""Task files: parsing, defaults, errors with line numbers, and replacing a task."""
+
 import json
 import re
 from pathlib import Path
@@ -67,12 +69,12 @@ def stop_of(path):
 
 
 @pytest.mark.parametrize("written", ["0.95", '"0.95"', "95 %", "95%", "0.950", "9.5e-1", '".95"', "950000"])
-def test_a_target_is_written_as_people_write_it(task_file, written):
+def test_stop_target_accepts_decimals_percentages_and_millionths(task_file, written):
     stop, notes = stop_of(task_file(f"stop: {{metric: accuracy, direction: max, target: {written}, min_delta: 0.001}}"))
     assert (stop.target, stop.min_delta, notes) == (950_000, 1000, ())
 
 
-def test_a_whole_number_stays_millionths_and_is_explained_where_per_cent_may_be_meant(task_file):
+def test_integer_stop_target_means_millionths_and_gets_a_note(task_file):
     path = task_file("stop: {metric: accuracy, direction: max, target: 95}")
     stop, (note,) = stop_of(path)
     assert stop.target == 95
@@ -81,13 +83,13 @@ def test_a_whole_number_stays_millionths_and_is_explained_where_per_cent_may_be_
     assert f"note: {note}" in shown.output
 
 
-def test_what_is_no_number_or_too_fine_is_refused_with_its_line(task_file):
+def test_invalid_stop_target_is_rejected_with_its_line(task_file):
     for written, said in (("high", "such as 0.05, found 'high'"), ("0.1234567", "six digits"), ('"0,95"', "0,95")):
         with pytest.raises(TaskFileError, match=rf"line 18: stop\.target: .*{said}"):
             read_task_file(task_file(f"stop: {{metric: loss, direction: min, target: {written}}}"))
 
 
-def test_decimals_may_stand_in_quotes_or_not(task_file):
+def test_decimals_may_be_quoted_or_unquoted(task_file):
     quoted = read_task_file(task_file()).spec
     assert quoted["training"]["learning_rate"] == "0.10"  # as written: the same task again is the same bytes
     path = task_file(**{'"0.10"': "0.10", '"1"': "1", '"0.9"': "9e-1"})
@@ -95,7 +97,7 @@ def test_decimals_may_stand_in_quotes_or_not(task_file):
 
 
 @pytest.mark.parametrize(("trainers", "k"), [(1, 1), (8, 8), (9, 8)])
-def test_without_k_all_train_in_every_round_eight_at_most(task_file, trainers, k):
+def test_k_defaults_to_all_trainers_up_to_eight(task_file, trainers, k):
     named = ", ".join(f"Org{number}MSP" for number in range(trainers))
     path = task_file(**{"k: 1\n": "", "trainers: [Org1MSP]": f"trainers: [{named}]"})
     assert read_task_file(path).spec["k"] == k
@@ -126,7 +128,7 @@ def test_without_k_all_train_in_every_round_eight_at_most(task_file, trainers, k
         ("stop", "{metric: auc, patience: 3}", "{metric: auc, direction: max, patience: 3}"),
     ],
 )
-def test_what_a_part_leaves_out_has_its_default(task_file, part, written, meant):
+def test_omitted_fields_of_a_section_get_their_defaults(task_file, part, written, meant):
     lines = "".join(line for line in TASK.splitlines(keepends=True) if line.startswith(f"{part}:"))
     changes = {**THREE, "q: 1\nk: 1\nmin_updates: 1\n": "", "validators: [Org1MSP]\n": ""} | (
         {lines: ""} if lines else {}
@@ -164,13 +166,13 @@ KERAS = {MODEL: "data: patients.yaml\nmodel: {kind: keras}"}
         ),
     ],
 )
-def test_with_what_nobody_could_train_is_refused_before_there_is_a_task(task_file, tmp_path, changes, said):
+def test_unsupported_optimizer_or_loss_is_rejected(task_file, tmp_path, changes, said):
     (tmp_path / "patients.yaml").write_text(SCHEMA.replace("TARGET", "kind: yes-no"))
     with pytest.raises(TaskFileError, match=said):
         read_task_file(task_file(**changes))
 
 
-def test_fewer_optimizers_train_with_noise(task_file, tmp_path):
+def test_task_with_noise_rejects_adam(task_file, tmp_path):
     (tmp_path / "patients.yaml").write_text(SCHEMA.replace("TARGET", "kind: yes-no"))
     changes = {**KERAS, "optimizer: sgd": "optimizer: adam"}
     assert read_task_file(task_file(**changes)).spec["training"]["optimizer"] == "adam"
@@ -178,13 +180,13 @@ def test_fewer_optimizers_train_with_noise(task_file, tmp_path):
         read_task_file(task_file("purpose: heart", "privacy: {epsilon: 3}", **changes))
 
 
-def test_a_metric_that_nobody_measures_is_refused_with_those_that_are(task_file):
+def test_unknown_metric_is_rejected_with_the_list_of_known_ones(task_file):
     assert read_task_file(task_file("metrics: [auc, recall.each]")).spec["metrics"] == ["auc", "recall.each"]
     with pytest.raises(TaskFileError, match=r"line 18: metrics: no metric 'rmse' .* Choose among loss, accuracy, auc"):
         read_task_file(task_file("metrics: [auc, rmse]"))
 
 
-def test_the_fields_that_docs_tasks_shows_are_taken(task_file):
+def test_examples_in_the_tasks_page_are_accepted(task_file):
     """The first example is a whole file; the others are lines of one."""
     _, *parts = re.findall(r"^```yaml\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     lines = [line for part in parts for line in part.splitlines()]
@@ -196,7 +198,7 @@ def test_the_fields_that_docs_tasks_shows_are_taken(task_file):
 
 
 @pytest.mark.parametrize("start", [(), ("start: joined",)])
-def test_a_task_is_replaced_by_the_next_one_of_its_file(task_file, tmp_path, start):
+def test_replace_task_creates_a_successor_only_for_a_changed_file_or_a_cancelled_task(task_file, tmp_path, start):
     ledger, store = MemoryLedger(["Org1MSP"]).client("Org1MSP"), BlobStore(tmp_path / "blobs")
     ledger.init_consortium()
     ledger.register("Hospital 1")
@@ -218,7 +220,7 @@ def test_a_task_is_replaced_by_the_next_one_of_its_file(task_file, tmp_path, sta
     assert replaced(**lower) == ("t1-3", "0.01", "t1-2")  # what was cancelled and is wanted still begins anew
 
 
-def test_the_old_task_s_budget_pays_for_the_new_one(task_file, tmp_path):
+def test_replacement_task_is_funded_from_the_cancelled_tasks_budget(task_file, tmp_path):
     ledger, store = MemoryLedger(["Org1MSP"]).client("Org1MSP"), BlobStore(tmp_path / "blobs")
     ledger.init_consortium()
     ledger.register("Hospital 1")
@@ -229,7 +231,7 @@ def test_the_old_task_s_budget_pays_for_the_new_one(task_file, tmp_path):
     assert (made.task.id, made.task.budget) == ("t1-2", 900)
 
 
-def test_a_masked_task_selects_all_its_trainers_where_the_file_does_not_say_how_many(task_file):
+def test_masked_task_selects_all_trainers_by_default(task_file):
     nine = ", ".join(f"Org{number}MSP" for number in range(1, 10))
     path = task_file("masking: {groups: 2}", **{"trainers: [Org1MSP]": f"trainers: [{nine}]", "k: 1\n": ""})
     spec = read_task_file(path).spec
@@ -246,14 +248,12 @@ def test_a_masked_task_selects_all_its_trainers_where_the_file_does_not_say_how_
         (("start: at once",), {"leave-one-out": "standing"}, "standing", None),
     ],
 )
-def test_a_task_pays_by_standing_and_waits_for_its_trainers_unless_the_file_says_else(
-    task_file, lines, changes, rule, start
-):
+def test_task_file_defaults_to_standing_and_to_waiting_for_trainers_to_join(task_file, lines, changes, rule, start):
     task = specification("task", encode(read_task_file(task_file(*lines, **changes)).spec).decode())
     assert (task.scoring.rule, task.start) == (rule, start)
 
 
-def test_another_start_is_refused_with_its_line(task_file):
+def test_unknown_start_value_is_rejected_with_its_line(task_file):
     with pytest.raises(TaskFileError, match=r"line 18: start: expected joined or at once"):
         read_task_file(task_file("start: tomorrow"))
 
@@ -319,7 +319,7 @@ def test_four_lines_make_a_task_for_hospitals_by_their_names(hospitals, tmp_path
     assert made.model.kind == "numpy-mlp"
 
 
-def test_a_name_that_nobody_has_registered_is_told_with_those_that_are(hospitals, tmp_path):
+def test_unregistered_trainer_name_is_rejected_with_the_registered_names(hospitals, tmp_path):
     (tmp_path / "heart.yaml").write_text(FEW_LINES.replace("City Hospital", "City Hosptial"))
     with pytest.raises(TaskFileError, match="nobody registered as 'City Hosptial'") as error:
         resolve(hospitals[0], read_task_file(tmp_path / "heart.yaml"))
@@ -333,7 +333,7 @@ def test_a_name_that_nobody_has_registered_is_told_with_those_that_are(hospitals
     ("rounds", "size", "horizon"),
     [(5, 10**6, 5), (166, 10**6, 166), (167, 10**6, 20), (5, 10**8, 20), ("many", 1, 20)],
 )
-def test_all_updates_are_kept_where_they_take_less_than_a_gigabyte(rounds, size, horizon):
+def test_default_horizon_keeps_all_rounds_that_fit_in_a_gigabyte(rounds, size, horizon):
     given = {"trainers": ["Org1MSP", "Org2MSP", "Org3MSP"], "rounds": rounds, "model": {"size": size}}
     assert with_defaults(given)["horizon_rounds"] == horizon  # a round leaves three updates and three times the model
 
@@ -353,7 +353,7 @@ def test_a_task_with_noise_has_few_large_steps_and_no_hidden_layer(hospitals, tm
     assert read_task_file(file).spec["training"]["epochs"] == 1
 
 
-def test_defaults_are_those_of_the_first_time(hospitals, tmp_path, monkeypatch):
+def test_existing_task_keeps_its_defaults_when_a_later_version_changes_them(hospitals, tmp_path, monkeypatch):
     store = BlobStore(tmp_path / "blobs")
 
     def created():
@@ -371,7 +371,7 @@ def test_defaults_are_those_of_the_first_time(hospitals, tmp_path, monkeypatch):
     assert (changed["rounds"], changed["max_examples"]) == (7, 77)
 
 
-def test_other_columns_are_not_read_from_what_was_counted_before(hospitals, tmp_path):
+def test_initial_counts_of_another_schema_are_rejected(hospitals, tmp_path):
     store = BlobStore(tmp_path / "blobs")
 
     def count():
@@ -394,7 +394,9 @@ def test_other_columns_are_not_read_from_what_was_counted_before(hospitals, tmp_
         ("{name: age, kind: number, low: 0, high: 120, usual: [30, 70]}", "model: {kind: logistic}\n", True),
     ],
 )
-def test_nobody_counts_where_the_schema_says_how_all_numbers_are_scaled(hospitals, tmp_path, column, more, counts):
+def test_initial_counts_are_skipped_if_the_schema_gives_every_numbers_usual_range(
+    hospitals, tmp_path, column, more, counts
+):
     (tmp_path / "schema.yaml").write_text(PATIENTS.replace("{name: age, kind: number, low: 0, high: 120}", column))
     (tmp_path / "heart.yaml").write_text(FEW_LINES + more)
     draft = resolve(hospitals[0], read_task_file(tmp_path / "heart.yaml"))
@@ -404,7 +406,7 @@ def test_nobody_counts_where_the_schema_says_how_all_numbers_are_scaled(hospital
     assert [task.id for task in hospitals[0].tasks()] == [f"heart-data{'-2' * ('logistic' in more)}"] * counts
 
 
-def test_exact_counts_beside_a_privacy_budget_are_told_with_the_way_around_them(hospitals, tmp_path):
+def test_task_with_noise_warns_of_exact_initial_counts_and_says_how_to_avoid_them(hospitals, tmp_path):
     (tmp_path / "heart.yaml").write_text(FEW_LINES + "purpose: hearts\nprivacy: {noise: 3}\n")
     (note,) = read_task_file(tmp_path / "heart.yaml").notes
     assert (
@@ -418,7 +420,7 @@ def test_exact_counts_beside_a_privacy_budget_are_told_with_the_way_around_them(
 RULE = "id: t1\ntrainers: [Org1MSP]\npolicy: {actions: [work, service], state: [wear]}\n"
 
 
-def test_a_rule_for_decisions_has_a_network_by_its_names(tmp_path):
+def test_policy_section_determines_the_network_and_the_data_spec(tmp_path):
     (tmp_path / "task.yaml").write_text(RULE)
     spec = read_task_file(tmp_path / "task.yaml").spec
     assert spec["model"]["architecture"] == '{"layers":[1,16,2]}'
@@ -445,14 +447,14 @@ def test_a_rule_for_decisions_has_a_network_by_its_names(tmp_path):
         ),
     ],
 )
-def test_a_rule_that_cannot_be_learnt_is_refused(task_file, old, new, message):
+def test_invalid_policy_section_is_rejected(task_file, old, new, message):
     path = task_file()
     path.write_text(RULE.replace(old, new, 1))
     with pytest.raises(FabricFLError, match=message):
         read_task_file(path)
 
 
-def test_a_draft_with_merit_becomes_an_analysis_by_naming_its_model(tmp_path):
+def test_analysis_replaces_the_merit_rule_by_standing(tmp_path):
     (tmp_path / "schema.yaml").write_text(PATIENTS)
     file = tmp_path / "task.yaml"
     file.write_text(FEW_LINES + "scoring: {rule: merit}\n")

@@ -1,4 +1,4 @@
-"""Who checks a task where its file does not say it."""
+"""The validators that are drawn for a task whose file names none."""
 
 import dataclasses
 
@@ -15,13 +15,13 @@ from fl_chaincode.records import Task
 MEMBERS = [f"Org{number}MSP" for number in range(1, 65)]
 
 
-def test_a_small_consortium_checks_as_it_always_did():
+def test_registered_trainers_validate_in_a_small_consortium():
     assert drawn_validators("heart", MEMBERS[:7], MEMBERS) == MEMBERS[:7]
     assert drawn_validators("heart", ["Org9MSP", "StrangerMSP"], MEMBERS) == ["Org9MSP"]
     assert drawn_validators("heart", ["StrangerMSP"], MEMBERS[:3]) == MEMBERS[:3]
 
 
-def test_seven_of_many_are_drawn_and_each_as_often_as_others():
+def test_seven_validators_are_drawn_uniformly_from_a_large_consortium():
     drawn = [drawn_validators(f"task-{number}", MEMBERS, MEMBERS) for number in range(400)]
     assert {len({*validators}) for validators in drawn} == {7}
     assert drawn_validators("task-0", MEMBERS[::-1], MEMBERS) == drawn[0][::-1]  # whatever order a file has
@@ -54,7 +54,7 @@ def task():
     return Task.from_json({"purpose": None, "stop": None} | spec)
 
 
-def test_a_sentence_says_how_many_could_commit_a_wrong_model(task):
+def test_trust_sentence_says_how_many_validators_could_commit_a_wrong_model(task):
     def told(count, quorum):
         return trust(dataclasses.replace(task, validators=tuple(MEMBERS[:count]), q=quorum)).partition("MSP check")[2]
 
@@ -64,7 +64,7 @@ def test_a_sentence_says_how_many_could_commit_a_wrong_model(task):
     assert told(1, 1) == "s it: this single validator can commit a wrong model"
 
 
-def test_many_validators_are_warned_of_with_what_a_round_moves(task):
+def test_traffic_warning_states_the_data_volume_of_many_validators(task):
     assert traffic_warning(dataclasses.replace(task, validators=tuple(MEMBERS[:9]))) == ""
     assert traffic_warning(dataclasses.replace(task, validators=tuple(MEMBERS))) == (
         "each of 64 validators reads the updates of 64 trainers, which moves about 41 GB in each round; "

@@ -1,4 +1,4 @@
-"""Every message is what docs/crossing-protocol.md says: a slow program, written from it, gets the same."""
+"""Every message of a linked analysis equals that of a slow program written from docs/crossing-protocol.md."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def independent(met: Meeting) -> independent_crossing.Round:
     ],
     ids=["linear", "two holders", "three holders", "four holders"],
 )
-def test_a_program_with_pythons_integers_gets_every_message(owners, logistic, numbers):
+def test_every_message_matches_the_independent_implementation(owners, logistic, numbers):
     met = meeting(owners, logistic=logistic, numbers=numbers)
     outcomes = met.run()
     slow = independent(met)
@@ -81,7 +81,7 @@ def test_a_program_with_pythons_integers_gets_every_message(owners, logistic, nu
         assert {outcome.beta.tobytes() for outcome in outcomes} == {np.array(slow.beta).tobytes()}
 
 
-def test_opened_sums_are_those_of_the_joined_table():
+def test_revealed_sums_equal_those_of_the_joined_table():
     met = meeting(("OrgB", "OrgC", "OrgD", "OrgB"), logistic=False, numbers=(1, 3))
     sums = totals(met.run())["sums"].reshape(5, 5)
     known = {}
@@ -122,7 +122,7 @@ def joined(met: Meeting) -> list[list[int]]:
     return rows
 
 
-def test_the_same_table_in_another_order_sends_the_same():
+def test_messages_do_not_depend_on_the_row_order():
     met = meeting(("OrgB", "OrgC", "OrgB"), logistic=False)
     met.run()
     table = met.brought["OrgC"]
@@ -183,7 +183,7 @@ def test_large_numbers_whose_squares_vanish_modulo_2_64_are_refused():
     assert refused([column]) == "FL-CROSS-GROUPS"
 
 
-def test_too_many_columns_for_so_few_people_are_refused_before_any_column_has_left():
+def test_too_many_columns_for_few_people_are_rejected_before_any_column_is_sent():
     generator = np.random.default_rng(2)
     columns = [(generator.random(400) < 0.5).astype(np.int64) for _ in range(37)]
     assert refused(columns) == "FL-CROSS-FEW"

@@ -1,4 +1,4 @@
-"""What one seat can learn from messages: nothing but what docs/crossing-protocol.md lists.
+"""A party learns nothing from the messages except what docs/crossing-protocol.md lists.
 
 A seat knows three of the four keys, and can read every blob. So each message is looked at without the keystreams that
 it can take off: what is left must be as random as the one keystream that it lacks.
@@ -97,7 +97,7 @@ def seen(met: Meeting, seat: int) -> Iterator[tuple[str, bytes]]:
 
 
 @pytest.mark.parametrize("logistic", [False, True], ids=["linear", "logistic"])
-def test_whatever_the_tables_are_each_byte_that_a_seat_sees_is_uniform(logistic):
+def test_bytes_that_a_party_sees_are_uniformly_distributed(logistic):
     runs = times(8 if logistic else 30, 500 if logistic else 10_000)
     counts: dict[tuple[int, str], np.ndarray] = defaultdict(lambda: np.zeros(256, np.int64))
     for run in range(runs):
@@ -125,7 +125,7 @@ def test_no_keystream_hides_two_messages():
     assert all(len(hidden) == 2 for hidden in twice.values())
 
 
-def test_every_message_that_a_seat_reads_has_a_keystream_that_it_lacks():
+def test_every_message_that_a_party_reads_has_a_keystream_that_it_lacks():
     met = meeting(0, logistic=True)
     met.run()
     told = set()

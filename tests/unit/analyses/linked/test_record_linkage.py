@@ -1,4 +1,4 @@
-"""Words by which people are known, and how many people there must be."""
+"""Normalisation of the identifiers that link records, and the minimum number of people."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from fabric_fl.analyses.linked.regressions import columns_with, people_for
         ("number", "insured", ["0012 345-a", "12345A", "12.345/A", "\N{FULLWIDTH DIGIT ONE}2345a"], "12345A"),
     ],
 )
-def test_spellings_of_one_person_are_alike(kind, word, spellings, hashed):
+def test_spellings_of_one_identifier_normalise_to_the_same_key(kind, word, spellings, hashed):
     assert {alike(kind, word, text) for text in spellings} == {hashed}
 
 
-def test_what_says_nothing_is_no_key():
+def test_empty_identifier_gives_no_key():
     assert alike("number", "insured", " 000-0 ") == ""
     assert alike("name", "family", " ... ") == ""
 

@@ -1,4 +1,4 @@
-"""Checking a model: pairs that are ranked rightly, what was said and seen, and what of it is signed."""
+"""Discrimination and calibration of a model: concordance, predicted and observed rates, and their rounded form."""
 
 import numpy as np
 import pytest
@@ -19,13 +19,13 @@ def slowly(scores, yes, time):
     return right / pairs
 
 
-def test_pairs_are_counted_by_hand():
+def test_concordance_matches_a_count_by_hand_with_ties_as_half():
     scores, yes = np.array([0.9, 0.4, 0.4, 0.1]), np.array([True, True, False, False])
     assert ranked(scores, yes) == 3.5 / 4  # the equal pair counts half
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_pairs_over_time_are_those_of_a_slow_count_and_of_lifelines(seed):
+def test_survival_concordance_matches_a_slow_count_and_lifelines(seed):
     numbers = np.random.default_rng(seed)
     time, yes, scores = numbers.integers(1, 12, 80) * 1.0, numbers.random(80) < 0.5, numbers.integers(0, 9, 80) * 1.0
     told = ranked_in_time(scores, yes, time)
@@ -34,7 +34,7 @@ def test_pairs_over_time_are_those_of_a_slow_count_and_of_lifelines(seed):
     assert ranked(scores, yes) == pytest.approx(slowly(scores, yes, np.where(yes, 1, 2)), rel=1e-12)
 
 
-def test_a_check_is_told_in_a_sentence_and_signed_roughly():
+def test_validation_result_has_a_sentence_and_rounded_values_to_sign():
     yes = np.arange(104) < 28
     made = checked(np.where(yes, 0.5, 0.25), yes)
     assert (
@@ -44,7 +44,7 @@ def test_a_check_is_told_in_a_sentence_and_signed_roughly():
     assert made.signed == {"records": 100, "cases": 28, "pairs": 100, "said": 30, "seen": 25}
 
 
-def test_a_model_that_only_ranks_says_no_shares():
+def test_survival_validation_has_no_predicted_or_observed_rate():
     yes = np.arange(40) % 2 == 0
     made = checked(np.arange(40.0), yes, 40 - np.arange(40.0))
     assert made.sentence == "Of 100 pairs of your patients the model ranks 100 correctly."
@@ -52,12 +52,12 @@ def test_a_model_that_only_ranks_says_no_shares():
 
 
 @pytest.mark.parametrize(("cases", "said"), [(9, "9 of 30 records"), (21, "9 of 30 records")])
-def test_nothing_is_told_of_fewer_than_ten_of_either_answer(cases, said):
+def test_validation_rejects_fewer_than_ten_records_of_either_outcome(cases, said):
     with pytest.raises(StudyError, match=said) as caught:
         checked(np.zeros(30), np.arange(30) < cases)
     assert caught.value.code == "FL-CHECK-FEW"
 
 
-def test_nobody_is_ranked_where_nobody_was_watched_for_longer():
+def test_survival_concordance_fails_without_a_comparable_pair():
     with pytest.raises(StudyError, match="nobody was observed for longer"):
         ranked_in_time(np.zeros(3), np.array([True, True, False]), np.array([2.0, 2.0, 1.0]))

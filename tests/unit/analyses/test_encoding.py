@@ -1,4 +1,4 @@
-"""Whole numbers as digits: what a round adds up is exact, and does not tell how it is divided."""
+"""Integers encoded as digits: the total of a round is exact, and does not reveal each member's part."""
 
 import numpy as np
 import pytest
@@ -23,12 +23,12 @@ def test_the_mean_of_digits_in_float32_is_the_exact_total(parts, seed):
 
 
 @given(st.lists(st.integers(-(1 << 56), 1 << 56), min_size=1, max_size=32))
-def test_eight_digits_are_added_in_int64(parts):
+def test_totals_of_eight_digits_are_exact_in_int64(parts):
     model = (sum(encoding.digits(np.array([part]), 8) for part in parts) / len(parts)).astype(np.float32)
     assert encoding.totals(model, len(parts), 8).tolist() == [sum(parts)]
 
 
-def test_a_digit_has_its_secret_byte_above_it_and_the_next_one_has_it_taken_off():
+def test_secret_byte_is_added_above_a_digit_and_subtracted_from_the_next():
     # 1000 = 232 + 3 * 256
     assert encoding.digits(np.array([1000]), 3).tolist() == [232, 3, 0]
     assert encoding.digits(np.array([1000]), 3, np.array([[5, 7]], np.uint8)).tolist() == [
@@ -43,7 +43,7 @@ def test_a_total_beyond_its_digits_is_refused():
         encoding.digits(np.array([1 << 40]), 3)
 
 
-def test_steps_are_the_nearest_and_lead_back():
+def test_fixed_point_steps_round_to_nearest_and_convert_back():
     values = np.array([0.1, -1e6, 3.5, 2.0**60])
     steps = encoding.steps(values, 40)
     assert steps.tolist() == [109951162778, -1000000 << 40, 7 << 39, 1 << 100]

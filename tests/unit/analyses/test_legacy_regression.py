@@ -190,7 +190,7 @@ def test_a_penalty_gives_ridge_regression_and_no_p_values(loans):
     assert {record["p"] for record in study.report(model).records} == {None}
 
 
-def test_it_does_not_matter_who_has_which_record(loans):
+def test_fit_barely_depends_on_which_organisation_has_which_record(loans):
     terms, tables = loans
     study = Regression("logistic", {"organisations": 4}, terms)
     whole = pooled(study, tables)
@@ -238,13 +238,13 @@ def report_of(frames, **options):
     return study, study.report(model)
 
 
-def test_a_column_that_follows_from_others_says_so():
+def test_collinear_column_is_reported_as_redundant():
     frames = [wards({"north": 30, "south": 30, "west": 30}, sometimes) for _ in range(3)]
     _, report = report_of(frames)
     assert ("half, per 10", "-", "follows from the others", "") in report.lines
 
 
-def test_a_level_in_which_all_answer_alike_says_so_and_the_others_stand():
+def test_separated_level_is_reported_and_other_estimates_are_unchanged():
     frames = [
         wards({"north": 30, "south": 30, "west": 30}, lambda ward, n: ward == "west" or n % 3 == 0) for _ in range(3)
     ]
@@ -259,7 +259,7 @@ def test_a_level_in_which_all_answer_alike_says_so_and_the_others_stand():
     assert report_of(frames, columns=["dose", "ward"], penalty=1)[1].lines[-1][1] != "-"
 
 
-def test_a_reference_in_which_all_answer_alike_is_to_be_another():
+def test_separated_reference_level_asks_for_another_reference():
     frames = [
         wards({"north": 30, "south": 30, "west": 30}, lambda ward, n: ward == "north" or n % 3 == 0) for _ in range(3)
     ]
@@ -271,7 +271,7 @@ def test_a_reference_in_which_all_answer_alike_is_to_be_another():
     assert report.lines[2][1] != "-"
 
 
-def test_a_number_that_tells_the_answers_apart_says_so():
+def test_number_that_separates_the_outcomes_is_reported():
     frames = [wards({"north": 30, "south": 30}, lambda _, n: (7 * n) % 100 > 50) for _ in range(3)]
     _, report = report_of(frames, columns=["dose", "ward"])
     assert [line[2] for line in report.lines] == [
@@ -328,14 +328,14 @@ def test_an_organisation_with_eleven_records_sends_no_sums_of_fewer_than_ten():
         ("cox", {"time": "ward"}, "expected a number among"),
     ],
 )
-def test_what_does_not_fit_the_schema_is_refused_in_a_sentence(kind, options, message):
+def test_regression_rejects_options_that_do_not_fit_the_schema(kind, options, message):
     terms = counted(tables_of([wards({"north": 20, "south": 20}, sometimes)], schema(SMALL)))
     with pytest.raises(StudyError) as refused:
         Regression(kind, {"organisations": 3} | options, terms)
     assert message in refused.value.message
 
 
-def test_the_task_s_record_gives_the_same_study(loans):
+def test_regression_round_trips_through_its_architecture(loans):
     study = Regression(
         "logistic", {"organisations": 4, "penalty": 1, "columns": ["age", "records", "age:records"]}, loans[0]
     )
@@ -344,7 +344,7 @@ def test_the_task_s_record_gives_the_same_study(loans):
     assert study.architecture == '{"columns":["age","records","age:records"],"organisations":4,"penalty":1}'
 
 
-def test_a_prediction_is_what_the_formula_gives(loans):
+def test_prediction_equals_the_spreadsheet_formula(loans):
     study, model, _ = fitted("logistic", *loans, columns=["age", "income", "records", "age:records"])
 
     def predict(record):
@@ -376,5 +376,5 @@ def test_the_worked_example_has_the_published_hazard_ratio():
     ("decimals", "deviation", "per"),
     [(0, 0.8, 1), (0, 14.0, 10), (1, 0.8, 0.1), (2, 0.03, 0.01)],
 )
-def test_a_ratio_of_a_whole_number_is_told_for_one_at_least(decimals, deviation, per):
+def test_ratio_of_an_integer_column_is_per_at_least_one_unit(decimals, deviation, per):
     assert Factor(Number("stage", decimals=decimals), "number", scale=deviation).per == pytest.approx(per)

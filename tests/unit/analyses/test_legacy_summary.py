@@ -30,7 +30,7 @@ def test_a_summary_is_that_of_the_pooled_table():
     np.testing.assert_allclose(correlations, frame.corr().to_numpy(), atol=1e-11)
 
 
-def test_levels_are_told_as_shares():
+def test_summary_reports_category_levels_as_proportions():
     terms, tables = example("city")
     study = Summary("summary", {"organisations": 4, "columns": ["weekday", "tip"]}, terms)
     model, _ = run(study, tables)

@@ -89,7 +89,7 @@ def test_a_group_with_few_people_in_an_organisation_is_left_out(tables):
         ({"time": "week", "step": 1e-5}, "steps of 1e-05 are too many"),
     ],
 )
-def test_what_does_not_fit_is_refused(tables, options, message):
+def test_survival_rejects_invalid_options(tables, options, message):
     with pytest.raises(StudyError) as refused:
         Survival("survival", {"organisations": 3} | options, counted(tables))
     assert message in refused.value.message

@@ -1,4 +1,4 @@
-"""What sums of trees tell of an organisation's records if they are added and subtracted, by a slow search."""
+"""What sums and differences of the trees' histograms reveal about an organisation's records, by a slow search."""
 
 from copy import copy
 from itertools import chain, permutations
@@ -101,26 +101,26 @@ def smallest_part(groups):
     return min(map(len, parts.values()))
 
 
-def test_strict_trees_tell_of_no_small_group_however_their_sums_are_added_and_subtracted():
+def test_strict_trees_reveal_no_small_group_in_any_combination_of_sums():
     strict = [all_told(seed, strict=True) for seed in range(4)]
     assert min(map(smallest_part, strict)) >= LEAST
     assert min(map(smallest_difference, strict)) >= LEAST
 
 
-def test_without_it_the_difference_of_two_histograms_tells_of_fewer():
+def test_histograms_of_non_strict_trees_can_differ_in_one_record():
     usual = [all_told(seed) for seed in range(4)]
     assert min(len(group) for groups in usual for group in groups) >= LEAST  # each sum alone does not
     assert min(map(smallest_difference, usual)) == 1
 
 
 @pytest.mark.parametrize("count", [0, 3, 4, 7, 8, 41])
-def test_groups_have_all_records_and_enough_of_them(count):
+def test_microaggregation_groups_partition_the_records_with_a_minimum_size(count):
     groups = [group.tolist() for group in groups_of(np.random.default_rng(1).random((count, 2)), LEAST)]
     assert sorted(chain.from_iterable(groups)) == list(range(count))
     assert all(LEAST <= len(group) < 2 * LEAST for group in groups) or count < LEAST
 
 
-def test_an_organisation_and_the_tasks_page_read_what_can_be_told(tmp_path):
+def test_only_non_strict_trees_warn_that_single_records_can_be_revealed(tmp_path):
     hospital, told = Organisation(tmp_path, SCHEMA), {}
     for strict in (False, True):
         task = hospital.task(f"strict-{strict}", "trees", strict=strict, trees=2)
@@ -131,14 +131,14 @@ def test_an_organisation_and_the_tasks_page_read_what_can_be_told(tmp_path):
     assert told == {False: True, True: False}
 
 
-def test_new_trees_are_strict_unless_their_sponsor_wants_them_otherwise():
+def test_new_trees_are_strict_by_default():
     terms = counted(tables_of([people(1)], schema(SCHEMA)))
     for fields, strict in (({}, True), ({"strict": False}, False)):
         request = ModelRequest("trees", fields, terms, trainers=3)
         assert ('"strict":true' in describe_study(request).architecture) == strict
 
 
-def test_an_option_that_is_not_set_changes_nothing():
+def test_strict_is_omitted_from_the_architecture_unless_it_is_set():
     terms = counted(tables_of([people(1)], schema(SCHEMA)))
     assert "strict" not in Trees("trees", {"organisations": 3}, terms).architecture
     assert '"strict":true' in Trees("trees", {"organisations": 3, "strict": True}, terms).architecture

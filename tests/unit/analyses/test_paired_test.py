@@ -1,4 +1,4 @@
-"""By how much one model is nearer than another, beside the paired test of scipy and numbers worked out by hand."""
+"""The paired test of two models' errors, compared with scipy and with numbers worked out by hand."""
 
 from dataclasses import astuple
 
@@ -52,7 +52,7 @@ def test_the_records_of_a_patient_count_together():
     assert sums.p == pytest.approx(stats.ttest_1samp(by_patient, 0).pvalue)
 
 
-def test_it_is_told_as_a_share_of_the_own_models_errors():
+def test_sentence_states_the_gain_as_a_share_of_the_local_models_errors():
     # own errors of 1; the common one's are 0.7, 0.8, 0.9 in turn: d is 0.2 on average, and its deviation is 0.0830
     own, common = np.ones(30), np.tile([0.7, 0.8, 0.9], 10)
     assert Differences.of(own, common, own).sentence("your own model's", "records") == (
@@ -60,7 +60,7 @@ def test_it_is_told_as_a_share_of_the_own_models_errors():
     )
 
 
-def test_where_no_difference_can_be_told_it_says_how_many_people_would_tell_one():
+def test_inconclusive_result_states_the_sample_size_needed():
     # d is 1 in 11 records and -1 in 9: 0.1 on average, and (2.80 · 1.02 / 0.1)² = 816 people would show it
     own, common = np.full(20, 2.0), np.array([1.0] * 11 + [3.0] * 9)
     sums = Differences.of(own, common, own)
@@ -72,7 +72,7 @@ def test_where_no_difference_can_be_told_it_says_how_many_people_would_tell_one(
     )
 
 
-def test_a_few_people_or_models_without_errors_are_told_without_a_false_number():
+def test_too_few_people_or_zero_errors_give_no_misleading_number():
     few = Differences.of(np.array([1.0]), np.array([0.0]), np.array([1.0]))
     assert few.sentence("your own model's", "records").endswith("Too few are held out to detect a difference.")
     assert (few.verdict, few.p, few.needed) == ("few", 1.0, None)

@@ -47,7 +47,7 @@ def test_a_patient_with_several_records_has_one_reason():
 
 
 @pytest.mark.parametrize(("missing", "protected"), [(0, 0), (1, 0), (3, 4), (3, 7), (11, 2), (20, 10)])
-def test_published_counts_are_right_on_average_and_never_from_one_to_eight(missing, protected):
+def test_published_exclusion_counts_are_unbiased_and_never_from_one_to_eight(missing, protected):
     own = OwnFlow(50, 50, (Exclusion(MISSING, missing, "age"), Exclusion(PROTECTED, protected)), min(missing, 2))
     published = np.array([own.totals(chance_of(key.to_bytes(2))) for key in range(1000)])
 

@@ -1,4 +1,4 @@
-"""Curves by groups in which nobody is left out, compared with lifelines on the pooled records."""
+"""Kaplan-Meier curves by group that exclude no records, compared with lifelines on the pooled records."""
 
 import re
 
@@ -46,7 +46,7 @@ def curves(frames, by):
     return study.report(model)
 
 
-def test_patients_in_shock_have_a_curve_of_their_own():
+def test_group_that_is_small_in_each_hospital_gets_its_own_curve():
     people = pd.concat(patients())
     report = curves(patients(), "shock")
     in_shock = people[people.shock]
@@ -58,7 +58,7 @@ def test_patients_in_shock_have_a_curve_of_their_own():
     assert report.facts["log_rank_p"] == pytest.approx(test.p_value, rel=1e-9)
 
 
-def test_a_small_group_counts_with_the_largest_one():
+def test_small_group_is_merged_into_the_largest_one():
     report = curves(patients(), "ward")
     assert report.facts["records"] == 360
     assert [line[0] for line in report.lines] == ["ward: north", "ward: south"]
@@ -76,7 +76,7 @@ def test_where_one_group_is_left_there_is_one_curve_for_all():
     assert report.notes[-1] == "There is one curve: of the groups of shock only one has 20 people or more."
 
 
-def test_only_curves_by_groups_count_first():
+def test_only_curves_by_group_need_a_round_of_counts():
     terms = told_in_threes(tables_of(patients(), schema(PATIENTS)))
     fields = {"organisations": 3, "time": "week", "step": 1}
     by_shock = new_study("survival", fields | {"by": "shock"}, terms)

@@ -1,4 +1,4 @@
-"""What a question can show, beside the standard errors of other programs and a published formula."""
+"""The smallest detectable effect, compared with other programs' standard errors and a published formula."""
 
 import math
 
@@ -19,7 +19,7 @@ def people(count=4000):
     return therapy, age, random
 
 
-def test_it_is_as_many_standard_errors_of_a_linear_regression():
+def test_detectable_linear_effect_follows_from_the_ols_standard_error():
     therapy, age, random = people()
     answers = random.normal(5, 3, len(age))
     fit = statsmodels.OLS(answers, statsmodels.add_constant(np.column_stack([therapy, age]))).fit()
@@ -27,7 +27,7 @@ def test_it_is_as_many_standard_errors_of_a_linear_regression():
     assert smallest("linear", answers, therapy, age[:, None]) == pytest.approx(SEEN * fit.bse[1], rel=0.01)
 
 
-def test_it_is_as_many_standard_errors_of_a_logistic_regression():
+def test_detectable_logistic_effect_follows_from_the_logit_standard_error():
     therapy, age, random = people()
     answers = (random.random(len(age)) < 0.3).astype(float)
     fit = statsmodels.Logit(answers, statsmodels.add_constant(np.column_stack([therapy, age]))).fit(disp=0)
@@ -35,7 +35,7 @@ def test_it_is_as_many_standard_errors_of_a_logistic_regression():
     assert smallest("logistic", answers, therapy, age[:, None]) == pytest.approx(SEEN * fit.bse[1], rel=0.01)
 
 
-def test_of_a_cox_regression_it_follows_schoenfelds_formula():
+def test_detectable_cox_effect_follows_schoenfelds_formula():
     therapy, events = np.repeat([0.0, 1.0], 100), np.tile([1.0, 0.0, 0.0, 0.0], 50)
 
     # 50 events with half of the people treated: (1.96 + 0.84)^2 / (50 / 4) is the square of the logarithm
@@ -43,14 +43,14 @@ def test_of_a_cox_regression_it_follows_schoenfelds_formula():
     assert smallest("cox", events, therapy, np.zeros((200, 0))) == pytest.approx(expected, rel=1e-6)
 
 
-def test_a_column_that_follows_from_the_others_shows_nothing():
+def test_detectable_effect_of_a_collinear_column_is_infinite():
     therapy, age, _ = people(100)
 
     assert smallest("linear", age, therapy, therapy[:, None]) == math.inf
 
 
 @pytest.mark.parametrize("records", [1, 4])
-def test_of_counts_that_vary_much_it_is_as_many_robust_standard_errors(records):
+def test_detectable_poisson_effect_follows_from_the_robust_standard_error(records):
     random, patients = np.random.default_rng(1), np.repeat(np.arange(2000), records)
     therapy, visits = patients % 2 * 1.0, random.poisson(5 * random.gamma(0.625, 1.6, 2000)[patients]) * 1.0
     model = statsmodels.GLM(visits, statsmodels.add_constant(therapy), statsmodels.families.Poisson())

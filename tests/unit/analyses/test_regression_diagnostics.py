@@ -1,4 +1,4 @@
-"""What a regression tells beside its table, against other programs and slow definitions on the pooled records."""
+"""Regression diagnostics, compared with other programs and with slow definitions on the pooled records."""
 
 import numpy as np
 import pandas as pd
@@ -39,7 +39,7 @@ def found(kind, columns, target="died", **options):
     ("kind", "target", "family"),
     [("logistic", "died", "Binomial"), ("linear", "age", "Gaussian"), ("poisson", "visits", "Poisson")],
 )
-def test_a_crude_value_is_that_of_a_regression_without_any_other_column(kind, target, family):
+def test_crude_estimate_equals_the_univariable_regression(kind, target, family):
     _, _, report, pooled, sites = found(kind, ["shock", "ward"], target)
     pooled = pooled.assign(south=pooled.ward == "south", west=pooled.ward == "west")
     rows = {record["term"]: record for record in report.records}
@@ -54,7 +54,7 @@ def test_a_crude_value_is_that_of_a_regression_without_any_other_column(kind, ta
         assert [rows[term]["crude_p"] for term in terms] == pytest.approx(pool.pvalues[: len(terms)], rel=0.02)
 
 
-def test_own_estimates_of_organisations_differ_as_cochran_has_it():
+def test_heterogeneity_between_organisations_matches_cochrans_q():
     _, fit, report, pooled, sites = found("logistic", ["age", "shock"])
     estimates = []
     for site in range(3):
@@ -72,7 +72,7 @@ def test_own_estimates_of_organisations_differ_as_cochran_has_it():
     assert report.header[-1] == "between organisations"
 
 
-def test_ratios_that_change_with_time_are_found_as_by_the_definition():
+def test_proportional_hazards_score_matches_its_definition():
     """Go through every death and everybody at risk; of d at one time the l-th counts the others 1 - l/d times."""
     random = np.random.default_rng(5)
     x, time = random.normal(size=(60, 2)), random.integers(1, 12, 60).astype(float)
@@ -93,7 +93,7 @@ def test_ratios_that_change_with_time_are_found_as_by_the_definition():
         assert part == pytest.approx(expected, rel=1e-10)
 
 
-def test_a_ratio_that_does_change_is_told():
+def test_time_varying_hazard_ratio_is_detected_and_noted():
     random = np.random.default_rng(2)
     frames = []
     for _ in range(3):  # of who is in shock nearly all who die do so in the first days
@@ -111,7 +111,7 @@ def test_a_ratio_that_does_change_is_told():
     assert any("That of shock may change." in note for note in study.report(model).notes)
 
 
-def test_the_area_under_the_curve_and_the_tenths_are_those_of_single_people():
+def test_auc_and_calibration_tenths_match_the_individual_records():
     _, fit, report, pooled, sites = found("logistic", ["age", "shock", "ward"], v=3)
     design = apart(pooled.assign(s=pooled.ward == "south", w=pooled.ward == "west"), ["age", "shock", "s", "w"], sites)
     risk = statsmodels.Logit(pooled.died.astype(float), design).fit(disp=False).predict(design)
@@ -127,13 +127,13 @@ def test_the_area_under_the_curve_and_the_tenths_are_those_of_single_people():
     assert all(counts >= 10 or not counts for counts in fit.examined.ranges.sum(axis=1))
 
 
-def test_an_area_is_worked_out_by_hand():
+def test_auc_matches_an_example_worked_out_by_hand():
     ranges = np.zeros((50, 2))
     ranges[10], ranges[20], ranges[30] = (1, 3), (1, 1), (2, 0)  # of 4 times 4 pairs: 1.5 + 3.5 + 8
     assert area(ranges).share == pytest.approx(13 / 16)
 
 
-def test_a_study_of_before_opens_what_it_did():
+def test_regression_of_version_2_has_no_diagnostics():
     text, frames = WARDS, wards(sizes=(40, 40, 40))
     study, tables = study_of("logistic", frames, text, columns=["age", "shock"], v=2)
     newest, _ = study_of("logistic", frames, text, columns=["age", "shock"])

@@ -1,4 +1,4 @@
-"""Regression in rounds with a level for each organisation, compared with other programs on the pooled records."""
+"""Federated regression with an intercept per organisation, compared with other programs on the pooled records."""
 
 import json
 import re
@@ -148,7 +148,7 @@ def test_linear_regression_is_that_of_the_pooled_people_with_a_column_for_each_s
         assert largest(given, pool.pvalues[:5]) < 1e-8
 
 
-def test_with_a_common_level_it_is_the_regression_of_the_pooled_people_alone():
+def test_common_intercept_gives_the_plain_pooled_regression():
     people, sites = marriages()
     text = numbers(MARRIED, "- {name: affair, kind: yes-no}\ntarget: affair\n")
     frames = sites_of(people[[*MARRIED, "affair"]], sites)
@@ -182,7 +182,7 @@ target: death
 """
 
 
-def test_a_cox_model_that_whole_steps_do_not_settle_is_that_of_the_pooled_people():
+def test_cox_model_that_needs_step_halving_matches_the_pooled_fit():
     """Free light chains of 6,524 people (Dispenzieri et al. 2012): kappa and lambda are far from normal."""
     names = ["age", "sex", "creatinine", "kappa", "lambda", "mgus"]
     people = survival_data("flchain", ("sample.yr", "flc.grp", "chapter"))[[*names, "futime", "death"]]
@@ -222,7 +222,7 @@ target: died
 """
 
 
-def test_a_treatment_that_helps_in_each_hospital_helps_in_all():
+def test_intercept_per_hospital_removes_confounding_by_hospital():
     study, model, _ = fitted("logistic", hospitals(), TREATED, columns=["treated", "age"])
     report = study.report(model)
     ratio = next(record for record in report.records if record["term"] == "treated: yes")
@@ -234,7 +234,7 @@ def test_a_treatment_that_helps_in_each_hospital_helps_in_all():
     assert report.title == f"died: 1,500 records of 3 organisations, {pooled.died.sum()} yes. {NOBODY}"
 
 
-def test_effects_beside_a_product_are_told_at_the_mean_or_within_a_subgroup():
+def test_effects_with_an_interaction_are_reported_at_the_mean_or_within_subgroups():
     columns = ["treated", "age", "sex", "treated:sex"]
     study, model, _ = fitted("logistic", hospitals(), TREATED, columns=columns)
     pooled = pd.concat(hospitals())
@@ -284,7 +284,7 @@ def lines(report):
     return {line[0]: line[1:4] for line in report.lines}
 
 
-def test_patients_in_shock_have_a_row_whatever_is_drawn():
+def test_group_of_22_patients_keeps_its_row_under_any_random_rounding():
     study, tables = study_of("logistic", wards(), WARDS)
     place = study.design.places[("shock: yes",)]
     for draw in range(300):
@@ -295,7 +295,7 @@ def test_patients_in_shock_have_a_row_whatever_is_drawn():
         assert study._counted(totals).why[place] == 0
 
 
-def test_a_small_level_counts_with_the_largest_one_and_its_patients_stay():
+def test_small_level_is_merged_into_the_largest_and_keeps_its_patients():
     study, model, _ = fitted("logistic", wards(), WARDS)
     told, report = lines(study.report(model)), study.report(model)
     assert told["ward: isle, against north"][:2] == ("-", "fewer than 20 in all; counted with west")
@@ -312,7 +312,7 @@ def test_a_small_level_counts_with_the_largest_one_and_its_patients_stay():
     assert lines(study.report(model))["ward: south, against north"] == told["ward: south, against north"]
 
 
-def test_studies_that_differ_in_the_reference_open_the_same_sums():
+def test_choice_of_reference_level_does_not_change_the_published_sums():
     studies = [study_of("logistic", wards(), WARDS, reference={"ward": ward}) for ward in ("north", "isle")]
     for rounds in range(1, 5):
         models = []
@@ -351,7 +351,7 @@ def test_of_two_columns_that_are_nearly_the_same_the_later_one_is_left_out():
     assert lines(study.report(model))["older: yes, against no"][1] == "nearly the same as old: yes; left out"
 
 
-def test_who_lacks_a_value_is_told_by_column():
+def test_excluded_people_are_reported_with_the_missing_column():
     frames = wards()
     for frame in frames:
         frame["age"] = frame["age"].astype(object)
@@ -362,7 +362,7 @@ def test_who_lacks_a_value_is_told_by_column():
     assert report.title.endswith("yes. About 90 people were excluded because age was missing.")
 
 
-def test_separated_answers_are_held_by_a_prior_as_if_half_a_patient_more_were_there():
+def test_separation_is_handled_by_a_log_f_prior():
     """Greenland and Mansournia 2015: log-F(1,1) is half a yes and half a no with this column alone."""
     frames = wards()
     for frame in frames:
@@ -384,7 +384,7 @@ def test_separated_answers_are_held_by_a_prior_as_if_half_a_patient_more_were_th
     assert any(note.startswith("shock: yes: all who have it answer alike") for note in report.notes)
 
 
-def test_what_only_two_columns_together_separate_gets_no_table():
+def test_fit_that_does_not_converge_gives_no_table_until_it_is_penalised():
     frames = []
     for frame in wards():
         one, other = np.arange(160) % 4 == 0, np.arange(160) % 4 == 1
@@ -408,14 +408,14 @@ def test_what_only_two_columns_together_separate_gets_no_table():
     assert "Drawn to 1 by penalty 1: for predictions, not for conclusions." in study.report(model).notes
 
 
-def test_before_it_has_settled_it_says_so():
+def test_report_after_the_first_round_says_that_the_fit_has_not_converged():
     study, tables = study_of("logistic", wards(), WARDS)
     first, _ = run(study, tables, lambda _: True)
     assert study.report(first).title == "died has not settled yet (round 1)."
     assert study.evaluate(first) == {"step": 1.0}
 
 
-def test_records_of_one_patient_are_added_up_before_errors_are():
+def test_standard_errors_are_clustered_by_patient():
     sites = wards(sizes=(40, 40, 40))  # ten patients each
     frames = [frame.assign(patient=[f"{site}-{row // 4}" for row in range(160)]) for site, frame in enumerate(sites)]
     text = WARDS + "group: {name: patient}\n"
@@ -441,14 +441,14 @@ def test_a_category_has_one_p_value_for_all_of_its_rows():
     assert np.sqrt(np.diag(report.covariance)) == pytest.approx(told)
 
 
-def test_the_schema_says_for_how_much_a_ratio_is_told():
+def test_schema_sets_the_unit_per_which_a_ratio_is_reported():
     study, model, _ = fitted(
         "logistic", hospitals(), TREATED.replace("high: 110", "high: 110, per: 5"), columns=["age"]
     )
     assert study.report(model).records[1]["label"] == "age, per 5 years"
 
 
-def test_a_prediction_is_what_the_formula_gives():
+def test_logistic_prediction_equals_the_spreadsheet_formula():
     columns = ["age", "shock", "ward", "age:shock"]
     study, model, _ = fitted("logistic", wards(sizes=(40, 40, 40)), WARDS, columns=columns)
     (chance,) = study.outputs(model, study.terms.table_of({"age": 70, "shock": "yes", "ward": "west"}))["yes"]
@@ -458,7 +458,7 @@ def test_a_prediction_is_what_the_formula_gives():
     assert chance == pytest.approx(eval(text, {"EXP": np.exp}), rel=1e-9)
 
 
-def test_a_ratio_of_hazards_is_told_against_the_average_patient_by_the_formula_too():
+def test_hazard_ratio_is_relative_to_the_average_patient_and_equals_the_formula():
     tables = wards(sizes=(40, 40, 40))
     for frame in tables:
         frame["days"] = 1 + frame.age % 17
@@ -473,7 +473,7 @@ def test_a_ratio_of_hazards_is_told_against_the_average_patient_by_the_formula_t
     assert ratio == pytest.approx(eval(formula, {"EXP": np.exp}), rel=1e-9)
 
 
-def test_what_the_organisations_did_not_write_alike_is_found():
+def test_state_that_the_organisations_wrote_differently_is_detected():
     study, tables = study_of("logistic", wards(), WARDS)
     second, _ = run(study, tables, lambda model, seen=[]: seen.append(0) or len(seen) == 2)
     first, _ = run(study, tables, lambda _: True)
@@ -487,7 +487,7 @@ def test_what_the_organisations_did_not_write_alike_is_found():
     assert refused.value.code == "FL-MODEL-STATE"
 
 
-def test_options_say_with_which_class_a_task_is_read():
+def test_architecture_determines_the_regression_class():
     study, _ = study_of("logistic", wards(), WARDS, columns=["age"], level="common", robust=False)
     assert json.loads(study.architecture) == {
         "columns": ["age"],
@@ -513,13 +513,13 @@ def test_options_say_with_which_class_a_task_is_read():
         ("linear", {}, "died is of the kind yes-no; linear needs a number"),
     ],
 )
-def test_what_does_not_fit_is_refused_in_a_sentence(kind, options, message):
+def test_regression_rejects_invalid_options(kind, options, message):
     with pytest.raises(StudyError) as refused:
         study_of(kind, wards(), WARDS, **options)
     assert message in refused.value.message
 
 
-def test_a_settled_study_that_goes_on_repeats_its_last_model():
+def test_converged_regression_repeats_its_last_model():
     study, tables = study_of("logistic", wards(), WARDS, columns=["age", "shock"])
     model, rounds = last(study, tables)
     after, _ = run(study, tables, lambda _, seen=[]: seen.append(0) or len(seen) == rounds + 1)
@@ -527,7 +527,7 @@ def test_a_settled_study_that_goes_on_repeats_its_last_model():
     assert settled(study, tables)[1] == rounds + 1
 
 
-def test_where_nobody_lacks_a_value_there_is_no_row_of_those_who_do():
+def test_row_for_missing_values_appears_only_if_values_are_missing():
     text = WARDS.replace("high: 120", "high: 120, if_missing: flag")
     study, model, _ = fitted("logistic", wards(), text, columns=["age", "shock"])
     assert set(lines(study.report(model))) == {"age, per 10", "shock: yes, against no"}
@@ -577,7 +577,7 @@ def test_a_cox_model_of_418_liver_patients_says_who_lacks_a_value_and_merges_a_s
     assert "because chol was missing" in report.title
 
 
-def test_an_organisation_with_fewer_than_ten_complete_records_adds_nothing_and_the_others_read_so():
+def test_organisation_with_fewer_than_ten_complete_records_is_excluded_and_reported():
     frames = wards()
     few = frames[2].assign(age=frames[2].age.where(frames[2].index < 6))
     study, model, _ = fitted("logistic", [*frames[:2], few], WARDS, columns=["age", "ward"])
@@ -593,7 +593,7 @@ def test_an_organisation_with_fewer_than_ten_complete_records_adds_nothing_and_t
 
 @pytest.mark.parametrize("kind", ["logistic", "poisson", "cox"])
 @pytest.mark.parametrize("slope", [50.0, -1e6, 1e160, np.inf, np.nan])
-def test_coefficients_that_have_gone_astray_end_no_program(kind, slope):
+def test_diverged_coefficients_still_give_finite_sums(kind, slope):
     """What cannot be added up is counted, and the step is tried half as long."""
     text = WARDS.replace("- {name: died, kind: yes-no}", "- {name: died, kind: number, low: 0, high: 9}")
     frames = [frame.assign(died=frame.died.astype(int)) for frame in wards()] if kind == "poisson" else wards()

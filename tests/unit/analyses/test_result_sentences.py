@@ -69,7 +69,7 @@ def said(*columns, kind="logistic", target="died", plan=None, flow=ALL, context=
 TRIAL = {"comparison": pair(0.092, 0.174, -0.136, -0.029), "plan": {"trial": True}}
 
 
-def test_a_trial_names_the_cause():
+def test_randomised_trial_uses_causal_wording():
     comparison = replace(TRIAL["comparison"], ratio=Estimate(0.53, 0.345, 0.81))
 
     answer = said(**TRIAL | {"comparison": comparison})
@@ -83,7 +83,7 @@ def test_a_trial_names_the_cause():
     assert (answer.cautions, answer.claims) == ((), True)
 
 
-def test_a_trial_names_no_cause_if_many_were_excluded():
+def test_trial_with_many_exclusions_does_not_use_causal_wording():
     answer = said(**TRIAL, flow=Flow(876, 876, 3, (Exclusion(MISSING, 124, "age"),), 31))
 
     assert answer.sentence.startswith("The risk of death was lower with therapy: 9 in 100, compared with 17 in 100")
@@ -162,7 +162,7 @@ def test_an_observation_describes_a_difference_and_lists_only_columns_with_a_coe
     ],
     ids=["later", "border", "none", "rare", "21 less 12 is not 8"],
 )
-def test_two_risks(kind, ratio, p, comparison, expected):
+def test_sentence_for_two_risks_depends_on_significance_and_scale(kind, ratio, p, comparison, expected):
     assert said(column(ratio=ratio, p=p), kind=kind, comparison=comparison).lead == expected
 
 
@@ -173,7 +173,7 @@ def test_a_hazard_ratio_is_not_shown_beside_risks_that_point_the_other_way():
     assert (answer.shows_ratio, answer.numbers) == (False, "Title.")
 
 
-def test_two_means():
+def test_sentence_for_two_means_states_the_difference_and_its_interval():
     mean = {"kind": "linear", "target": "weight_gain", "outcomes": None}
 
     assert said(column(ratio=3.3), **mean, comparison=pair(5.2, 1.9, 2.4, 4.2)).lead == (
@@ -266,7 +266,7 @@ def test_columns_are_named_only_after_the_joint_test_and_holms_correction(joint,
     assert said(*columns, about="", joint_p=joint).lead.startswith(expected)
 
 
-def test_a_prediction_is_described_only_if_the_columns_predict_and_outcomes_are_enough():
+def test_prediction_is_described_only_with_a_significant_model_and_enough_outcomes():
     prediction = Prediction(0.06, 0.41, Estimate(0.73))
     asked = {"about": "", "plan": {"predicts": True}, "overall": 0.14, "prediction": prediction}
     columns = column("stage"), column("age")
@@ -361,7 +361,7 @@ def test_the_difference_is_always_that_of_the_risks_shown_and_its_interval_never
         ("stage", "III", "with stage III"),
     ],
 )
-def test_the_kind_of_an_intervention_stands_before_its_name(name, level, expected):
+def test_with_level_puts_the_kind_of_an_intervention_before_its_name(name, level, expected):
     columns = f"[{{name: {name}, kind: category, levels: ['{level}', other]}}, {{name: y, kind: yes-no}}]"
     column = schema(f"{{columns: {columns}, target: y}}").column(name)
 

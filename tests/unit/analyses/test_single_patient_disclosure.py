@@ -116,7 +116,7 @@ def unusual(frame):
 
 
 @pytest.mark.parametrize("name", ANALYSES)
-def test_each_total_is_rounded_and_one_patient_moves_it_only_so_far(name):
+def test_each_total_is_rounded_and_has_a_bounded_sensitivity_to_one_patient(name):
     frame = hospitals()[1]
     whole = totals(name, frame)
     highest = frame.visits.max() if name == "rates" else 1  # A count weighs as much as so many outcomes.
@@ -150,7 +150,7 @@ def test_a_reader_who_knows_all_other_patients_finds_the_outcome_from_all_totals
 
 
 @pytest.mark.parametrize("name", ["adjusted curves", "curves"])
-def test_that_reader_does_not_find_the_day_of_the_event(name):
+def test_reader_who_knows_all_other_patients_cannot_find_the_day_of_the_event(name):
     frame = hospitals()[1]
     seen = rounded(name, frame)
 

@@ -84,7 +84,7 @@ def test_risks_are_not_given_for_a_planned_time_at_which_nobody_is_observed():
     assert findings("cox", frames, at=3000, time="days", columns=["therapy", "age"]).horizon.value < 1500
 
 
-def test_the_median_time_is_given_as_the_step_that_holds_it():
+def test_median_time_is_reported_as_the_step_that_contains_it():
     frames = [
         frame.assign(days=frame.days.where(frame.died == 0, 10 + frame.days % 20)) for frame in hospitals()[2:] * 3
     ]

@@ -84,7 +84,7 @@ def test_a_note_counts_the_people_who_lack_each_value():
     assert "Missing values of rare are not counted, because a cell has too few people." in notes
 
 
-def test_nothing_follows_of_fewer_than_twenty_people():
+def test_no_cell_of_fewer_than_twenty_people_is_shown_or_can_be_derived():
     report, _ = described(people())
     lines = {line[0]: line[1:] for line in report.lines}
     assert lines["rare: yes"][0] == "fewer than 20 in a group"
@@ -98,13 +98,13 @@ def test_nothing_follows_of_fewer_than_twenty_people():
     assert len(told) == 1  # of two the third one would follow
 
 
-def test_groups_that_were_drawn_by_lot_are_not_tested():
+def test_randomised_groups_get_no_p_values():
     report, _ = described(people(), Plan("Does b help?", about="arm", trial=True))
 
     assert report.header[-1].startswith("arm: c")
     assert all(record["p"] is None for record in report.records)
 
 
-def test_a_number_makes_no_groups():
+def test_table_1_rejects_a_numeric_grouping_column():
     with pytest.raises(StudyError, match="expected a category or a yes-no column"):
         described(people(), by="age")

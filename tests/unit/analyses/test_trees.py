@@ -79,7 +79,7 @@ def test_exported_trees_give_xgboost_the_same_margins(loans):
     assert np.abs(exported.predict(data) - study.predictions(model, records)).max() < 1e-5
 
 
-def test_exported_trees_of_a_number_answer_in_its_unit():
+def test_exported_regression_trees_predict_in_the_outcomes_unit():
     import xgboost
 
     study, tables, model = grown("hospital", trees=20, depth=3)
@@ -108,7 +108,7 @@ def test_trees_with_privacy_are_as_good_as_those_without(trade, close):
     assert min(quality) > {"bank": 0.8, "city": 0.6}[trade]
 
 
-def test_no_bin_tells_of_fewer_records_than_the_schema_allows():
+def test_no_histogram_bin_has_fewer_records_than_the_schema_allows():
     terms, tables = example("bank")
     study = Trees("trees", {"organisations": 4, "trees": 3}, terms)
     used = [study.usable(table) for table in tables]
@@ -122,7 +122,7 @@ def test_no_bin_tells_of_fewer_records_than_the_schema_allows():
         model = committed([study] * 4, used, model, number)
 
 
-def test_trees_that_were_not_written_alike_are_refused(loans):
+def test_trees_that_the_organisations_wrote_differently_are_rejected(loans):
     study, _, model = loans
     changed = model.copy()
     changed[4] += 0.25  # one of four organisations has another split
@@ -131,7 +131,7 @@ def test_trees_that_were_not_written_alike_are_refused(loans):
     assert refused.value.code == "FL-MODEL-TREES"
 
 
-def test_a_prediction_for_a_record_and_the_importance_of_columns(loans):
+def test_trees_predict_single_records_and_report_column_importance(loans):
     study, tables, model = loans
     records = pooled(study, tables)
     record = next(records.records())
@@ -145,7 +145,7 @@ def test_a_prediction_for_a_record_and_the_importance_of_columns(loans):
     assert report.records[0]["column"] == "seniority"
 
 
-def test_a_scorecard_says_who_is_in_it():
+def test_scorecard_reports_the_number_of_people_analysed():
     study, model = committedstudy.study("trees", trees=2, depth=1)
 
     assert study.report(model).flow.analysed == 900
@@ -191,7 +191,7 @@ def test_trees_of_depth_one_are_a_scorecard():
         ({"trees": 1000, "depth": 8, "bins": 65, "rate": 1}, "these trees are too large"),
     ],
 )
-def test_what_does_not_fit_is_refused(loans, options, message):
+def test_trees_reject_invalid_options(loans, options, message):
     with pytest.raises(StudyError) as refused:
         Trees("trees", {"organisations": 4} | options, loans[0].terms)
     assert message in refused.value.message

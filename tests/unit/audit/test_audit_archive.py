@@ -1,4 +1,4 @@
-"""The file that an export is: one form, and whatever else a file may be is a finding and never a crash."""
+"""The archive format of an export: it has one form, and any other file gives a finding, never a crash."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def with_manifest(path: Path, manifest: bytes, rest: bytes = archive.END) -> Pat
     return path
 
 
-def test_what_was_written_is_read_and_listed_by_tar(path: Path) -> None:
+def test_archive_round_trips_and_tar_lists_its_members(path: Path) -> None:
     read = archive.read(path)
     assert read.findings == ()
     assert dict(read.about) == ABOUT
@@ -94,7 +94,7 @@ def test_the_digest_of_the_manifest_is_what_sha256sum_reads(path: Path, tmp_path
     ],
     ids=str,
 )
-def test_a_list_of_files_that_nobody_wrote_is_a_finding(tmp_path: Path, files: Any) -> None:
+def test_malformed_file_list_is_a_finding(tmp_path: Path, files: Any) -> None:
     manifest = json.dumps({**ABOUT, "files": files}, sort_keys=True).encode()
     (finding,) = verify(with_manifest(tmp_path / "odd.tar", manifest)).findings
     assert finding.what == "file"
@@ -102,7 +102,7 @@ def test_a_list_of_files_that_nobody_wrote_is_a_finding(tmp_path: Path, files: A
 
 
 @pytest.mark.parametrize("manifest", [b"", b"[]", b"null", b"7", b"{", b"[" * 100_000, b"\xff", b"{}"], ids=len)
-def test_a_manifest_that_is_none_is_a_finding(tmp_path: Path, manifest: bytes) -> None:
+def test_malformed_manifest_is_a_finding(tmp_path: Path, manifest: bytes) -> None:
     verification = verify(with_manifest(tmp_path / "odd.tar", manifest))
     assert [finding.what for finding in verification.findings] == ["file"]
     assert not verification.holds
@@ -111,7 +111,7 @@ def test_a_manifest_that_is_none_is_a_finding(tmp_path: Path, manifest: bytes) -
 @pytest.mark.soak
 @given(mutations(json.dumps({**ABOUT, "files": []}, sort_keys=True, separators=(",", ":")).encode()))
 @fuzz(150)
-def test_no_manifest_makes_verifying_fail(tmp_path: Path, manifest: bytes) -> None:
+def test_verify_never_crashes_on_a_mutated_manifest(tmp_path: Path, manifest: bytes) -> None:
     verification = verify(with_manifest(tmp_path / "fuzz.tar", manifest))
     assert not verification.holds
     assert verification.findings
@@ -120,7 +120,9 @@ def test_no_manifest_makes_verifying_fail(tmp_path: Path, manifest: bytes) -> No
 @pytest.mark.soak
 @given(st.data())
 @fuzz(150)
-def test_no_bytes_make_reading_fail(path: Path, tmp_path: Path, data: st.DataObject) -> None:
+def test_read_reports_every_mutation_of_an_archive_without_crashing(
+    path: Path, tmp_path: Path, data: st.DataObject
+) -> None:
     good = path.read_bytes()
     changed = data.draw(mutations(good))
     (tmp_path / "fuzz.tar").write_bytes(changed)
@@ -128,7 +130,7 @@ def test_no_bytes_make_reading_fail(path: Path, tmp_path: Path, data: st.DataObj
     assert bool(verification.findings) == (changed != good)
 
 
-def test_a_manifest_that_says_it_is_huge_is_not_read(tmp_path: Path) -> None:
+def test_manifest_with_a_huge_declared_size_is_not_read(tmp_path: Path) -> None:
     with (tmp_path / "huge.tar").open("wb") as file:
         member = tarfile.TarInfo("manifest.json")
         member.size = 8**11 - 1
@@ -153,7 +155,7 @@ def at_most(size: int) -> Iterator[None]:
         tracemalloc.stop()
 
 
-def test_what_follows_the_end_is_not_read(path: Path, tmp_path: Path) -> None:
+def test_bytes_after_the_archives_end_are_a_finding_and_are_not_read(path: Path, tmp_path: Path) -> None:
     shutil.copy(path, tmp_path / "long.tar")
     os.truncate(tmp_path / "long.tar", 6 << 30)  # of holes
     with at_most(4 << 20):
@@ -170,14 +172,14 @@ def test_a_manifest_that_would_fill_the_memory_is_not_parsed(tmp_path: Path) -> 
     assert finding.where == "byte 0"
 
 
-def test_only_a_blob_may_be_larger_than_what_is_read_at_once(tmp_path: Path) -> None:
+def test_only_blobs_may_exceed_the_size_limit_of_members(tmp_path: Path) -> None:
     for name, complaint in (("blocks/00000000.block", "not a manifest"), ("blobs/" + "a" * 64, "the header of blobs")):
         listed = [{"name": name, "sha256": "0" * 64, "size": (1 << 27) + 1}]
         with_manifest(tmp_path / "large.tar", json.dumps({**ABOUT, "files": listed}, sort_keys=True).encode())
         assert complaint in verify(tmp_path / "large.tar").findings[0].message
 
 
-def test_a_blob_is_unpacked_without_being_held(tmp_path: Path) -> None:
+def test_blob_is_extracted_without_being_loaded_into_memory(tmp_path: Path) -> None:
     (tmp_path / "blob").touch()
     os.truncate(tmp_path / "blob", 64 << 20)
     archive.write(tmp_path / "export.tar", ABOUT, {"blobs/" + "a" * 64: tmp_path / "blob"})
@@ -186,7 +188,7 @@ def test_a_blob_is_unpacked_without_being_held(tmp_path: Path) -> None:
     assert (tmp_path / "copy").stat().st_size == 64 << 20
 
 
-def test_what_no_reader_would_take_is_not_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_write_rejects_a_manifest_that_is_too_large_to_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(archive, "_LARGEST_MANIFEST", 100)
     with pytest.raises(FabricFLError, match="the list of 3 files is too long") as refused:
         archive.write(tmp_path / "export.tar", ABOUT, FILES)
@@ -195,7 +197,7 @@ def test_what_no_reader_would_take_is_not_written(tmp_path: Path, monkeypatch: p
 
 
 @pytest.mark.parametrize("name", ["blobs/../../escaped", "/blobs/escaped", "blobs/escaped", "more", "blobs/"])
-def test_what_is_no_part_of_an_export_is_named_and_left_where_it_is(tmp_path: Path, name: str) -> None:
+def test_unexpected_archive_member_is_reported_and_not_extracted(tmp_path: Path, name: str) -> None:
     archive.write(tmp_path / "export.tar", ABOUT, {name: b"harm"})
     before = sorted(tmp_path.rglob("*"))
     verification = verify(tmp_path / "export.tar")

@@ -1,4 +1,4 @@
-"""Which blobs go into an export, which rounds are recomputed from it, and what is said of the others."""
+"""Which blobs go into an export, which rounds are recomputed from it, and how the others are reported."""
 
 from __future__ import annotations
 
@@ -60,7 +60,9 @@ def succeeded(consortium: Consortium) -> Consortium:
     return consortium
 
 
-def test_each_exports_the_updates_of_the_rounds_that_it_has_validated(succeeded: Consortium, tmp_path: Path) -> None:
+def test_organisation_exports_only_the_updates_of_rounds_that_it_validated(
+    succeeded: Consortium, tmp_path: Path
+) -> None:
     ledger = succeeded.ledgers["Org1MSP"]
     initial, first, second = (ledger.model(TASK, number) for number in range(3))
     early, late = updates(ledger, 1), updates(ledger, 2)
@@ -86,7 +88,7 @@ def test_each_exports_the_updates_of_the_rounds_that_it_has_validated(succeeded:
     assert verification.findings == ()
 
 
-def test_who_says_that_a_round_was_withheld_hides_nothing_of_it_that_is_there(
+def test_round_declared_as_withheld_is_recomputed_if_its_blobs_are_present(
     succeeded: Consortium, tmp_path: Path
 ) -> None:
     blobs = dataclasses.replace(collected(succeeded), withheld=(1, 2))
@@ -95,7 +97,7 @@ def test_who_says_that_a_round_was_withheld_hides_nothing_of_it_that_is_there(
     assert verification.unchecked == ()
 
 
-def test_without_blobs_every_committed_round_is_told_to_be_unchecked(succeeded: Consortium, tmp_path: Path) -> None:
+def test_export_without_blobs_reports_every_round_as_unchecked(succeeded: Consortium, tmp_path: Path) -> None:
     verification = recomputed(succeeded, Blobs({}, (), ()), tmp_path, blobs=False)
     assert verification.rounds == verification.findings == ()
     assert [(round_.number, round_.why) for round_ in verification.unchecked] == [
@@ -110,7 +112,7 @@ def test_a_task_that_is_not_on_the_ledger_is_a_finding(succeeded: Consortium, tm
         assert [finding.what for finding in verification.findings] == ["task"]
 
 
-def test_an_initial_model_that_nobody_has_is_missing_and_what_hangs_on_it_unchecked(
+def test_lost_initial_model_is_listed_as_missing_and_every_round_is_accounted_for(
     succeeded: Consortium, tmp_path: Path
 ) -> None:
     initial = succeeded.ledgers["Org1MSP"].model(TASK, 0).digest

@@ -1,4 +1,4 @@
-"""A replay of what liars committed, or attested in vain: each is named with its round, and nothing stops the replay."""
+"""Replays of tasks with dishonest members: each is named with its round, and the replay always continues."""
 
 from __future__ import annotations
 
@@ -55,9 +55,7 @@ LIES = {
 
 
 @pytest.mark.parametrize("lie", LIES)
-def test_who_commits_a_lie_as_a_majority_is_named_and_the_later_rounds_are_judged_by_themselves(
-    tmp_path: Path, lie: str
-) -> None:
+def test_dishonest_majority_is_named_and_later_rounds_are_checked_independently(tmp_path: Path, lie: str) -> None:
     script = Script(tmp_path)
     script.update(1)
     true = script.sum(1, (script.initial, None))
@@ -97,7 +95,7 @@ def test_every_round_that_builds_on_garbage_is_recomputed_from_what_should_have_
     assert [of("attestation", round_.findings) for round_ in rounds] == [list(LIARS)] * 2
 
 
-def test_after_a_lie_that_nobody_serves_the_next_round_cannot_be_recomputed_and_the_one_after_it_can(
+def test_unavailable_wrong_model_blocks_the_recomputation_of_only_the_next_round(
     tmp_path: Path,
 ) -> None:
     script = Script(tmp_path)
@@ -111,7 +109,7 @@ def test_after_a_lie_that_nobody_serves_the_next_round_cannot_be_recomputed_and_
     assert [finding.what for finding in rounds[1].findings] == ["blob"]
 
 
-def test_an_update_that_a_majority_calls_too_large_is_read_and_summed(tmp_path: Path) -> None:
+def test_replay_sums_an_update_that_a_majority_wrongly_rejected_as_too_large(tmp_path: Path) -> None:
     script = Script(tmp_path, min_updates=2)
     script.update(1)
     two = script.sum(1, (script.initial, None), LIARS)
@@ -121,7 +119,7 @@ def test_an_update_that_a_majority_calls_too_large_is_read_and_summed(tmp_path: 
     assert of("attestation", only.findings) == list(LIARS)
 
 
-def test_what_a_majority_commits_on_top_of_no_model_at_all_names_the_sponsor_and_them(
+def test_invalid_initial_model_names_the_creator_and_the_attesting_majority(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     described = organisations.task_specification
@@ -152,7 +150,7 @@ def lied(script: Script, number: int, true: AggregationResult) -> AggregationRes
     return script.lie(number, true, model=first_weight_flipped(true.model.path.read_bytes()))
 
 
-def test_who_is_outvoted_is_named_as_dissent_and_the_round_holds(tmp_path: Path) -> None:
+def test_outvoted_validator_is_reported_as_dissent_and_the_round_holds(tmp_path: Path) -> None:
     script = Script(tmp_path)
     script.update(1)
     true = script.sum(1, (script.initial, None))
@@ -176,7 +174,7 @@ def test_a_result_without_a_proof_of_the_sum_is_dissent(tmp_path: Path) -> None:
     ]
 
 
-def test_who_left_out_an_update_that_the_others_had_is_named_with_it(tmp_path: Path) -> None:
+def test_attestation_that_omits_an_update_is_reported_with_its_sender(tmp_path: Path) -> None:
     script = Script(tmp_path)
     script.update(1)
     two = script.sum(1, (script.initial, None), ("Org1MSP", "Org3MSP"))
@@ -189,7 +187,7 @@ def test_who_left_out_an_update_that_the_others_had_is_named_with_it(tmp_path: P
     assert len(list((tmp_path / "replay" / "00000001").rglob("model.safetensors"))) == 1
 
 
-def test_who_lied_in_a_round_that_was_aborted_is_named(tmp_path: Path) -> None:
+def test_wrong_attestation_in_an_aborted_round_is_reported(tmp_path: Path) -> None:
     script = Script(tmp_path, q=3)
     script.update(1)
     true = script.sum(1, (script.initial, None))
@@ -209,7 +207,7 @@ def test_who_lied_in_a_round_that_was_aborted_is_named(tmp_path: Path) -> None:
     assert [round_.outcome for round_ in replay.rounds] == ["identical"]
 
 
-def test_what_was_attested_before_it_was_corrected_is_dissent(tmp_path: Path) -> None:
+def test_wrong_attestation_is_reported_even_after_its_correction(tmp_path: Path) -> None:
     script = Script(tmp_path, q=3)
     script.update(1)
     true = script.sum(1, (script.initial, None))
@@ -240,7 +238,7 @@ def test_what_was_attested_before_it_was_corrected_is_dissent(tmp_path: Path) ->
     ]
 
 
-def test_whether_who_attested_an_aborted_round_lied_is_undecided_once_its_updates_are_gone(tmp_path: Path) -> None:
+def test_attestations_of_an_aborted_round_are_undecided_once_its_updates_are_gone(tmp_path: Path) -> None:
     script = Script(tmp_path, q=3)
     script.update(1)
     true = script.sum(1, (script.initial, None))

@@ -1,4 +1,4 @@
-"""A task's models without one organisation, held to the second implementation of docs/codec.md."""
+"""A task's models rebuilt without one organisation, compared with the independent implementation of docs/codec.md."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ def test_the_rebuilt_models_and_states_follow_from_the_others_updates(
     assert oracle.sha256((tmp_path / "rebuilt.safetensors").read_bytes()) == rounds[-1].rebuilt
 
 
-def test_without_who_trained_in_no_round_the_models_are_the_committed_ones(
+def test_leaving_out_a_member_that_never_trained_gives_the_committed_models(
     consortium: Consortium, tmp_path: Path
 ) -> None:
     consortium.create_task(rounds=1, k=3, min_updates=2, patience_s=1, budget=0, server=FEDADAM)
@@ -112,7 +112,7 @@ def test_without_who_trained_in_no_round_the_models_are_the_committed_ones(
 
 
 @pytest.mark.parametrize("rule", ["krum", "multi-krum", "trimmed-mean"])
-def test_where_fewer_are_left_than_the_rule_needs_the_model_stays_and_it_says_so(
+def test_model_is_kept_if_fewer_updates_remain_than_the_rule_needs(
     consortium: Consortium, tmp_path: Path, rule: str
 ) -> None:
     ledger = finished(consortium, rounds=1, aggregation={"rule": rule, "byzantine": 1})
@@ -121,7 +121,7 @@ def test_where_fewer_are_left_than_the_rule_needs_the_model_stays_and_it_says_so
     assert only.kept == "the rule needs 3 updates, not 2"
 
 
-def test_where_nobody_else_took_part_the_model_stays_and_it_says_so(consortium: Consortium, tmp_path: Path) -> None:
+def test_model_is_kept_if_no_other_update_remains(consortium: Consortium, tmp_path: Path) -> None:
     ledger = finished(consortium, rounds=1, trainers=[GONE], k=1, min_updates=1)
     (only,) = rebuilt(consortium, tmp_path)
     assert (only.rebuilt, only.kept) == (ledger.model(TASK, 0).digest, "no other update arrived")
@@ -134,7 +134,7 @@ def test_where_nobody_else_took_part_the_model_stays_and_it_says_so(consortium: 
         ("Org9MSP", "Org9MSP is not a trainer of task-1: it has no part in it"),
     ],
 )
-def test_who_gave_no_updates_cannot_be_left_out(
+def test_organisation_that_is_not_a_trainer_cannot_be_left_out(
     consortium: Consortium, tmp_path: Path, organisation: str, message: str
 ) -> None:
     finished(consortium, rounds=1, trainers=["Org1MSP", GONE], k=2, min_updates=2)
@@ -145,7 +145,7 @@ def test_who_gave_no_updates_cannot_be_left_out(
     assert not (tmp_path / "rebuilt.safetensors").exists()
 
 
-def test_of_a_masked_task_whole_groups_are_left_out_and_never_everybody(tmp_path: Path) -> None:
+def test_masked_task_allows_leaving_out_only_whole_groups_and_not_all_of_them(tmp_path: Path) -> None:
     members = [f"Org{number}MSP" for number in range(1, 7)]
     chain = MemoryLedger(members)
     ledger = chain.client("Org1MSP")

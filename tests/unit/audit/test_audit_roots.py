@@ -1,4 +1,4 @@
-"""The root certificates that a reader gives: all of them are read, or he is told."""
+"""The root certificates that an auditor supplies are all read, or an error names the problem."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def refusal(path: Path) -> str:
     return refused.value.message
 
 
-def test_a_file_may_hold_several_and_a_folder_several_files(tmp_path: Path) -> None:
+def test_read_roots_reads_several_certificates_from_a_file_or_folder(tmp_path: Path) -> None:
     (tmp_path / "both.pem").write_bytes(ORG1.ca.certificate_pem + ORG2.ca.certificate_pem)
     both = [ORG1.ca.certificate, ORG2.ca.certificate]
     assert read_roots(tmp_path / "both.pem") == both
@@ -30,7 +30,7 @@ def test_a_file_may_hold_several_and_a_folder_several_files(tmp_path: Path) -> N
     assert read_roots(tmp_path) == [*both, ORG1.ca.certificate]
 
 
-def test_a_folder_without_any_is_not_taken_for_no_folder(tmp_path: Path, call: Any) -> None:
+def test_folder_without_pem_files_is_an_error(tmp_path: Path, call: Any) -> None:
     (tmp_path / "roots").mkdir()
     (tmp_path / "roots" / "ca.crt").write_bytes(ORG1.ca.certificate_pem)
     assert refusal(tmp_path / "roots") == f"the folder {tmp_path / 'roots'} has no file *.pem"
@@ -46,13 +46,13 @@ def test_a_folder_without_any_is_not_taken_for_no_folder(tmp_path: Path, call: A
     [b"", b"garbage", b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", ORG1.ca.certificate_pem[:-40]],
     ids=["empty", "garbage", "no certificate", "cut"],
 )
-def test_a_file_that_holds_none_is_named(tmp_path: Path, content: bytes) -> None:
+def test_pem_file_without_a_certificate_is_named(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "good.pem").write_bytes(ORG1.ca.certificate_pem)
     (tmp_path / "odd.pem").write_bytes(content)
     assert refusal(tmp_path) == f"{tmp_path / 'odd.pem'} holds no certificate in PEM"
 
 
-def test_what_cannot_be_read_is_named(tmp_path: Path) -> None:
+def test_unreadable_roots_path_is_named(tmp_path: Path) -> None:
     (tmp_path / "folder.pem").mkdir()
     assert refusal(tmp_path) == f"cannot read {tmp_path / 'folder.pem'}: Is a directory"
     assert "No such file" in refusal(tmp_path / "none.pem")

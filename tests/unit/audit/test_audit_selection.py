@@ -1,4 +1,4 @@
-"""Who was passed over, and whether that was right, where trainers were suspended or their data were not declared."""
+"""Audits of trainer selection when trainers were suspended or their data were not declared."""
 
 from __future__ import annotations
 
@@ -35,9 +35,7 @@ def first_round(script: Script) -> tuple[Any, Any]:
 
 
 @pytest.mark.parametrize("reinstated", [False, True])
-def test_of_who_was_suspended_once_the_records_do_not_tell_whether_that_was_then(
-    tmp_path: Path, reinstated: bool
-) -> None:
+def test_skipping_a_once_suspended_trainer_is_undecided_except_in_an_export(tmp_path: Path, reinstated: bool) -> None:
     script = Script(tmp_path, k=2)
     result, _ = first_round(script)
     first, second, third = in_order(2, result.model.digest)  # of round 2, which the commit opens
@@ -57,7 +55,7 @@ def test_of_who_was_suspended_once_the_records_do_not_tell_whether_that_was_then
     assert (running.findings, running.undecided) == ((), ())
 
 
-def test_whose_data_were_declared_for_earlier_rounds_alone_was_not_passed_over(tmp_path: Path) -> None:
+def test_trainer_whose_declaration_has_expired_must_not_be_selected(tmp_path: Path) -> None:
     # as the order of round 2 is known only with its base, everybody's declaration ends before it but two
     script = Script(tmp_path, dict.fromkeys(ORGANISATIONS), k=2, purpose="study")
     result, _ = first_round(script)
@@ -90,7 +88,7 @@ def test_whose_data_were_declared_for_earlier_rounds_alone_was_not_passed_over(t
     assert [(finding.what, finding.organisation) for finding in running.findings] == [("selection", gone)]
 
 
-def test_who_revoked_a_declaration_once_may_have_done_so_before(tmp_path: Path) -> None:
+def test_skipping_a_trainer_with_a_revoked_declaration_is_undecided(tmp_path: Path) -> None:
     script = Script(tmp_path, dict.fromkeys(ORGANISATIONS), k=2, purpose="study")
     result, _ = first_round(script)
     first = in_order(2, result.model.digest)[0]
@@ -102,7 +100,7 @@ def test_who_revoked_a_declaration_once_may_have_done_so_before(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("blame", [{"missed": ("Org1MSP",)}, {"refused": {"Org1MSP": "FL-BLOB-BOUND"}}])
-def test_who_is_blamed_for_nothing_in_an_aborted_round_is_named(tmp_path: Path, blame: dict[str, Any]) -> None:
+def test_trainer_wrongly_blamed_in_an_aborted_round_is_a_finding(tmp_path: Path, blame: dict[str, Any]) -> None:
     """It comes last in the next round's order then, which follows from the blame."""
 
     class Blames(FLLedger):
@@ -119,7 +117,7 @@ def test_who_is_blamed_for_nothing_in_an_aborted_round_is_named(tmp_path: Path, 
     assert [(finding.what, finding.organisation) for finding in first.findings] == [("missed", "Org1MSP")]
 
 
-def test_who_failed_indeed_is_blamed_for_it(tmp_path: Path) -> None:
+def test_trainer_correctly_blamed_in_an_aborted_round_is_no_finding(tmp_path: Path) -> None:
     script = Script(tmp_path)
     script.ledgers["Org1MSP"].submit_update(TASK, 1, "1" * 64)
     script.abort(1)
@@ -135,7 +133,7 @@ def test_who_failed_indeed_is_blamed_for_it(tmp_path: Path) -> None:
     assert [round_.findings for round_ in replay.uncommitted] == [(), (), ()]
 
 
-def test_scores_that_q_votes_settled_without_are_not_missed(tmp_path: Path) -> None:
+def test_settlement_without_late_scores_needs_q_settle_votes(tmp_path: Path) -> None:
     script = Script(tmp_path, rounds=1, budget=90, scoring={"rule": "leave-one-out", "cap_percent": 200})
     script.update(1)
     result = script.sum(1, (script.initial, None))

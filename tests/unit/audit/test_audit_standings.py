@@ -1,4 +1,4 @@
-"""An audit computes standings again from the first round on, and names whose grade, turn or standing was made up."""
+"""An audit recomputes standings from the first round on, and names each falsified grade, turn or standing."""
 
 from __future__ import annotations
 
@@ -62,14 +62,14 @@ def deviations(script: Script, ledger: FLLedger, folder: Path) -> list[tuple[int
     return [(round_.number, finding.what, finding.organisation) for round_ in rounds for finding in round_.findings]
 
 
-def test_a_true_ledger_has_no_findings(script: Script, tmp_path: Path) -> None:
+def test_standings_audit_of_an_honest_ledger_has_no_findings(script: Script, tmp_path: Path) -> None:
     assert deviations(script, script.ledger, tmp_path) == []
     grades = [round_.settlement.grades for round_ in script.ledger.scores(TASK).rounds if round_.settlement]
     assert len(grades) == 3
     assert all(given and given[A] > given[B] > given[C] for given in grades)
 
 
-def test_a_grade_that_does_not_follow_names_whose(script: Script, tmp_path: Path) -> None:
+def test_wrong_grade_names_its_member(script: Script, tmp_path: Path) -> None:
     held = script.ledger.scores(TASK).rounds[1].settlement
     assert held is not None
     assert held.grades is not None
@@ -77,12 +77,12 @@ def test_a_grade_that_does_not_follow_names_whose(script: Script, tmp_path: Path
     assert deviations(script, lying, tmp_path) == [(2, "standings", C)]
 
 
-def test_a_gain_that_does_not_follow_is_found(script: Script, tmp_path: Path) -> None:
+def test_wrong_gain_is_a_finding(script: Script, tmp_path: Path) -> None:
     lying = Doctored(script.ledger, settlement=setting(gain=1))
     assert deviations(script, lying, tmp_path) == [(2, "standings", None)]
 
 
-def test_a_standing_that_the_settlements_do_not_make_names_whose(script: Script, tmp_path: Path) -> None:
+def test_standing_that_does_not_follow_from_the_settlements_names_its_member(script: Script, tmp_path: Path) -> None:
     class Flatters(FLLedger):
         def records(self, kind: type[Any], where: Mapping[str, Any] | None = None, **options: Any) -> Iterator[Any]:
             for record in super().records(kind, where, **options):
@@ -92,6 +92,6 @@ def test_a_standing_that_the_settlements_do_not_make_names_whose(script: Script,
     assert deviations(script, Flatters(script.ledger._contract), tmp_path) == [(3, "standings", B)]
 
 
-def test_turns_that_nobody_had_name_who_was_held_back(script: Script, tmp_path: Path) -> None:
+def test_falsified_turns_name_the_member_that_was_held_back(script: Script, tmp_path: Path) -> None:
     lying = Doctored(script.ledger, round=setting(turns={A: 1, B: 1, C: 5}))
     assert (2, "selection", C) in deviations(script, lying, tmp_path)

@@ -94,7 +94,7 @@ def test_a_deleted_key_s_policy_is_gone(trial: LedgerOnTrial) -> None:
     assert committed(trial, (public(b"2"), [ORG1, ORG2])) == ["VALID"]
 
 
-def test_nobody_writes_a_key_in_the_block_that_sets_its_policy(trial: LedgerOnTrial) -> None:
+def test_key_cannot_be_written_in_the_block_that_sets_its_policy(trial: LedgerOnTrial) -> None:
     policy = ONLY_3.SerializeToString()
     codes = committed(trial, (public(b"1", policy), [ORG1, ORG2]), (public(b"2"), [ORG1, ORG2, ORG3]))
     assert codes == ["VALID", "ENDORSEMENT_POLICY_FAILURE"]
@@ -102,7 +102,7 @@ def test_nobody_writes_a_key_in_the_block_that_sets_its_policy(trial: LedgerOnTr
     assert codes == ["ENDORSEMENT_POLICY_FAILURE", "VALID"]
 
 
-def test_a_new_policy_is_a_new_version_of_the_key_and_of_none_that_does_not_exist(trial: LedgerOnTrial) -> None:
+def test_setting_a_policy_bumps_the_keys_version_but_creates_no_key(trial: LedgerOnTrial) -> None:
     policy = ONLY_3.SerializeToString()
     committed(trial, (public(policy=policy), [ORG1, ORG2]))
     with trial.ledger.snapshot() as state:
@@ -114,7 +114,7 @@ def test_a_new_policy_is_a_new_version_of_the_key_and_of_none_that_does_not_exis
     assert committed(trial, (public(b"2", read=(height + 1, 0)), [ORG3])) == ["VALID"]
 
 
-def test_the_state_is_the_same_made_anew_from_the_blocks(trial: LedgerOnTrial) -> None:
+def test_rebuilt_state_keeps_private_data_and_key_policies(trial: LedgerOnTrial) -> None:
     committed(trial, (public(b"1", ONLY_3.SerializeToString()), [ORG1, ORG2]), (private("orders"), [ORG1, ORG2]))
     before = trial.ledger.state_hash()
     trial.ledger.rebuild_state()
@@ -143,13 +143,13 @@ def audited(trial: LedgerOnTrial) -> tuple[list[str], dict[tuple[str, str], int]
         return findings, dict(chain.unjudged)
 
 
-def test_an_audit_finds_nothing_wrong_with_them(trial: LedgerOnTrial) -> None:
+def test_audit_accepts_private_data_and_key_policies(trial: LedgerOnTrial) -> None:
     committed(trial, (public(b"1", ONLY_3.SerializeToString()), [ORG1, ORG2]), (private("orders"), [ORG1, ORG2]))
     committed(trial, (public(b"2"), [ORG3]), (private("own"), [ORG1]))
     assert audited(trial) == ([], {})
 
 
-def test_an_audit_takes_the_peers_word_for_what_only_they_can_judge_and_says_so(trial: LedgerOnTrial) -> None:
+def test_audit_accepts_the_peers_verdict_for_a_validation_plugin_and_reports_it(trial: LedgerOnTrial) -> None:
     assert trial.commit(define(ChaincodeDefinition("bonds", "1", validation_plugin="notary"))) == [0]
 
     def say(code: int, results: bytes) -> None:

@@ -1,4 +1,4 @@
-"""A web server that answers with a compressed bomb: what comes out of it is refused, and costs no memory."""
+"""A compression bomb from a web server is rejected without using much memory."""
 
 from __future__ import annotations
 

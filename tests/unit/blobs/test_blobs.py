@@ -1,3 +1,5 @@
+"""`BlobStore` and `BlobReader`: storing, verifying and fetching blobs by digest."""
+
 import errno
 import hashlib
 import os
@@ -41,14 +43,14 @@ def opened(kind, folder):
     return BlobStore(f"memory://{folder.name}/blobs", cache=folder / "cache")
 
 
-def test_what_was_put_comes_back_under_its_digest(store):
+def test_put_blob_is_read_back_by_its_digest(store):
     assert store.put(DATA) == StoredBlob(DIGEST, SIZE)
     assert store.has(DIGEST)
     assert store.read(DIGEST, SIZE) == DATA
     assert store.path(DIGEST, SIZE).read_bytes() == DATA
 
 
-def test_a_file_is_put_as_its_bytes_are(store, tmp_path):
+def test_put_accepts_a_file_path(store, tmp_path):
     (tmp_path / "update").write_bytes(DATA)
     assert store.put(tmp_path / "update", DIGEST) == StoredBlob(DIGEST, SIZE)
     assert store.put(tmp_path / "update") == StoredBlob(DIGEST, SIZE)
@@ -94,7 +96,7 @@ def test_a_deleted_blob_is_gone_and_deleting_it_again_is_no_error(store):
     assert store.read(kept.digest, 4) == b"kept"
 
 
-def test_a_store_that_refuses_to_delete_says_so_and_loses_nothing(store, monkeypatch):
+def test_refused_deletion_raises_and_keeps_the_blob(store, monkeypatch):
     def refuse(*_args, **_options):
         raise PermissionError(errno.EACCES, "Permission denied")
 
@@ -144,7 +146,7 @@ def test_an_adopted_file_is_moved_and_verified_when_somebody_else_reads_it(tmp_p
     assert BlobStore(tmp_path / "store").read(DIGEST, SIZE) == DATA
 
 
-def test_what_was_adopted_without_waiting_is_synced_with_its_name_when_that_is_asked_for(tmp_path, monkeypatch):
+def test_non_durable_adoption_is_synced_with_its_directory_on_request(tmp_path, monkeypatch):
     store, written = BlobStore(tmp_path / "store"), tmp_path / "written"
     written.write_bytes(DATA)
     synced = []
@@ -235,7 +237,7 @@ def huge(path):
 
 
 @pytest.mark.parametrize("plant", [linked, piped, a_directory, huge], ids=lambda plant: plant.__name__)
-def test_what_is_no_plain_file_of_the_right_size_is_refused_unread(tmp_path, plant):
+def test_link_pipe_directory_or_oversized_file_is_rejected_unread(tmp_path, plant):
     plant(tmp_path / DIGEST)
     store = BlobStore(tmp_path)
     tracemalloc.start()
@@ -332,7 +334,7 @@ def test_a_reader_repairs_its_own_store(tmp_path, stores):
     assert BlobReader(own, stores).fetch(DIGEST, SIZE, ["Org1MSP"]).read_bytes() == DATA
 
 
-def test_a_reader_tells_missing_from_wrong_from_unreachable(tmp_path, stores):
+def test_reader_distinguishes_missing_corrupt_and_unreachable_blobs(tmp_path, stores):
     (tmp_path / "Org2MSP" / DIGEST).write_bytes(b"wrong")
     (tmp_path / "Org3MSP").rmdir()
     (tmp_path / "own").mkdir()
@@ -364,7 +366,7 @@ def test_a_full_own_store_is_not_the_sources_fault(tmp_path, stores, monkeypatch
 
 
 @pytest.mark.parametrize("damaged", [DATA[:-1] + b"?", DATA[:-1]], ids=["another byte", "cut off"])
-def test_a_damaged_local_copy_of_what_lies_behind_a_url_is_fetched_again(tmp_path, damaged):
+def test_damaged_cached_copy_of_a_remote_blob_is_fetched_again(tmp_path, damaged):
     store = BlobStore(f"memory://{tmp_path.name}/blobs", cache=tmp_path / "cache")
     store.put(DATA)
     copy = store.path(DIGEST, SIZE)

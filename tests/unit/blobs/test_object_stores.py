@@ -1,4 +1,4 @@
-"""Stores in buckets, against an S3 server on this machine: what they ask it, and what its troubles are called."""
+"""Blob stores in buckets, against a local S3 server: the requests they make, and how errors are classified."""
 
 import hashlib
 import json
@@ -55,7 +55,7 @@ def store(server, tmp_path):
     return BlobStore("s3://bucket/org1", scratch=tmp_path / "scratch", **options(server))
 
 
-def test_each_step_of_a_blob_is_one_request(store, server, tmp_path):
+def test_each_blob_operation_is_one_request(store, server, tmp_path):
     (tmp_path / "update").write_bytes(BLOB)
     assert store.put(BLOB).digest == DIGEST
     store.put(tmp_path / "update")
@@ -78,7 +78,7 @@ def test_a_blob_is_read_in_parts_that_fit_into_memory(store, server, monkeypatch
             BlobStore(tmp_path / "other").copy_from(store, DIGEST, size)
 
 
-def test_an_organisation_that_may_not_list_finds_missing_blobs_missing(store, server):
+def test_missing_blob_is_detected_without_list_permission(store, server):
     server.hides = True
     assert not store.has(ABSENT)
     with pytest.raises(BlobMissingError):
@@ -129,7 +129,7 @@ def user_with(policy, name, server):
         ((400, "ExpiredToken"), "FL-STORE-CREDENTIALS", "does not accept the credentials"),
     ],
 )
-def test_a_store_in_trouble_says_which_and_takes_the_blob_afterwards(store, server, answer, code, said):
+def test_throttling_and_expired_credentials_are_named_and_writing_recovers(store, server, answer, code, said):
     server.refuse = lambda *_: answer
     with pytest.raises(StoreWaitError, match=said) as refused:
         store.put(BLOB)
@@ -181,7 +181,7 @@ class RefreshError(Exception):
         (TypeError("unexpected keyword 'endpoint'"), "mistake"),
     ],
 )
-def test_each_drivers_errors_mean_the_same(error, expected, tmp_path, monkeypatch):
+def test_errors_of_all_drivers_are_classified_consistently(error, expected, tmp_path, monkeypatch):
     def fail(*_args, **_options):
         raise RuntimeError("the driver failed") from error
 
@@ -200,7 +200,7 @@ def test_each_drivers_errors_mean_the_same(error, expected, tmp_path, monkeypatc
 
 
 @pytest.mark.parametrize(("url", "meaning"), [("gs://fl", BlobMissingError), ("az://fl", BlobRefusedError)])
-def test_only_azure_tells_a_missing_blob_from_one_that_may_not_be_read(url, meaning, tmp_path):
+def test_only_azure_distinguishes_a_missing_blob_from_a_forbidden_one(url, meaning, tmp_path):
     def refuse(*_args, **_options):
         raise HttpError(status_code=403)
 
@@ -233,7 +233,7 @@ def test_a_bucket_that_does_not_exist_is_no_outage(server, tmp_path):
         store.path(DIGEST, len(BLOB))
 
 
-def test_what_was_fetched_is_published_as_soon_as_the_own_store_takes_it(store, server, tmp_path):
+def test_fetched_blob_is_published_as_soon_as_the_own_store_is_back(store, server, tmp_path):
     (other := BlobStore(tmp_path / "other")).put(BLOB)
     second = other.put(b"another")
     reader = BlobReader(store, {"Org2MSP": other})
@@ -249,7 +249,7 @@ def test_what_was_fetched_is_published_as_soon_as_the_own_store_takes_it(store, 
     assert not store.has(second.digest)
 
 
-def test_what_was_summed_is_kept_at_once_and_published_before_anything_is_said_of_it(store, server, tmp_path):
+def test_kept_blob_is_usable_at_once_and_published_by_sync(store, server, tmp_path):
     (tmp_path / "copy").write_bytes(BLOB)
     server.refuse = lambda *_: (500, "InternalError")
     path = BlobReader(store, {}).keep(tmp_path / "copy", DIGEST, len(BLOB))
@@ -261,7 +261,7 @@ def test_what_was_summed_is_kept_at_once_and_published_before_anything_is_said_o
     assert store.has(DIGEST)
 
 
-def test_an_outage_is_told_from_a_blob_that_nobody_has(store, server):
+def test_store_outage_is_distinguished_from_a_missing_blob(store, server):
     reader = BlobReader(store, {})
     with pytest.raises(BlobUnavailableError) as missing:
         reader.fetch(ABSENT, 7, [])

@@ -55,7 +55,7 @@ def test_an_audit_that_breaks_off_is_not_a_difference(
     assert call("audit", TASK).exit_code == status
 
 
-def test_a_task_that_everybody_summed_rightly_is_identical(call: Any, consortium: Consortium, tmp_path: Path) -> None:
+def test_audit_of_an_honest_task_reports_identical(call: Any, consortium: Consortium, tmp_path: Path) -> None:
     finish(consortium, tmp_path)
     done = call("audit", TASK)
     digest = consortium.ledgers["Org1MSP"].latest_model(TASK).digest[:16]
@@ -65,7 +65,9 @@ def test_a_task_that_everybody_summed_rightly_is_identical(call: Any, consortium
     assert row.split() == ["1", "1", digest, digest, "identical"]
 
 
-def test_who_committed_a_wrong_sum_together_is_named(call: Any, consortium: Consortium, tmp_path: Path) -> None:
+def test_audit_names_the_validators_that_committed_a_wrong_sum(
+    call: Any, consortium: Consortium, tmp_path: Path
+) -> None:
     finish(consortium, tmp_path, "Org2MSP", "Org3MSP")
     done = call("audit", TASK)
     sentence = "round 1 is the first that differs; the difference comes from Org2MSP, Org3MSP"
@@ -101,7 +103,9 @@ def test_an_expired_blob_is_not_called_a_difference(call: Any, consortium: Conso
     assert answer["rounds"][0]["outcome"] == "not recomputed"
 
 
-def test_who_was_outvoted_is_printed_and_the_task_holds(call: Any, consortium: Consortium, tmp_path: Path) -> None:
+def test_audit_prints_an_outvoted_validators_dissent_and_the_task_holds(
+    call: Any, consortium: Consortium, tmp_path: Path
+) -> None:
     finish(consortium, tmp_path, "Org3MSP")
     done = call("audit", TASK)
     assert (done.exit_code, done.stderr) == (0, HOLDS)
@@ -113,7 +117,9 @@ def test_who_was_outvoted_is_printed_and_the_task_holds(call: Any, consortium: C
     assert [(dissent["what"], dissent["organisation"]) for dissent in only["dissents"]] == [("dissent", "Org3MSP")]
 
 
-def test_of_a_task_without_a_model_it_is_said_so(call: Any, consortium: Consortium, tmp_path: Path) -> None:
+def test_audit_of_a_task_without_a_model_has_nothing_to_verify(
+    call: Any, consortium: Consortium, tmp_path: Path
+) -> None:
     consortium.create_task()
     shutil.copytree(consortium.folder / "Org1MSP" / "store", tmp_path / "org1" / "blobs", dirs_exist_ok=True)
     done = call("audit", TASK)
@@ -127,7 +133,7 @@ def test_of_a_task_without_a_model_it_is_said_so(call: Any, consortium: Consorti
     assert (answer["identical"], answer["outcome"]) == (None, "not recomputed")
 
 
-def test_a_rebuilt_model_and_its_state_are_written_whole_under_their_names(
+def test_audit_replay_writes_the_rebuilt_model_and_state_atomically(
     call: Any, consortium: Consortium, tmp_path: Path
 ) -> None:
     finish(consortium, tmp_path)
@@ -143,7 +149,7 @@ def test_a_rebuilt_model_and_its_state_are_written_whole_under_their_names(
     assert sorted(path.name for path in tmp_path.iterdir() if "rebuilt" in path.name) == [target.name, state.name]
 
 
-def test_a_folder_that_is_missing_is_told_before_anything_is_rebuilt(
+def test_audit_replay_rejects_a_missing_output_folder_before_rebuilding(
     call: Any, consortium: Consortium, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     finish(consortium, tmp_path)
@@ -153,7 +159,9 @@ def test_a_folder_that_is_missing_is_told_before_anything_is_rebuilt(
     assert done.stderr.startswith("error FL-OUTPUT-FILE: cannot write ")
 
 
-def test_who_cannot_be_left_out_is_told_with_a_remedy(call: Any, consortium: Consortium, tmp_path: Path) -> None:
+def test_audit_replay_rejects_leaving_out_a_non_trainer_with_a_remedy(
+    call: Any, consortium: Consortium, tmp_path: Path
+) -> None:
     finish(consortium, tmp_path)
     done = call("audit", "replay", TASK, "--without", "Org9MSP", "--output", tmp_path / "rebuilt")
     assert done.exit_code == 1

@@ -1,4 +1,4 @@
-"""`fabric-fl audit export` and `verify`: how they are called, and what they say."""
+"""The options and the output of `fabric-fl audit export` and `audit verify`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def exports(clients: Any, monkeypatch: pytest.MonkeyPatch) -> list[tuple[Any, ..
     return asked
 
 
-def test_options_may_stand_before_the_command(call: Any, exports: list[tuple[Any, ...]], tmp_path: Path) -> None:
+def test_options_may_precede_the_subcommand(call: Any, exports: list[tuple[Any, ...]], tmp_path: Path) -> None:
     file, profile = tmp_path / "task-1.tar", tmp_path / "org2"
     for arguments in (
         ("--profile", profile, "export", "task-1", file),
@@ -46,7 +46,7 @@ def test_options_may_stand_before_the_command(call: Any, exports: list[tuple[Any
     assert exports == 4 * [("task-1", "Org2MSP", True)]
 
 
-def test_without_a_command_after_them_they_are_those_of_audit_task(call: Any, clients: Any, tmp_path: Path) -> None:
+def test_options_without_a_subcommand_apply_to_audit_task(call: Any, clients: Any, tmp_path: Path) -> None:
     for arguments in (("--profile", tmp_path / "org2", "none"), ("none", "--profile", tmp_path / "org2")):
         assert call("audit", *arguments).stderr.startswith("error FL-TASK-UNKNOWN")
     assert "Missing argument 'TASK'" in call("audit", "--profile", tmp_path / "org2").stderr
@@ -64,7 +64,7 @@ def test_an_export_says_what_it_lacks_and_why(call: Any, exports: list[tuple[Any
     assert [export[2] for export in exports] == [True, False]
 
 
-def test_a_folder_that_is_not_there_is_told_before_anything_is_fetched(
+def test_export_rejects_a_missing_folder_before_fetching_anything(
     call: Any, exports: list[tuple[Any, ...]], tmp_path: Path
 ) -> None:
     done = call("audit", "export", "task-1", tmp_path / "no" / "task-1.tar")
@@ -109,14 +109,14 @@ def test_the_verdict_claims_no_more_than_was_checked(verified: Verification, ver
     assert ("compare the roots above" in str(last[3])) == bool(extent)
 
 
-def test_what_is_to_be_compared_is_printed_whole_and_what_was_not_recomputed_has_a_row() -> None:
+def test_verify_prints_full_root_digests_and_a_row_for_each_unchecked_round() -> None:
     rows = list(verified_rows(verification(rounds=1, unchecked=1), compare=True))
     assert ("root", "", "Org1MSP", ROOT) in rows
     assert ("round 1", "1" * 16, "", "identical") in rows
     assert ("round 2", "2" * 16, "", "not recomputed: why") in rows
 
 
-def test_what_was_said_beside_what_was_committed_has_rows_and_what_is_wrong_with_an_abort_counts() -> None:
+def test_verify_lists_dissents_and_fails_on_a_finding_in_an_aborted_round() -> None:
     dissent = Finding("dissent", "Org3MSP", "has attested something else", "round 1, attempt 1, version 1")
     undecided = Finding("undecided", "Org2MSP", "it cannot be said whether it follows", "round 2, attempt 1, version 1")
     missed = Finding("missed", "Org1MSP", "its update is recorded as missed, but arrived")
@@ -141,13 +141,13 @@ def test_what_was_said_beside_what_was_committed_has_rows_and_what_is_wrong_with
     assert ("round 3", "", "", f"aborted: {missed}") in list(verified_rows(wrong, compare=False))
 
 
-def test_what_a_file_says_makes_no_line_of_its_own() -> None:
+def test_control_characters_from_an_export_are_escaped() -> None:
     verified = verification(Finding("contract", "Org1MSP", "the contract refuses a\nholds  9 blocks\x1b[2J", "block 3"))
     first = next(iter(verified_rows(verified, compare=False)))
     assert first == ("finding", "block 3", "Org1MSP", "the contract refuses a\\nholds  9 blocks\\x1b[2J")
 
 
-def test_a_file_that_is_no_export_is_told_in_a_row(call: Any, tmp_path: Path) -> None:
+def test_verify_of_a_file_that_is_no_export_does_not_hold(call: Any, tmp_path: Path) -> None:
     (tmp_path / "odd.tar").write_bytes(b"nothing of the kind")
     done = call("audit", "verify", tmp_path / "odd.tar")
     assert done.exit_code == 1

@@ -71,7 +71,7 @@ def test_a_group_shows_whole_summaries(path):
     assert "..." not in result.stdout.partition("\nOptions:")[2]
 
 
-def test_a_command_that_the_help_leaves_out_is_named_by_the_one_it_overlaps():
+def test_each_hidden_command_is_mentioned_in_a_visible_commands_help():
     aliases = {f"{path} {alias}" for path, group in GROUPS.items() for alias in group.aliases}
     hidden = {path for path, command in COMMANDS.items() if command.hidden} - aliases
     helps = " ".join(command.help for command in COMMANDS.values() if not command.hidden)
@@ -88,7 +88,7 @@ def test_every_command_with_a_format_takes_json():
     assert "give one of them" in typed("task fields --format table --json").stderr
 
 
-def test_out_can_name_what_a_last_argument_names(tmp_path):
+def test_out_option_replaces_the_last_argument(tmp_path):
     written = typed(f"network package --out {tmp_path / 'a'} --json")
 
     assert json.loads(written.stdout)["folder"] == str(tmp_path / "a")

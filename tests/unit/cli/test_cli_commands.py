@@ -1,4 +1,4 @@
-"""Every command of `fabric-fl`: its function takes what it declares, and it takes what the manual types."""
+"""Every `fabric-fl` command: its options match its function, and it accepts the command lines in the manual."""
 
 import inspect
 import re
@@ -43,7 +43,7 @@ def typed():
 
 
 @pytest.mark.parametrize(("typed", "whole"), sorted(set(typed())))
-def test_a_command_takes_what_people_are_told_to_type(typed, whole, monkeypatch):
+def test_commands_in_the_manual_and_in_messages_are_accepted(typed, whole, monkeypatch):
     monkeypatch.setenv("FABRIC_FL_PROFILE", "org1")
     for command in (main, *(leaf.values[0] for leaf in leaves())):
         monkeypatch.setattr(command, "callback", lambda **_: None)  # it is asked, and does nothing

@@ -37,7 +37,7 @@ def test_check_says_whether_a_file_fits(call):
     )
 
 
-def test_check_shows_values_only_to_who_asks(call):
+def test_check_shows_cell_values_only_with_show_values(call):
     table = "age,sick\n64,yes\nold,perhaps\n"
     result = call("check", table)
     next_step = (

@@ -1,4 +1,4 @@
-"""`fabric-fl data match`: what the page does with somebody's own table, on the command line."""
+"""`fabric-fl data match`: match an organisation's table to a task's schema on the command line."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def file(tmp_path, monkeypatch):
     return tmp_path / "list.csv"
 
 
-def test_it_says_how_dates_give_an_age(file, tmp_path):
+def test_match_proposes_options_to_compute_an_age_from_dates(file, tmp_path):
     file.write_text("born;surgery;death\n" + "".join(f"1.2.1950;{1 + each}.5.2010;yes\n" for each in range(20)))
     given = ["data", "match", str(file), "--task", "heart", "--profile", str(tmp_path)]
     said = CliRunner().invoke(main, given, catch_exceptions=False).stdout
@@ -71,7 +71,7 @@ def test_check_uses_a_guess_only_after_it_is_confirmed(file, command):
     assert command("check").exit_code == 1
 
 
-def test_a_confirmed_match_holds_for_the_same_headers_and_its_answers_about_rows_for_the_same_file(file, command):
+def test_confirmed_match_applies_to_the_same_headers_and_row_answers_to_the_same_file(file, command):
     file.write_text(ages("years;death") + ages("years;death"))
     command("match", "--column", "years=age", "--answer", "repeated-rows=exclude")
     assert "fits: 20 records" in command("check").stdout
@@ -95,7 +95,7 @@ def test_check_names_the_option_for_a_code_that_means_no_value(file, command):
     assert command("check", "--missing", "\\N").exit_code == 0
 
 
-def test_it_prints_the_options_of_a_match_and_remembers_it(file, tmp_path):
+def test_match_prints_the_options_of_a_match_and_remembers_them(file, tmp_path):
     file.write_text("Alter;Status\n" + "".join(f"{30 + number};{1 + number % 2}\n" for number in range(20)))
 
     def match(*options):

@@ -55,7 +55,7 @@ def test_a_device_is_added_listed_and_removed(call, tmp_path: Path) -> None:
         ("https://plant.example", "nowhere/press-7.json", "FL-DEVICE-OUT"),
     ],
 )
-def test_what_cannot_be_added_leaves_nothing(call, tmp_path: Path, url: str, out: str, code: str) -> None:
+def test_failed_device_add_registers_nothing(call, tmp_path: Path, url: str, out: str, code: str) -> None:
     told = call("add", "press-7", "--url", url, "--out", str(tmp_path / out))
 
     assert told.startswith(f"1: error {code}: ")
@@ -69,7 +69,7 @@ def _signals(monkeypatch) -> None:
 
 
 @pytest.mark.usefixtures("_signals")
-def test_a_machine_whose_data_does_not_fit_says_so_at_both_ends(call, tmp_path: Path, capsys) -> None:
+def test_unfit_device_data_are_reported_on_the_device_and_in_the_list(call, tmp_path: Path, capsys) -> None:
     file, data = tmp_path / "press-7.json", tmp_path / "wear.npz"
     call("add", "press-7", "--url", "https://127.0.0.1:8443", "--out", str(file))
     np.savez(data, x=np.zeros((5, 3)), y=np.arange(5))
@@ -90,7 +90,7 @@ def test_a_machine_whose_data_does_not_fit_says_so_at_both_ends(call, tmp_path: 
 
 @pytest.mark.usefixtures("_signals")
 @pytest.mark.parametrize("content", ["", "[]", '{"name": "press-7"}', "\0"])
-def test_another_file_than_a_devices_is_named(tmp_path: Path, capsys, content: str) -> None:
+def test_invalid_device_file_is_an_error(tmp_path: Path, capsys, content: str) -> None:
     file = tmp_path / "other.json"
     file.write_text(content)
 

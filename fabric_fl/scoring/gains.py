@@ -155,13 +155,13 @@ class Movements:
                 along = self._along(self._weights)
             if np.isfinite(along).all():  # weights near the largest float32 overflow
                 products[-1] = products[:, -1] = along
-        movements = _movements(products, count) * 2.0**-f
+        movements = clipped_movements(products, count) * 2.0**-f
         origins = origins or [Origin(row, len(products) - count - 1) for row in range(count)]
         self._whole = movements[:count]
         self._new = movements[[origin.row for origin in origins]]
         for known in sorted({origin.known for origin in origins}):
             same_known = [origin.known == known for origin in origins]
-            self._new[same_known] = _without_known(self._new[same_known], products, [*range(count, count + known), -1])
+            self._new[same_known] = without_known(self._new[same_known], products, [*range(count, count + known), -1])
         self._middle = 0.5 * self._whole.sum(axis=0)
 
     def scores(self, loss: Loss, gradient: Gradient | None = None) -> Measured | None:
@@ -178,7 +178,9 @@ class Movements:
         with np.errstate(all="ignore"):  # what is not finite is found below
             if gradient is not None:
                 return self.scores_by_slope(gradient(self.halfway()).flat())
-            return _finite(*(np.array([gained(movement) for movement in kind]) for kind in (self._whole, self._new)))
+            return finite_scores(
+                *(np.array([gained(movement) for movement in kind]) for kind in (self._whole, self._new))
+            )
 
     def halfway(self) -> ModelBlob:
         """Return the model at which the gradient is measured."""
@@ -187,7 +189,7 @@ class Movements:
     def scores_by_slope(self, gradient: Array) -> Measured | None:
         """Return the scores from the gradient at `halfway`, `[weights]`."""
         slopes = self._along(gradient)
-        return _finite(-(self._whole @ slopes), -(self._new @ slopes))
+        return finite_scores(-(self._whole @ slopes), -(self._new @ slopes))
 
     def _along(self, direction: Array) -> Float64:
         flat = direction.astype(np.float32, copy=False)
@@ -199,7 +201,8 @@ class Movements:
         return ModelBlob(self._layout.split(scaled + self._updates.combined(movement[:-1])))
 
 
-def _finite(helped: Float64, new: Float64) -> Measured | None:
+def finite_scores(helped: Float64, new: Float64) -> Measured | None:
+    """Return both scores, of which `new` is at most `helped`; None if any is not finite."""
     return (helped.tolist(), np.minimum(helped, new).tolist()) if np.isfinite([helped, new]).all() else None
 
 
@@ -218,14 +221,14 @@ def _with_aborted(
     return known, [first.get(row[0].participant, Origin(index, len(known))) for index, row in enumerate(rows)]
 
 
-def _movements(products: Float64, count: int) -> Float64:
+def clipped_movements(products: Float64, count: int) -> Float64:
     """Return every update's d as multiples of the updates, `[updates, updates]`; `count` are of this round."""
     lengths = np.sqrt(products.diagonal())
     longest = LONGEST * np.median(lengths[:count])
     return -np.diag(np.minimum(1.0, np.divide(longest, lengths, out=np.ones(len(lengths)), where=lengths > 0)) / count)
 
 
-def _without_known(movements: Float64, products: Float64, known: Sequence[int]) -> Float64:
+def without_known(movements: Float64, products: Float64, known: Sequence[int]) -> Float64:
     """Return movements without their projections on the span of the updates at the indices `known`."""
     among_known = products[np.ix_(known, known)]
     lengths = np.sqrt(among_known.diagonal())

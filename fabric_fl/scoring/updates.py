@@ -44,6 +44,11 @@ class Updates:
     def __init__(self, blocks: Collection[Block]) -> None:
         self._blocks = blocks
 
+    @classmethod
+    def of(cls, matrix: Float32) -> Updates:
+        """Return the updates that are the rows of a matrix in memory."""
+        return cls([(start, matrix[:, start : start + BLOCK]) for start in range(0, matrix.shape[1], BLOCK)])
+
     def products(self) -> Float64:
         """Return the inner product of each update with each other, `[updates, updates]`."""
         with _single_threaded_blas():
@@ -107,7 +112,7 @@ class Held:
             else:
                 reading.read(index, matrix[index])
         self._values = dict(zip(rows, matrix, strict=True))
-        return Updates([(start, matrix[:, start : start + BLOCK]) for start in range(0, size, BLOCK)])
+        return Updates.of(matrix)
 
 
 _linear_algebra = cache(ThreadpoolController)

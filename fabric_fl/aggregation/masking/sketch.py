@@ -62,6 +62,11 @@ class Projection:
         sums = self._sums(size, [_keystream(secret, size, "<i4") for secret in secrets.values()], np.int64)
         return {other: row.astype("<u4").tobytes().hex() for other, row in zip(secrets, sums, strict=True)}
 
+    def transposed(self, sums: npt.NDArray[np.float64], size: int) -> npt.NDArray[np.float32]:
+        """Return R^T times `sums`, `float32[size]`: the vector whose product with any v is that of `sums` with R v."""
+        signed = np.concatenate([sums, -sums], dtype=np.float32)
+        return np.concatenate([signed[stream & (2 * self.k - 1)] for stream in _keystream(self.seed, size, "<u2")])
+
     def _sums(self, size: int, vectors: list[Iterable[npt.NDArray[Any]]], dtype: type) -> npt.NDArray[Any]:
         sums: npt.NDArray[Any] = np.zeros((len(vectors), 2 * self.k), dtype)
         for stream, *parts in zip(_keystream(self.seed, size, "<u2"), *vectors, strict=True):

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import datetime
-import ipaddress
 import logging
 import tempfile
 import weakref
@@ -23,6 +22,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from hlf.ca_errors import CAError, CAMissing, CAUnavailable
+from hlf.certificates import alternative_name
 from hlf.identity import Identity, SigningIdentity
 from hlf.osutil.pip_hint import package_command
 from hlf.profile import Authority
@@ -117,7 +117,7 @@ class CAClient:
         csr = x509.CertificateSigningRequestBuilder().subject_name(
             x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, enrollment_id)])
         )
-        names = [_alternative_name(host) for host in hosts]
+        names = [alternative_name(host) for host in hosts]
         if names:
             csr = csr.add_extension(x509.SubjectAlternativeName(names), critical=False)
         signed = csr.sign(key, hashes.SHA256())
@@ -228,13 +228,6 @@ class _AttributeRequest(dict[str, str]):
 
 def _requests(attributes: Iterable[str] | None) -> list[_AttributeRequest] | None:
     return None if attributes is None else [_AttributeRequest(name=name) for name in attributes]
-
-
-def _alternative_name(host: str) -> x509.GeneralName:
-    try:
-        return x509.IPAddress(ipaddress.ip_address(host))
-    except ValueError:
-        return x509.DNSName(host)
 
 
 def _certificates_file(owner: object, pem: bytes) -> str:

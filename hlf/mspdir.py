@@ -6,8 +6,7 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from cryptography.hazmat.primitives import serialization
-
+from hlf.certificates import private_key_pem
 from hlf.identity import SigningIdentity
 
 CONFIG_YAML = """NodeOUs:
@@ -39,9 +38,7 @@ def write_msp_dir(
     (directory / "config.yaml").write_text(CONFIG_YAML)
     if signer is not None:
         _write_all(directory / "signcerts", "cert", [signer.identity.certificate_pem])
-        key = signer.private_key.private_bytes(
-            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        )
+        key = private_key_pem(signer.private_key)
         write_private(directory / "keystore" / "priv_sk", key)
     return directory
 

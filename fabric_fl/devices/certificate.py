@@ -7,7 +7,6 @@ never a member of the consortium.
 from __future__ import annotations
 
 import datetime
-import ipaddress
 from pathlib import Path
 
 from cryptography import x509
@@ -15,6 +14,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from hlf.certificates import alternative_name, certificate_pem, key_usage, private_key_pem
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 ROOT, CERTIFICATE = "root.pem", "service.pem"
@@ -34,7 +34,7 @@ def vouch_for(folder: Path, host: str) -> str:
     """
     root, root_key = _root(folder)
     hosts = _hosts(folder / CERTIFICATE)
-    name = _general_name(host)
+    name = alternative_name(host)
     if name not in hosts:
         key = ec.generate_private_key(ec.SECP256R1())
         certificate = (
@@ -45,8 +45,10 @@ def vouch_for(folder: Path, host: str) -> str:
             .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(root_key.public_key()), critical=False)
             .sign(root_key, hashes.SHA256())
         )
-        write_whole(folder / CERTIFICATE, _pem(certificate) + _key_pem(key), mode=PRIVATE, durable=True)
-    return _pem(root).decode()
+        write_whole(
+            folder / CERTIFICATE, certificate_pem(certificate) + private_key_pem(key), mode=PRIVATE, durable=True
+        )
+    return certificate_pem(root).decode()
 
 
 def _root(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
@@ -58,27 +60,14 @@ def _root(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
         certificate = (
             _builder("fabric-fl devices' root", name, new_key.public_key())
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-            .add_extension(_CA_KEY_USAGE, critical=True)
+            .add_extension(key_usage(key_cert_sign=True, crl_sign=True), critical=True)
             .sign(new_key, hashes.SHA256())
         )
-        write_whole(file, _pem(certificate) + _key_pem(new_key), mode=PRIVATE, durable=True)
+        write_whole(file, certificate_pem(certificate) + private_key_pem(new_key), mode=PRIVATE, durable=True)
     content = file.read_bytes()
     key = serialization.load_pem_private_key(content, None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)
     return x509.load_pem_x509_certificate(content), key
-
-
-_CA_KEY_USAGE = x509.KeyUsage(
-    digital_signature=False,
-    content_commitment=False,
-    key_encipherment=False,
-    data_encipherment=False,
-    key_agreement=False,
-    key_cert_sign=True,
-    crl_sign=True,
-    encipher_only=False,
-    decipher_only=False,
-)
 
 
 def _builder(name: str, issuer: x509.Name, key: ec.EllipticCurvePublicKey) -> x509.CertificateBuilder:
@@ -99,20 +88,3 @@ def _hosts(certificate: Path) -> list[x509.GeneralName]:
         return []
     parsed = x509.load_pem_x509_certificate(certificate.read_bytes())
     return list(parsed.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
-
-
-def _general_name(host: str) -> x509.GeneralName:
-    try:
-        return x509.IPAddress(ipaddress.ip_address(host))
-    except ValueError:
-        return x509.DNSName(host)
-
-
-def _pem(certificate: x509.Certificate) -> bytes:
-    return certificate.public_bytes(serialization.Encoding.PEM)
-
-
-def _key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
-    return key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )

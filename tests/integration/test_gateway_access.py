@@ -11,7 +11,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from fabric_fl.testing import ALL_ROLES, Network
 from fl_chaincode.routes import FUNCTIONS
 from hlf.ca import CAClient
-from hlf.devnet.ca.authority import CertificateAuthority, certificate_pem, subject_name
+from hlf.certificates import certificate_pem
+from hlf.devnet.ca.authority import CertificateAuthority, subject_name
 from hlf.gateway import EndorseError, EvaluateError, connect
 from hlf.identity import Identity, SigningIdentity
 from hlf.profile import ConnectionProfile

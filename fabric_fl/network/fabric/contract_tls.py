@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import datetime
-import ipaddress
 import re
 from pathlib import Path
 
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from fabric_fl.network.consortium import HOST_AND_PORT, address_rule
 from fabric_fl.network.errors import NetworkError
+from hlf.certificates import alternative_name, certificate_pem, private_key_pem
 from hlf.mspdir import write_private
 
 _VALID = datetime.timedelta(days=3650)
@@ -48,11 +48,15 @@ def issue(address: str, folder: Path) -> dict[str, object]:
         server,
         root,
         x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]),
-        x509.SubjectAlternativeName([_alternative_name(host)]),
+        x509.SubjectAlternativeName([alternative_name(host)]),
     )
     client_pem = _certificate(_name("peer"), client, root, x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]))
     try:
-        for name, text in {"server.key": _pem(server), "server.crt": server_pem, "ca.crt": root_pem}.items():
+        for name, text in {
+            "server.key": private_key_pem(server).decode(),
+            "server.crt": server_pem,
+            "ca.crt": root_pem,
+        }.items():
             write_private(folder / name, text.encode())
     except OSError as error:
         raise NetworkError(
@@ -63,7 +67,7 @@ def issue(address: str, folder: Path) -> dict[str, object]:
         "dial_timeout": "10s",
         "tls_required": True,
         "client_auth_required": True,
-        "client_key": _pem(client),
+        "client_key": private_key_pem(client).decode(),
         "client_cert": client_pem,
         "root_cert": root_pem,
     }
@@ -81,21 +85,8 @@ def _certificate(
     )
     for extension in extensions:
         builder = builder.add_extension(extension, critical=isinstance(extension, x509.BasicConstraints))
-    return builder.sign(root, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
+    return certificate_pem(builder.sign(root, hashes.SHA256())).decode()
 
 
 def _name(common_name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
-
-
-def _alternative_name(host: str) -> x509.GeneralName:
-    try:
-        return x509.IPAddress(ipaddress.ip_address(host))
-    except ValueError:
-        return x509.DNSName(host)
-
-
-def _pem(key: ec.EllipticCurvePrivateKey) -> str:
-    return key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    ).decode()

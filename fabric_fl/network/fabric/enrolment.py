@@ -12,14 +12,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cryptography.hazmat.primitives import serialization
-
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.caconfig import REGISTRAR
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import ORDERER_ORGANISATION, Authority, Topology, names_of
 from hlf import profile
 from hlf.ca import CAClient, CAError
+from hlf.certificates import private_key_pem
 from hlf.identity import SigningIdentity
 from hlf.mspdir import make_private, write_msp_dir, write_private
 from hlf.osutil.atomic_write import PRIVATE, write_whole
@@ -152,9 +151,7 @@ def _write_msp(path: Path, root: bytes, signer: SigningIdentity) -> None:
 
 
 def _write_tls(path: Path, root: bytes, signer: SigningIdentity) -> None:
-    key = signer.private_key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )
+    key = private_key_pem(signer.private_key)
 
     def write(to: Path) -> None:
         write_private(to / "server.key", key)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime
 import hashlib
-import ipaddress
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -16,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from hlf import signing
+from hlf.certificates import alternative_name, certificate_pem, key_usage, private_key_pem
 from hlf.identity import ATTRIBUTES_OID
 from hlf.mspdir import write_private
 
@@ -41,7 +41,7 @@ class CertificateAuthority:
         builder = (
             _builder(key.public_key(), name, name, now - 2 * BACKDATE, now + AUTHORITY_LIFETIME)
             .add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
-            .add_extension(_key_usage(digital_signature=True, key_cert_sign=True, crl_sign=True), critical=True)
+            .add_extension(key_usage(digital_signature=True, key_cert_sign=True, crl_sign=True), critical=True)
             .add_extension(_key_identifier(key.public_key()), critical=False)
         )
         return cls(_sign(builder, key), key)
@@ -93,14 +93,14 @@ class CertificateAuthority:
         builder = (
             _builder(public_key, subject, self.certificate.subject, start, end)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-            .add_extension(_key_usage(digital_signature=True, key_encipherment=tls, key_agreement=tls), critical=True)
+            .add_extension(key_usage(digital_signature=True, key_encipherment=tls, key_agreement=tls), critical=True)
             .add_extension(_key_identifier(public_key), critical=False)
             .add_extension(authority_key, critical=False)
         )
         if tls:
             usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
             builder = builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False)
-        names = [_general_name(host) for host in hosts]
+        names = [alternative_name(host) for host in hosts]
         if names:
             builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
         if attributes is not None:
@@ -136,17 +136,6 @@ def subject_name(common_name: str, units: Sequence[str], organization: str | Non
     return x509.Name([*attributes, x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
-def certificate_pem(certificate: x509.Certificate) -> bytes:
-    return certificate.public_bytes(serialization.Encoding.PEM)
-
-
-def private_key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
-    """Return PKCS#8, the one form that all of Fabric's programs read."""
-    return key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )
-
-
 def _builder(
     public_key: ec.EllipticCurvePublicKey,
     subject: x509.Name,
@@ -177,31 +166,3 @@ def _sign(builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey) -> 
 def _key_identifier(public_key: ec.EllipticCurvePublicKey) -> x509.SubjectKeyIdentifier:
     point = public_key.public_bytes(serialization.Encoding.X962, serialization.PublicFormat.UncompressedPoint)
     return x509.SubjectKeyIdentifier(hashlib.sha256(point).digest())
-
-
-def _general_name(host: str) -> x509.GeneralName:
-    try:
-        return x509.IPAddress(ipaddress.ip_address(host))
-    except ValueError:
-        return x509.DNSName(host)
-
-
-def _key_usage(
-    *,
-    digital_signature: bool = False,
-    key_encipherment: bool = False,
-    key_agreement: bool = False,
-    key_cert_sign: bool = False,
-    crl_sign: bool = False,
-) -> x509.KeyUsage:
-    return x509.KeyUsage(
-        digital_signature=digital_signature,
-        content_commitment=False,
-        key_encipherment=key_encipherment,
-        data_encipherment=False,
-        key_agreement=key_agreement,
-        key_cert_sign=key_cert_sign,
-        crl_sign=crl_sign,
-        encipher_only=False,
-        decipher_only=False,
-    )

@@ -10,8 +10,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from hlf.certificates import certificate_pem
 from hlf.devnet.ca import attributes
-from hlf.devnet.ca.authority import certificate_pem
 from hlf.devnet.ca.errors import (
     ATTRIBUTE_EXTENSION,
     BAD_BODY,

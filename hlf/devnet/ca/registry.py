@@ -17,8 +17,8 @@ from typing import Any
 
 from cryptography import x509
 
+from hlf.certificates import certificate_pem
 from hlf.devnet.ca.attributes import Attribute
-from hlf.devnet.ca.authority import certificate_pem
 
 REVOKED = -1
 _SCHEMA = """

@@ -20,7 +20,8 @@ from fabric_fl.web.views.new_question import go_on
 from fabric_fl.workspace.drafts import Drafts
 from fabric_fl.workspace.folder import Desk
 from fabric_fl.workspace.saved_mappings import Choices
-from hlf.devnet.ca.authority import certificate_pem, subject_name
+from hlf.certificates import certificate_pem
+from hlf.devnet.ca.authority import subject_name
 from hlf.devnet.identity import Organization
 from hlf.identity import Identity, SigningIdentity
 

@@ -20,7 +20,7 @@ class LedgerClosed(RuntimeError):  # noqa: N818 -- says what is the matter
 
 
 class Committer:
-    """Validate and commit blocks in a dedicated thread, and notify listeners in the event loop.
+    """Validate and commit blocks in a dedicated thread, and wake waiting callers in the event loop.
 
     Args:
         ledger: The ledger to which blocks are committed.
@@ -39,7 +39,6 @@ class Committer:
         self._closed = False
         self._current: asyncio.Future[CommittedBlock] | None = None
         self.before_commit: Callable[[], None] | None = None
-        self._listeners: list[Callable[[CommittedBlock], None]] = []
         self._tx_waiters: dict[str, set[asyncio.Future[TxStatus]]] = {}
         self._height_waiters: dict[asyncio.Future[None], int] = {}
 
@@ -47,10 +46,6 @@ class Committer:
     def height(self) -> int:
         """How many blocks have been committed and announced."""
         return self._height
-
-    def add_listener(self, listener: Callable[[CommittedBlock], None]) -> None:
-        """Have every later block announced to ``listener``, which must not wait."""
-        self._listeners.append(listener)
 
     async def commit(self, block: common_pb2.Block) -> CommittedBlock:
         """Validate and commit the next block; one call at a time.
@@ -76,7 +71,7 @@ class Committer:
         waiters.add(waiter)
         try:
             status = self._ledger.tx_status(tx_id)
-            # For a block that is written but not yet announced, wait, so that listeners are notified first.
+            # For a block that is written but not yet announced, wait, so that `height` includes it.
             if status is not None and status.block < self._height:
                 return status
             return await waiter
@@ -137,5 +132,3 @@ class Committer:
         for waiter, height in list(self._height_waiters.items()):
             if height <= self._height and not waiter.done():
                 waiter.set_result(None)
-        for listener in self._listeners:
-            listener(committed)

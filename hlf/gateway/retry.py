@@ -177,23 +177,18 @@ class PersistentContract:
             CommitError: The transaction was committed as invalid.
         """
         transaction = self._contract.new_proposal(name, *args).endorse()
-        self.height = _submit_until_committed(transaction, Backoff(self._patience)).block_number + 1
+        self.height = submit_until_committed(transaction, Backoff(self._patience)).block_number + 1
         return transaction.result
 
 
-def pursue(transaction: Transaction, backoff: Backoff) -> bytes:
-    """Submit an endorsed transaction, retrying until its outcome is known. Return its result if it is valid.
+def submit_until_committed(transaction: Transaction, backoff: Backoff) -> Status:
+    """Submit an endorsed transaction, retrying until its outcome is known. Return its status if it is valid.
 
     Raises:
         SubmitError: The orderer rejected the transaction, or could not be reached within the time limit.
         CommitStatusError: The outcome is still unknown at the time limit.
         CommitError: The transaction was committed as invalid.
     """
-    _submit_until_committed(transaction, backoff)
-    return transaction.result
-
-
-def _submit_until_committed(transaction: Transaction, backoff: Backoff) -> Status:
     submitted: SubmittedTransaction | None = None
     while True:
         try:

@@ -12,6 +12,7 @@ import sys
 from pathlib import Path
 
 from devnet_ledgers import CHAINCODE, LedgerOnTrial, endorsed, organizations
+from devnet_ordering import ObservedCommitter
 
 from hlf.devnet.committer import Committer
 from hlf.devnet.orderer import Orderer
@@ -43,8 +44,8 @@ async def write_for_ever(trial: LedgerOnTrial, orderer: Orderer, committer: Comm
 
 async def main(directory: Path) -> None:
     trial = LedgerOnTrial.open(directory)
-    committer = Committer(trial.ledger, trial.validator)
-    committer.add_listener(announce)
+    committer = ObservedCommitter(trial.ledger, trial.validator)
+    committer.observer = announce
     orderer = Orderer(trial.config, trial.ledger, committer, organizations()[3].node)
     await orderer.start()
     print("started", flush=True)

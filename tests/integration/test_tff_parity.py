@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 from soaking import SOAKING
-from tff_tasks import data, keras_model, task_of
+from tff_tasks import client_dataset, data, keras_model, task_of
 
 from fabric_fl.aggregation import (
     RoundInputs,
@@ -14,7 +14,7 @@ from fabric_fl.aggregation import (
 )
 from fabric_fl.learning import TFFTrainer, build_keras_model, describe_keras_model, make_update, training_seed
 from fabric_fl.learning.datasets.examples import Examples
-from fabric_fl.learning.tff.clients import client_dataset, client_seed
+from fabric_fl.learning.tff.clients import client_seed
 from fabric_fl.learning.tff.io_spec import Interface
 from fabric_fl.learning.tff.model import OPTIMIZERS, make_optimizer, model_fn
 from fabric_fl.learning.tff.runtime import libraries

@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 from organisations import ORGANISATIONS, specification
-from tff_tasks import data, keras_model
+from tff_tasks import client_dataset, data, keras_model
 
 from fabric_fl.aggregation import (
     BlobFile,
@@ -33,7 +33,7 @@ from fabric_fl.learning import (
     training_seed,
 )
 from fabric_fl.learning.datasets.examples import Examples
-from fabric_fl.learning.tff.clients import client_dataset, client_seed
+from fabric_fl.learning.tff.clients import client_seed
 from fabric_fl.learning.tff.io_spec import Interface
 from fabric_fl.learning.tff.runtime import libraries
 from fl_chaincode.records import Task

@@ -66,3 +66,16 @@ def run_program(script, folder, *arguments, given=None):
             program.wait()
     assert status == 0, (folder / "err").read_text()[-2000:]
     return (folder / "out").read_text()
+
+
+def client_dataset(x, y, batches):
+    """Return a `tf.data.Dataset` that yields the examples of the tensors `x` and `y` in these batches of indices."""
+    tf = libraries().tf
+    order = tf.constant(np.concatenate(batches))
+    ends = np.cumsum([len(batch) for batch in batches])
+    starts = ends - [len(batch) for batch in batches]
+
+    def batch(start, end):
+        return tf.gather(x, order[start:end]), tf.gather(y, order[start:end])
+
+    return tf.data.Dataset.from_tensor_slices((starts, ends)).map(batch)

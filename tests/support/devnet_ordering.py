@@ -16,9 +16,20 @@ from hlf.ledger.rwset import RWSetBuilder
 ORDERER = organizations()[3]
 
 
+class ObservedCommitter(Committer):
+    """A committer that passes each block to `observer` once it has woken those who wait for the block."""
+
+    def observer(self, committed):
+        """Do nothing, unless a test replaces this method."""
+
+    def _announce(self, committed):
+        super()._announce(committed)
+        self.observer(committed)
+
+
 @asynccontextmanager
 async def ordering(trial: LedgerOnTrial, batch: BatchSettings = WHEN_IDLE) -> AsyncIterator[tuple[Orderer, Committer]]:
-    committer = Committer(trial.ledger, trial.validator)
+    committer = ObservedCommitter(trial.ledger, trial.validator)
     orderer = Orderer(trial.config, trial.ledger, committer, ORDERER.node, batch=batch)
     await orderer.start()
     yield orderer, committer

@@ -18,7 +18,6 @@ from fabric_fl.learning.datasets.examples import Examples, require_number
 from fabric_fl.learning.datasets.holdout import Share, hashes_of
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.tff.datasets import Dataset, is_dataset
-from fabric_fl.learning.tff.runtime import tensorflow
 
 logger = logging.getLogger(__name__)
 
@@ -201,24 +200,3 @@ def about(name: str) -> Iterator[None]:
         if name == ONLY:
             raise
         raise DataError(f"client {name}: {error.message}", code=error.code, remedy=error.remedy) from error
-
-
-def client_dataset(x: Any, y: Any, batches: list[np.ndarray[Any, np.dtype[np.int64]]]) -> Any:
-    """Return a `tf.data.Dataset` that yields these batches, in this order.
-
-    Args:
-        x: Features `[n, …]`, a tensor.
-        y: Labels `[n, …]`, a tensor.
-        batches: Indices of each batch's examples.
-    """
-    tf = tensorflow()
-    order = np.concatenate(batches)
-    ends = np.cumsum([len(batch) for batch in batches])
-    starts = ends - [len(batch) for batch in batches]
-
-    def batch(start: Any, end: Any) -> tuple[Any, Any]:
-        indices = order_tensor[start:end]
-        return tf.gather(x, indices), tf.gather(y, indices)
-
-    order_tensor = tf.constant(order)
-    return tf.data.Dataset.from_tensor_slices((starts, ends)).map(batch)

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 from devnet_ledgers import LedgerOnTrial
-from devnet_ordering import ordering, tx_id_of, write
+from devnet_ordering import ObservedCommitter, ordering, tx_id_of, write
 from fabric_protos.common import common_pb2
 
-from hlf.devnet.committer import Committer, LedgerClosed
+from hlf.devnet.committer import LedgerClosed
 
 
 @pytest.fixture
@@ -71,8 +71,8 @@ class TestWaiting:
     ) -> None:
         async def run() -> list[int]:
             numbers: list[int] = []
-            committer = Committer(trial.ledger, trial.validator)
-            committer.add_listener(lambda committed: numbers.append(committed.number))
+            committer = ObservedCommitter(trial.ledger, trial.validator)
+            committer.observer = lambda committed: numbers.append(committed.number)
             for _ in range(3):
                 writing = asyncio.create_task(committer.commit(trial.block([write()])))
                 await asyncio.sleep(0)

@@ -143,7 +143,7 @@ class TestCutting:
         async def run() -> None:
             async with ordering(trial, batch) as (orderer, committer):
                 blocks: list[CommittedBlock] = []
-                committer.add_listener(blocks.append)
+                committer.observer = blocks.append
                 broadcast(orderer)
                 while sum(len(block.statuses) for block in blocks) < transactions:
                     async with asyncio.timeout(10):
@@ -223,7 +223,7 @@ class TestCutting:
             async with ordering(trial, BatchSettings(max_message_count=3, timeout=5)) as (orderer, committer):
                 orderer.reorder = (lambda batch: batch[::-1]) if reverse else None
                 blocks: list[CommittedBlock] = []
-                committer.add_listener(blocks.append)
+                committer.observer = blocks.append
                 envelopes = [write("k", str(i).encode()) for i in range(3)]
                 for envelope in envelopes:
                     orderer.broadcast(envelope)

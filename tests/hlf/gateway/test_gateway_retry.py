@@ -13,7 +13,7 @@ from hlf.gateway.errors import (
     EvaluateError,
     SubmitError,
 )
-from hlf.gateway.retry import Backoff, PersistentContract, is_doubtful, is_outage, is_passing, pursue
+from hlf.gateway.retry import Backoff, PersistentContract, is_doubtful, is_outage, is_passing, submit_until_committed
 
 LOST = Failure(grpc.StatusCode.UNAVAILABLE, "connection lost")
 CANCELLED = Failure(grpc.StatusCode.CANCELLED, "CANCELLED")
@@ -48,7 +48,7 @@ def transaction(contract):
 @pytest.mark.parametrize("after", [False, True], ids=["not sent", "sent"])
 def test_a_lost_submission_is_submitted_again_with_the_same_bytes(transaction, server, after):
     server.script["Submit"].extend([Failure(grpc.StatusCode.UNAVAILABLE, "lost", after=after), LOST])
-    assert pursue(transaction, patient()) == b"result of Put k v"
+    assert submit_until_committed(transaction, patient()).successful
     assert len({request.SerializeToString() for request in server.requests["Submit"]}) == 1
     assert len(server.requests["Submit"]) == 3
     assert len(server.transactions) == 1
@@ -57,26 +57,26 @@ def test_a_lost_submission_is_submitted_again_with_the_same_bytes(transaction, s
 def test_a_peer_that_stops_and_cancels_its_calls_is_asked_again(transaction, server):
     server.script["Submit"].append(CANCELLED)
     server.script["CommitStatus"].append(CANCELLED)
-    assert pursue(transaction, patient()) == b"result of Put k v"
+    assert submit_until_committed(transaction, patient()).successful
     assert len(server.transactions) == 1
 
 
 def test_a_connection_that_was_closed_here_is_not_waited_for(transaction, server):
     server.script["Submit"].append(Failure(grpc.StatusCode.CANCELLED, "Channel closed!"))
     with pytest.raises(SubmitError, match="Channel closed"):
-        pursue(transaction, patient())
+        submit_until_committed(transaction, patient())
 
 
 def test_a_lost_commit_status_is_asked_for_again_without_submitting(transaction, server):
     server.script["CommitStatus"].extend([LOST, LOST])
-    assert pursue(transaction, patient()) == b"result of Put k v"
+    assert submit_until_committed(transaction, patient()).successful
     assert len(server.requests["Submit"]) == 1
     assert len(server.requests["CommitStatus"]) == 3
 
 
 def test_a_transaction_that_an_orderer_may_have_lost_is_submitted_again_with_the_same_bytes(transaction, server):
     server.script["CommitStatus"].append(LATE)
-    assert pursue(transaction, patient()) == b"result of Put k v"
+    assert submit_until_committed(transaction, patient()).successful
     first, second = server.requests["Submit"]
     assert first == second
     assert len(server.transactions) == 1
@@ -86,14 +86,14 @@ def test_a_transaction_found_invalid_is_reported_as_such(transaction, server):
     server.script["Submit"].append(Failure(grpc.StatusCode.UNAVAILABLE, "lost", after=True))
     server.codes[transaction.transaction_id] = 12
     with pytest.raises(CommitError) as caught:
-        pursue(transaction, patient())
+        submit_until_committed(transaction, patient())
     assert caught.value.status.name == "PHANTOM_READ_CONFLICT"
 
 
 def test_what_the_orderer_refused_is_not_sent_again(transaction, server):
     server.script["Submit"].append(Failure(grpc.StatusCode.ABORTED, "status=FORBIDDEN"))
     with pytest.raises(SubmitError, match="FORBIDDEN"):
-        pursue(transaction, patient())
+        submit_until_committed(transaction, patient())
     assert len(server.requests["Submit"]) == 1
 
 
@@ -101,7 +101,7 @@ def test_an_unknown_fate_stays_an_error_with_the_commit_to_ask_later(transaction
     server.script["CommitStatus"].extend([LOST] * 100)
     clock = Clock()
     with pytest.raises(CommitStatusError) as caught:
-        pursue(transaction, patient(clock, patience=10))
+        submit_until_committed(transaction, patient(clock, patience=10))
     assert caught.value.commit.transaction_id == transaction.transaction_id
     assert 5 <= clock.now <= 10
 
@@ -237,7 +237,7 @@ def test_what_somebody_has_to_mend_is_told_at_once_with_its_own_remedy(text, cod
 
 def test_a_busy_orderer_gets_the_same_transaction_again(transaction, server):
     server.script["Submit"].append(Failure(grpc.StatusCode.ABORTED, "status=SERVICE_UNAVAILABLE"))
-    assert pursue(transaction, patient()) == b"result of Put k v"
+    assert submit_until_committed(transaction, patient()).successful
     first, second = server.requests["Submit"]
     assert first == second
 

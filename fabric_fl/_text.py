@@ -1,4 +1,4 @@
-"""Text helpers for messages: lists of names, capitalisation, and small numbers as words."""
+"""Text helpers for messages: lists of names, plurals, capitalisation, and small numbers as words."""
 
 from __future__ import annotations
 
@@ -10,6 +10,11 @@ _WORDS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", 
 def listed(names: Sequence[str]) -> str:
     """Return names as people list them: "heart, lungs and skin"."""
     return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
+
+
+def count_of(number: int, noun: str) -> str:
+    """Return a number with its noun, in the singular or the regular plural: "1 record", "4,163 records"."""
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
 def capitalised(text: str) -> str:

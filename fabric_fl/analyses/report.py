@@ -78,9 +78,9 @@ def p_value(p: float | None) -> str:
     return "<0.001" if p < 0.001 else f"{p:.3f}"
 
 
-def equals_p(p: float) -> str:
+def equals_p(p: float, decimals: int = 3) -> str:
     """Return a p-value for use in a sentence, such as "p = 0.012"."""
-    return "p < 0.001" if p < 0.001 else f"p = {p:.3f}"
+    return "p < 0.001" if p < 0.001 else f"p = {p:.{decimals}f}"
 
 
 def ratio(value: float) -> str:
@@ -92,8 +92,3 @@ def measured(value: float, error: float) -> str:
     """Format a number with enough decimals to show two significant digits of its error."""
     decimals = max(0, 1 - math.floor(math.log10(error))) if error > 0 and math.isfinite(error) else 3
     return f"{value:,.{min(decimals, 12)}f}"
-
-
-def counted(number: int, noun: str) -> str:
-    """Return "1 record", "4,163 records"."""
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"

@@ -19,6 +19,7 @@ from typing import Any, Self
 
 import numpy as np
 
+from fabric_fl._text import count_of
 from fabric_fl.data.random_rounding import Chance, round_to_base_3
 from fabric_fl.data.schema import LEAST, YesNo
 from fabric_fl.data.table import Table
@@ -210,7 +211,7 @@ class Flow(Sequence[tuple[str, int]]):
     @property
     def _of_organisations(self) -> str:
         noun = "people" if self.records != self.analysed else "record" if self.records == 1 else "records"
-        return f"{noun} of {self.organisations:,} organisation{'s' * (self.organisations != 1)}"
+        return f"{noun} of {count_of(self.organisations, 'organisation')}"
 
 
 @dataclass(frozen=True)

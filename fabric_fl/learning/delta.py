@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 import numpy as np
 from numpy.typing import ArrayLike
 
+from fabric_fl._text import count_of
 from fabric_fl.aggregation import Tensors
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import TrainerError
@@ -66,7 +67,7 @@ def _in_order(delta: Tensors, weights: Tensors, method: str) -> list[Array]:
     if sorted(given) == sorted(wanted) and len(set(given)) == len(given):
         by_name = dict(zip(given, delta.arrays(), strict=True))
         return [by_name[name] for name in wanted]
-    returned = f"{len(given)} array{'' if len(given) == 1 else 's'}" if nameless else ", ".join(given)
+    returned = count_of(len(given), "array") if nameless else ", ".join(given)
     of_model = ", ".join(f"{_without_index(name)} {array.shape}" for name, array in weights.items())
     raise TrainerError(f"{method} returned {returned}, and the model has {of_model}")
 

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 
+from fabric_fl._text import count_of
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.masked_weights import MaskedTasks
@@ -158,7 +159,7 @@ def _computed(task: Task, number: int) -> str:
 
 
 def _several(number: int, one: str, what: str) -> str:
-    return f"{number} {one}{'' if number == 1 else 's'} {what}"
+    return f"{count_of(number, one)} {what}"
 
 
 def _counted(records: Sequence[Record], one: str, what: str) -> tuple[str, Sequence[Record]]:

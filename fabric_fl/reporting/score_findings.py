@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from statistics import median_high
 from typing import TYPE_CHECKING
 
+from fabric_fl._text import count_of
 from fabric_fl.ledger.display_names import all_of, listed
 from fabric_fl.reporting.masking_notice import graded_together
 from fl_chaincode.incentives import merit_rule
@@ -63,7 +64,7 @@ class IdleRounds:
         """Return a phrase such as "zero in 3 and copies in 2 of 20 scored rounds"."""
         counts = {"zero": self.zero, "copies": self.copies, "harmful": self.harmful}
         kinds = listed([f"{kind} in {count}" for kind, count in counts.items() if count])
-        return f"{kinds} of {self.scored} scored round{'s' * (self.scored != 1)}"
+        return f"{kinds} of {count_of(self.scored, 'scored round')}"
 
 
 @dataclass(frozen=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from fabric_fl._text import count_of
 from fabric_fl.learning.registry import imported, kind_of
 from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.reporting.actions import learns_from_logs
@@ -30,7 +31,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
     rule, heaviest = task["aggregation"]["rule"], task["aggregation"].get("heaviest")
     settings = "".join(f", {name} {training[name]}" for name in SETTINGS if name in training)
     work = [
-        f"Each trains {_count(training['epochs'], 'epoch')} with {training['optimizer']}, learning rate"
+        f"Each trains {count_of(training['epochs'], 'epoch')} with {training['optimizer']}, learning rate"
         f" {training['learning_rate']}{settings}, in batches of {training['batch_size']}.",
         f"The updates are combined by {task['server']['step']}"
         + ("." if rule == "none" else f", after the rule {rule}."),
@@ -46,7 +47,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         work.append(f"These weights stay with each organisation: {', '.join(task['own'])}.")
     if heaviest is not None:
         work.append(
-            f"Each update is weighted by its number of records, up to {_count(heaviest, 'time')} the median number."
+            f"Each update is weighted by its number of records, up to {count_of(heaviest, 'time')} the median number."
         )
     analysis = None
     known = kind_of(task["model"]["kind"])
@@ -80,7 +81,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
             "No single organisation can read another's columns. Any two of the four together can read everything."
         )
     elif readers and task.get("masking"):
-        groups = _count(task["masking"]["groups"], "group")
+        groups = count_of(task["masking"]["groups"], "group")
         if analysis:
             lines += ["Members read only the combined totals.", *(f"{capitalised(it)}." for it in analysis.reveals())]
         else:
@@ -108,7 +109,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
 
 def _end(task: dict[str, Any], answers: bool) -> str:
     """Return a sentence on when a task ends. For an analysis that runs to convergence, omit the stop metric."""
-    stop, most = task.get("stop"), _count(task["rounds"], "round" if answers else "model")
+    stop, most = task.get("stop"), count_of(task["rounds"], "round" if answers else "model")
     if answers and stop and stop["metric"] == "step":
         return f"It ends when the numbers no longer change, after {most} at most."
     return f"It ends after {most}" + (f", or earlier: {_stop(stop)}." if stop else ".")
@@ -119,16 +120,12 @@ def _stop(stop: dict[str, Any]) -> str:
     if stop["target"] is not None:
         parts.append(f"when {stop['metric']} reaches {stop['target'] / 1e6:g}")
     if stop["patience"] is not None:
-        parts.append(f"when {stop['metric']} has not improved for {_count(stop['patience'], 'model')}")
+        parts.append(f"when {stop['metric']} has not improved for {count_of(stop['patience'], 'model')}")
     return " or ".join(parts)
 
 
 def _every(models: int) -> str:
     return "each model" if models == 1 else f"every {models} models"
-
-
-def _count(number: int, what: str) -> str:
-    return f"{number} {what}{'' if number == 1 else 's'}"
 
 
 def thousands(value: int) -> str:

@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from fabric_fl._text import count_of
 from fabric_fl.analyses.boosting.bins import Feature
 from fabric_fl.analyses.regression.design_matrix import Float64
-from fabric_fl.analyses.report import Report, counted, measured
+from fabric_fl.analyses.report import Report, measured
 from fabric_fl.data.schema import Column, Number
 
 DOUBLING = 20
@@ -52,7 +53,8 @@ class Scorecard:
         unit = self.target.unit if isinstance(self.target, Number) else None
         note = f"0 points in all are odds of 1 to 1; each {DOUBLING} more double the odds of {name}."
         return Report(
-            title=f"{name}: a scorecard of {counted(trees, 'tree')}, grown by {counted(organisations, 'organisation')}",
+            title=f"{name}: a scorecard of {count_of(trees, 'tree')}, "
+            f"grown by {count_of(organisations, 'organisation')}",
             header=("", f"adds{f', {unit}' if unit else ''}" if is_number else "points"),
             lines=[
                 (row["term"], measured(row["adds"], spread / 10) if is_number else f"{row['adds']:.0f}") for row in rows

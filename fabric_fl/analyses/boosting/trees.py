@@ -17,6 +17,7 @@ from functools import cached_property
 
 import numpy as np
 
+from fabric_fl._text import count_of
 from fabric_fl.analyses import encoding
 from fabric_fl.analyses.boosting.bins import Feature, Integers, last_cells
 from fabric_fl.analyses.boosting.merge_bins import joined
@@ -26,7 +27,7 @@ from fabric_fl.analyses.computation import FLOW, Model, Secret, Study
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.regression.design_matrix import Float64, in_units, levels
-from fabric_fl.analyses.report import Report, counted
+from fabric_fl.analyses.report import Report
 from fabric_fl.data.schema import CELLS, Category, Column, Number
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
@@ -423,8 +424,8 @@ class Trees(Study):
         ]
         trees = grown.levels // self.depth
         return Report(
-            title=f"{self.target.name}: {counted(trees, 'tree')} of depth {self.depth}, "
-            f"grown by {counted(self.organisations, 'organisation')}",
+            title=f"{self.target.name}: {count_of(trees, 'tree')} of depth {self.depth}, "
+            f"grown by {count_of(self.organisations, 'organisation')}",
             header=("", "importance", "splits"),
             lines=[(str(row["column"]), f"{row['share']:.1%}", str(row["splits"])) for row in records],
             records=records,

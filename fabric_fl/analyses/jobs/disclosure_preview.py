@@ -13,7 +13,7 @@ from pathlib import Path
 
 import numpy as np
 
-from fabric_fl._text import in_words
+from fabric_fl._text import in_words, listed
 from fabric_fl.analyses.boosting.trees import Trees
 from fabric_fl.analyses.computation import Study
 from fabric_fl.analyses.jobs.model_kind import study_of
@@ -261,7 +261,7 @@ def _uniqueness_warning(alone: int, marks: Sequence[str], study: Study) -> str:
     if len(marks) == 1:
         which = f"the only one with their value of {marks[0]}" if alone == 1 else f"unique in their value of {marks[0]}"
     else:
-        which = f"unique in their combination of {_listed(marks)}"
+        which = f"unique in their combination of {listed(marks)}"
     are = "1 of your patients is" if alone == 1 else f"{alone:,} of your patients are"
     return f"{are} {which}. A reader of the ledger can find that out, and perhaps their {more}."
 
@@ -286,7 +286,7 @@ def _newcomer_warnings(
     ]
     if rare:
         yield (
-            f"Only one or two of your {count} new patients have {_listed(rare)}. Comparing this analysis with "
+            f"Only one or two of your {count} new patients have {listed(rare)}. Comparing this analysis with "
             f"{earlier.task} can reveal more about them."
         )
 
@@ -298,10 +298,6 @@ def _level_masks(records: Table, name: str) -> Iterator[tuple[str, Mask]]:
         names = [level.name for level in column.levels]
     for value, word in enumerate(names):
         yield word, np.asarray(values == value)
-
-
-def _listed(names: Sequence[str]) -> str:
-    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
 
 
 def _legacy_digest(task: TrainingTask, private: Path) -> str | None:

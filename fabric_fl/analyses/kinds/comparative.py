@@ -7,14 +7,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import ClassVar
 
-from fabric_fl._text import capitalised, listed
+from fabric_fl._text import capitalised, count_of, listed
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.findings import ColumnFindings, Findings
 from fabric_fl.analyses.kinds.data_checks import no_outcome, several_rows
 from fabric_fl.analyses.kinds.headline import FEW, Measure, Wording
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, both_ways, names, no_cause, p_text
 from fabric_fl.analyses.presentation import Analysis, Context, Headline
-from fabric_fl.analyses.report import Report, counted, measured
+from fabric_fl.analyses.report import Report, measured
 from fabric_fl.analyses.stats.sequential_testing import SIGNIFICANT, Look
 from fabric_fl.data.analysis_plan import BEFORE_RANDOMISATION, COMPETING_EVENTS, FIRST_DAY
 from fabric_fl.data.clarifications import Question
@@ -136,7 +136,7 @@ class Comparing(Analysis):
         elif headline.associated and not self.plan.predicts:
             yield no_cause(self.outcome)
         if headline.p is not None and self._has_few_people(findings):
-            columns = counted(sum(column.has_estimate for column in findings.columns), "column")
+            columns = count_of(sum(column.has_estimate for column in findings.columns), "column")
             yield f"There are few people for {columns}, so any difference may be exaggerated."
         if isinstance(report.flow, Flow):
             yield report.flow.limitation(self.outcome)

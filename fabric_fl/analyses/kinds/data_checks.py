@@ -6,9 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
-from fabric_fl._text import capitalised
+from fabric_fl._text import capitalised, count_of
 from fabric_fl.analyses.kinds.sentences import Scale, with_level
-from fabric_fl.analyses.report import counted
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.clarifications import POSSIBLE, RECORDED, SEVERAL_ROWS, Question
 from fabric_fl.data.errors import TableError
@@ -25,7 +24,7 @@ _EXPECTED = 10
 def several_rows(table: Table) -> Iterator[Question]:
     """Yield the question whether a patient's rows are periods, which bias a time to an event if they count from 0."""
     if table.groups is not None and (people := int(np.count_nonzero(np.bincount(table.by_group()) > 1))):
-        have = f"{counted(people, 'patient')} {'has' if people == 1 else 'have'}"
+        have = f"{count_of(people, 'patient')} {'has' if people == 1 else 'have'}"
         text = f"{have} several rows. Are these successive periods, or parallel observations, such as two eyes?"
         yield Question.of(SEVERAL_ROWS, text, assumed="parallel")
 
@@ -76,7 +75,7 @@ def contradictions(table: Table, plan: Plan) -> Iterator[str]:
             if records := int(np.count_nonzero(table.values[target][members] == 1)):
                 yield (
                     f"The plan calls {spoken(target)} impossible in people {with_level(column, level)}, but your table "
-                    f"has it in {counted(records, 'such record')}. They are excluded. Check them."
+                    f"has it in {count_of(records, 'such record')}. They are excluded. Check them."
                 )
 
 

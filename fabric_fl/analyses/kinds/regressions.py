@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any, ClassVar
 
-from fabric_fl._text import capitalised, listed
+from fabric_fl._text import capitalised, count_of, listed
 from fabric_fl.analyses.calculator import Calculator, calculator_of
 from fabric_fl.analyses.computation import Model, Study
 from fabric_fl.analyses.errors import StudyError
@@ -19,7 +19,7 @@ from fabric_fl.analyses.kinds.sentences import duration, names
 from fabric_fl.analyses.legacy import regression as first
 from fabric_fl.analyses.presentation import Context, Headline, Picture
 from fabric_fl.analyses.regression import families
-from fabric_fl.analyses.report import Report, counted
+from fabric_fl.analyses.report import Report
 from fabric_fl.data.analysis_plan import SAME_LENGTH
 from fabric_fl.data.clarifications import Question
 from fabric_fl.data.labels import spoken
@@ -162,7 +162,7 @@ class Regression(Comparing):
         if tested:
             yield "Tests are two-sided Wald tests, and intervals are 95% confidence intervals."
         if tested and not findings.about:
-            yield f"A joint test came first, then Holm's correction for {counted(len(tested), 'column')}."
+            yield f"A joint test came first, then Holm's correction for {count_of(len(tested), 'column')}."
         if any(column.organisations_p is not None for column in tested):
             yield "Cochran's Q tested whether the organisations' results differ."
         if any(column.hazards_p is not None for column in tested):

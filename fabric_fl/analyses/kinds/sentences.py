@@ -9,6 +9,7 @@ from typing import Self
 
 from fabric_fl._text import capitalised, in_words, listed
 from fabric_fl.analyses.findings import Comparison, Estimate, Group, Time
+from fabric_fl.analyses.report import equals_p
 from fabric_fl.data.labels import spoken
 from fabric_fl.data.schema import Column, Number, YesNo
 
@@ -31,7 +32,7 @@ def names(columns: Iterable[str]) -> str:
 
 def p_text(p: float) -> str:
     """Return a p-value; near 0.05 with four decimals, so that readers see on which side it is."""
-    return "p < 0.001" if p < 0.001 else f"p = {p:.{4 if 0.045 <= p < 0.055 else 3 if p < 0.1 else 2}f}"
+    return equals_p(p, decimals=4 if 0.045 <= p < 0.055 else 3 if p < 0.1 else 2)
 
 
 def with_level(column: Column, level: str) -> str:

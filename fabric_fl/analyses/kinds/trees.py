@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar
 
+from fabric_fl._text import count_of
 from fabric_fl.analyses.boosting.trees import Trees
 from fabric_fl.analyses.calculator import Calculator, calculator_of
 from fabric_fl.analyses.computation import Model, Study
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, names, no_cause
 from fabric_fl.analyses.presentation import Analysis, Context, Headline, Picture
-from fabric_fl.analyses.report import Report, counted
+from fabric_fl.analyses.report import Report
 from fabric_fl.data.labels import spoken
 
 
@@ -44,7 +45,7 @@ class BoostedTrees(Analysis):
     def methods(self, report: Report) -> Iterator[str]:
         trees = self._trees
         yield (
-            f"Gradient boosting grew up to {counted(trees.trees, 'tree')} of depth {trees.depth} from histograms of "
+            f"Gradient boosting grew up to {count_of(trees.trees, 'tree')} of depth {trees.depth} from histograms of "
             f"{names(trees.columns_read)}, with up to {trees.bins} bins, a learning rate of {trees.rate:g} and an L2 "
             f"penalty of {trees.penalty:g}."
         )

@@ -19,6 +19,7 @@ from typing import Any
 
 import numpy as np
 
+from fabric_fl._text import count_of
 from fabric_fl.analyses import encoding
 from fabric_fl.analyses.computation import STEP, Model, Study, require_records, too_few
 from fabric_fl.analyses.options import Options
@@ -46,7 +47,7 @@ from fabric_fl.analyses.regression.likelihood import (
     partial,
     parts,
 )
-from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
+from fabric_fl.analyses.report import Report, equals_p, measured, p_value, ratio
 from fabric_fl.analyses.stats.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
 from fabric_fl.analyses.stats.sweep import DEPENDENT, FOLLOWS, NOTHING, sweep
 from fabric_fl.data.schema import Number
@@ -451,7 +452,7 @@ def _line(study: Regression, record: dict[str, Any]) -> tuple[str, ...]:
 
 def _title(study: Regression, fit: Fit) -> str:
     name = study.target.name
-    text = f"{name}: {counted(fit.records, 'record')} of {counted(study.organisations, 'organisation')}"
+    text = f"{name}: {count_of(fit.records, 'record')} of {count_of(study.organisations, 'organisation')}"
     if study.kind == LINEAR and isinstance(study.target, Number):
         center, scale = map(float, study.terms.scaling[name])
         mean = fit.total / fit.records * scale + center

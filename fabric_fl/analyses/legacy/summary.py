@@ -8,13 +8,14 @@ from typing import Any
 
 import numpy as np
 
+from fabric_fl._text import count_of
 from fabric_fl.analyses import encoding
 from fabric_fl.analyses.computation import Model, Study, too_few
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.design_matrix import Factor, Float64, chosen_columns, in_large_groups, levels
 from fabric_fl.analyses.regression.likelihood import parts
-from fabric_fl.analyses.report import Report, counted, measured
+from fabric_fl.analyses.report import Report, measured
 from fabric_fl.data.schema import Number
 from fabric_fl.data.table import Table
 
@@ -133,7 +134,7 @@ class Summary(Study):
             *([f"correlation with {with_target}"] if with_target else []),
         )
         return Report(
-            title=f"{counted(total, 'record')} of {counted(self.organisations, 'organisation')}",
+            title=f"{count_of(total, 'record')} of {count_of(self.organisations, 'organisation')}",
             header=header,
             lines=[_line(factor, record, with_target) for factor, record in zip(self.factors, records, strict=True)],
             records=records,

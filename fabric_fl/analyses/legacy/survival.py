@@ -8,12 +8,13 @@ from typing import Any
 
 import numpy as np
 
+from fabric_fl._text import count_of
 from fabric_fl.analyses import encoding
 from fabric_fl.analyses.computation import Model, Study, too_few
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.design_matrix import complete, in_large_groups, in_units
-from fabric_fl.analyses.report import Report, counted, equals_p
+from fabric_fl.analyses.report import Report, equals_p
 from fabric_fl.analyses.stats.distributions import chi_squared_p
 from fabric_fl.analyses.survival.kaplanmeier import (
     Counts,
@@ -100,7 +101,7 @@ class Survival(Study):
         total, events = int(counts.sum()), int(counts[:, :, 0].sum())
         unit = self.time.unit or ""
         name = self.target.name
-        title = f"{name}: {counted(total, 'record')} of {counted(self.organisations, 'organisation')}, {events:,} yes"
+        title = f"{name}: {count_of(total, 'record')} of {count_of(self.organisations, 'organisation')}, {events:,} yes"
         times = _times(curves)
         lines = []
         for curve in curves:

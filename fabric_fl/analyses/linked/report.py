@@ -10,11 +10,12 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
+from fabric_fl._text import count_of
 from fabric_fl.analyses.linked.columns import LOGISTIC, Joint
 from fabric_fl.analyses.linked.regressions import Int64, Products, slope_at, weighed_at
 from fabric_fl.analyses.regression.design_matrix import Factor, Float64
 from fabric_fl.analyses.regression.formula import cell, exponential
-from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
+from fabric_fl.analyses.report import Report, equals_p, measured, p_value, ratio
 from fabric_fl.analyses.stats.distributions import f_p, normal_p, quantile, t_p
 from fabric_fl.analyses.stats.sweep import FOLLOWS, sweep
 from fabric_fl.data.schema import Number
@@ -171,7 +172,7 @@ def _line(record: Mapping[str, Any], *, is_linear: bool) -> tuple[str, ...]:
 
 
 def _title(joint: Joint, fit: Fit) -> str:
-    text = f"{joint.target.name}: {fit.people:,} people that {counted(len(joint.crossing.parts), 'organisation')} know"
+    text = f"{joint.target.name}: {fit.people:,} people that {count_of(len(joint.crossing.parts), 'organisation')} know"
     if joint.kind == LOGISTIC:
         return f"{text}, {round(fit.total):,} yes"
     center, scale = map(float, joint.terms.scaling[joint.target.name])

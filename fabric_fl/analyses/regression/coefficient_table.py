@@ -9,6 +9,7 @@ from typing import Any
 
 import numpy as np
 
+from fabric_fl._text import count_of
 from fabric_fl.analyses.computation import Model
 from fabric_fl.analyses.findings import ALIKE, ALMOST_THE_SAME, Findings
 from fabric_fl.analyses.regression.baseline import characteristics
@@ -20,7 +21,7 @@ from fabric_fl.analyses.regression.formula import cell, effect, exponential, pre
 from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON
 from fabric_fl.analyses.regression.results import findings_of
 from fabric_fl.analyses.regression.shared import SharedRegression
-from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
+from fabric_fl.analyses.report import Report, equals_p, measured, p_value, ratio
 from fabric_fl.analyses.stats.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
 from fabric_fl.data.participant_flow import Flow
 from fabric_fl.data.schema import Number
@@ -342,7 +343,7 @@ def _notes(study: SharedRegression, fit: Fit, facts: dict[str, float]) -> Iterat
         and course.records < _MIN_RECORDS_PER_PREDICTOR * columns * study.organisations
     ):
         yield (
-            f"Few records for {counted(columns, 'column')}: {'differences' if study.kind == LINEAR else 'ratios'} may "
+            f"Few records for {count_of(columns, 'column')}: {'differences' if study.kind == LINEAR else 'ratios'} may "
             "be too large. Use fewer columns."
         )
     if study.kind == POISSON and facts["dispersion"] > 1.5:

@@ -14,6 +14,7 @@ from typing import Self
 
 import numpy as np
 
+from fabric_fl._text import listed
 from fabric_fl.data.errors import MEANING, Problem
 from fabric_fl.data.parsing.categories import OTHER, is_code
 from fabric_fl.data.values import Integers, missing_in
@@ -108,7 +109,7 @@ class Meanings:
 
     def _ask(self, words: Sequence[str], question: str, before: str = "") -> Problem:
         are_short = all(map(_SHORT_CODE.fullmatch, words))
-        named = " and ".join(filter(None, (", ".join(words[:-1]), words[-1])))
+        named = listed(words)
         if not are_short:
             named = f"{len(words)} words" if len(words) > 1 else "one word"
         if len(words) == 2 and not self.said:  # The meaning of one word implies that of the other.

@@ -9,7 +9,7 @@ from typing import Self
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl._text import in_words
+from fabric_fl._text import count_of, in_words
 from fabric_fl.data.values import Mask
 from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes, numbered
 
@@ -156,10 +156,10 @@ class Choice:
         if self.left_out:
             why = []
             if self.gone:
-                who = f"{_pluralise(self.gone, 'patient')} of {self.study}"
+                who = f"{count_of(self.gone, 'patient')} of {self.study}"
                 why.append(f"{who} {'is' if self.gone == 1 else 'are'} not in this analysis")
             if self.corrected:
-                values = _pluralise(self.corrected, "value")
+                values = count_of(self.corrected, "value")
                 why.append(f"{values} {'was' if self.corrected == 1 else 'were'} corrected since {self.study}")
             others = f"{self.left_out} {'other is' if self.left_out == 1 else 'others are'} excluded"
             sentences.append(
@@ -167,10 +167,6 @@ class Choice:
                 f"analyses differ in {least} patients."
             )
         return " ".join(sentences)
-
-
-def _pluralise(number: int, what: str) -> str:
-    return f"{number:,} {what}{'' if number == 1 else 's'}"
 
 
 def exclusion(apart: Difference, task: str, least: int, draws: Hashes) -> Choice:

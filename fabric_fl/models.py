@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 
@@ -10,6 +9,7 @@ from fabric_fl.aggregation import BlobFile, Layout, ModelBlob, Tensors, read_mod
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
 from fabric_fl.ledger import FLLedger
 from fl_chaincode.records import Model, Task
+from hlf.osutil.polling import retry_on
 
 _GRACE_S = 10.0  # Validators publish a model after its commit, so an early reader may have to wait for it.
 _POLL_S = 0.05
@@ -145,14 +145,7 @@ class CommittedModels:
         return ModelFiles(number, model, self._fetch_committed(record.state, size, record.attested_by))
 
     def _fetch_committed(self, digest: str, size: int, authors: Iterable[str]) -> BlobFile:
-        deadline = time.monotonic() + self._patience
-        while True:
-            try:
-                return self._fetch(digest, size, authors)
-            except BlobUnavailableError:
-                if time.monotonic() >= deadline:
-                    raise
-            time.sleep(_POLL_S)
+        return retry_on(BlobUnavailableError, lambda: self._fetch(digest, size, authors), _POLL_S, self._patience)
 
     def _fetch(self, digest: str, size: int, authors: Iterable[str]) -> BlobFile:
         path = self._reader.fetch(digest, size, self.sources(authors))

@@ -19,7 +19,6 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
@@ -32,6 +31,7 @@ from hlf.devnet.control import request_fault
 from hlf.errors import FabricError
 from hlf.gateway import Contract, EvaluateError, Gateway, connect
 from hlf.osutil import child_process
+from hlf.osutil.polling import poll_until
 from hlf.osutil.ports import free_ports
 
 DEVNET = "devnet"
@@ -232,15 +232,17 @@ class Network:
             self._temporary.cleanup()
 
     def _wait(self, condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + self._time_limit
-        while not condition():
+        def is_ready() -> bool:
+            if condition():
+                return True
             for name, process in self._processes.items():
                 if process.poll() is not None:
                     raise NetworkError(f"{name} ended with status {process.returncode}:\n{self._tail(name)}")
-            if time.monotonic() > deadline:
-                tails = "\n".join(f"{name}:\n{self._tail(name)}" for name in self._processes)
-                raise NetworkError(f"the network is not ready after {self._time_limit:.0f} s\n{tails}")
-            time.sleep(_POLL_INTERVAL_S)
+            return False
+
+        if not poll_until(is_ready, _POLL_INTERVAL_S, self._time_limit):
+            tails = "\n".join(f"{name}:\n{self._tail(name)}" for name in self._processes)
+            raise NetworkError(f"the network is not ready after {self._time_limit:.0f} s\n{tails}")
 
     def _tail(self, name: str) -> str:
         return "\n".join(self.log(name).read_text(errors="replace").splitlines()[-20:])

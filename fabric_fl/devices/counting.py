@@ -20,6 +20,7 @@ from fabric_fl.devices.columns import columns_of
 from fabric_fl.devices.service import Round
 from fabric_fl.tabular.local_table import OwnTable
 from fl_chaincode.canonical import H
+from hlf.osutil.polling import poll_until
 
 Counts = npt.NDArray[np.int64]
 
@@ -45,8 +46,7 @@ class DeviceTable(OwnTable):
         data = DataSpec(schema).to_text()
         work = {"kind": "counts", "columns": columns_of(data, self.reading)}
         size = sum(map(_width, schema.columns))
-        while not self._gathering.can_begin("counting", work):
-            time.sleep(_POLL_S)
+        poll_until(lambda: self._gathering.can_begin("counting", work), _POLL_S)
         self._gathering.open(Round(H("fl/devices/v1", data), "counting", work, b"", "", size, 0, MOST, 1))
         while (ended := self._gathering.ended()) is None:
             time.sleep(_POLL_S)

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import json
 import statistics
-import time
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +29,7 @@ from fabric_fl.learning.numpy_trainer import NumpyTrainer, require_sgd, widths_o
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
 from fl_chaincode.canonical import H
 from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.polling import poll_until
 
 F, BOUND = 24, 1 << 30
 """Fraction bits and bound of the devices' quantised updates: changes up to 64, about as precise as float32."""
@@ -83,8 +83,7 @@ class DeviceTrainer:
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Refuse a model that devices do not train, then wait until enough of them have data that fits."""
-        while not self.answers_at_once(task, model):
-            time.sleep(_POLL_S)
+        poll_until(lambda: self.answers_at_once(task, model), _POLL_S)
         require_number(self.num_examples(task), task.max_examples)
 
     def num_examples(self, _task: TrainingTask) -> int:
@@ -119,8 +118,7 @@ class DeviceTrainer:
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Return the mean of the devices' updates: the same bits for the same model, after a restart as well."""
-        while not self.answers_at_once(task, model, seed):
-            time.sleep(_POLL_S)
+        poll_until(lambda: self.answers_at_once(task, model, seed), _POLL_S)
         content = np.frombuffer(self._path.read_bytes(), "<f8")
         parts, start = {}, 1
         for name, array in model.tensors.items():

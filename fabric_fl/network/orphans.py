@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import os
 import signal
-import time
 from contextlib import suppress
 from pathlib import Path
 
 from fabric_fl.network.directory import Home
+from hlf.osutil.polling import poll_until
 
 _VARIABLE = "FABRIC_FL_NETWORK_HOME"
 
@@ -48,11 +48,13 @@ def end_marked(variable: str, value: str, grace_s: float) -> None:
     """End all processes with this environment variable, as `end` does."""
     signalled = find_marked(variable, value)
     _signal(signalled, signal.SIGTERM)
-    deadline = time.monotonic() + grace_s
-    # a process that is ending has no environment any more, and still holds its ports
-    while (left := [*find_marked(variable, value), *filter(_is_ending, signalled)]) and time.monotonic() < deadline:
-        time.sleep(0.05)
-    _signal(left, signal.SIGKILL)
+
+    def remaining() -> list[int]:
+        # a process that is ending has no environment any more, and still holds its ports
+        return [*find_marked(variable, value), *filter(_is_ending, signalled)]
+
+    if not poll_until(lambda: not remaining(), 0.05, grace_s):
+        _signal(remaining(), signal.SIGKILL)
 
 
 def _is_ending(pid: int) -> bool:

@@ -8,7 +8,6 @@ import re
 import shlex
 import subprocess
 import sys
-import time
 import xmlrpc.client
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
@@ -19,6 +18,7 @@ from fabric_fl.network import orphans
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError, NoNetworkError
 from fabric_fl.network.program import ProcessStatus, Program, program_environment
+from hlf.osutil.polling import poll_until
 
 STOP_SECONDS = 10  # between SIGTERM and SIGKILL
 LOG_MEGABYTES = 20
@@ -109,9 +109,7 @@ class Supervisor:
         """End every program, then supervisord, and return when all are gone."""
         with suppress(*_CONNECTION_ERRORS), self._rpc() as rpc:
             rpc.shutdown()
-        deadline = time.monotonic() + STOP_SECONDS + 5
-        while self.is_running() and time.monotonic() < deadline:
-            time.sleep(0.05)
+        poll_until(lambda: not self.is_running(), 0.05, STOP_SECONDS + 5)
         # also what outlived a supervisord that was killed
         orphans.end(self._home, grace_s=STOP_SECONDS)
 
@@ -140,11 +138,8 @@ class Supervisor:
                 env=environment,
                 check=False,
             )
-        deadline = time.monotonic() + _START_SECONDS
-        while not self.is_running():
-            if started.returncode or time.monotonic() > deadline:
-                raise NetworkError(f"supervisord did not start; {log} says why")
-            time.sleep(0.02)
+        if not poll_until(self.is_running, 0.02, 0 if started.returncode else _START_SECONDS):
+            raise NetworkError(f"supervisord did not start; {log} says why")
 
     def _last_line(self, name: str) -> str:
         try:

@@ -21,6 +21,7 @@ from fl_chaincode.caller import Caller
 from fl_chaincode.codec import Record
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.msp import MSPManager
+from hlf.osutil.polling import poll_until
 
 _log = logging.getLogger(__name__)
 _HEALTH_SECONDS = 30.0
@@ -106,12 +107,13 @@ class Service:
 
     def await_copy(self, record: Record) -> None:
         """Return when the copy has a record that was written just now, so that the next page shows it."""
-        deadline, wanted = time.monotonic() + _COPY_SECONDS, record.encode()
-        while time.monotonic() < deadline:
+        wanted = record.encode()
+
+        def has_arrived() -> bool:
             with self.reading() as reading:
-                if reading.get(record.key) == wanted:
-                    return
-            time.sleep(0.05)
+                return reading.get(record.key) == wanted
+
+        poll_until(has_arrived, 0.05, _COPY_SECONDS)
 
     def msps(self) -> MSPManager:
         """Return the MSPs of the channel's latest configuration, which validate certificates.

@@ -10,6 +10,7 @@ import hashlib
 import logging
 import time
 from collections.abc import Mapping
+from functools import partial
 from typing import cast
 
 import numpy as np
@@ -32,6 +33,7 @@ from fabric_fl.ledger.display_names import all_of, called, joined
 from fabric_fl.ledger.status import Exchanged, TaskStatus
 from fl_chaincode.records import ABORT, CANCELLED, OPEN, Round
 from fl_chaincode.training.mpc_messages import seats
+from hlf.osutil.polling import retry_on
 
 logger = logging.getLogger(__name__)
 
@@ -199,15 +201,9 @@ class CrossingRole:
             self._publish(round_)
 
     def _fetch(self, digest: str, size: int, authors: list[str]) -> UInt64:
-        deadline = time.monotonic() + _MESSAGE_TIMEOUT_S
-        while True:
-            try:
-                path = self._part.reader.fetch(digest, size, authors)
-                return np.frombuffer(path.read_bytes(), "<u8").astype(np.uint64, copy=False)
-            except BlobUnavailableError:
-                if time.monotonic() >= deadline:
-                    raise
-            time.sleep(_POLL_INTERVAL_S)
+        fetch = partial(self._part.reader.fetch, digest, size, authors)
+        path = retry_on(BlobUnavailableError, fetch, _POLL_INTERVAL_S, _MESSAGE_TIMEOUT_S)
+        return np.frombuffer(path.read_bytes(), "<u8").astype(np.uint64, copy=False)
 
     # ---------------------------------------------------------------- the result
 

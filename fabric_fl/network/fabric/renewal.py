@@ -31,6 +31,7 @@ from fabric_fl.network.plan import load
 from fabric_fl.network.runner import Runner, runner_of
 from hlf.ca import CAClient, CAUnavailable
 from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.polling import poll_until
 
 SOON = datetime.timedelta(days=30)
 _SECONDS = 120.0  # for one node to serve again
@@ -194,14 +195,11 @@ class _Renewer:
     def _restart(self, program: str, serves: Callable[[], bool]) -> None:
         self._tell(f"{program} starts again with its new certificate")
         self._supervisor.restart(program)
-        deadline = time.monotonic() + _SECONDS
-        while not serves():
-            if time.monotonic() > deadline:
-                raise NotReadyError(
-                    f"{program} did not come back",
-                    remedy=f"{self._network.home.command('network', 'logs', program)} says why; then repeat.",
-                )
-            time.sleep(_PAUSE_SECONDS)
+        if not poll_until(serves, _PAUSE_SECONDS, _SECONDS):
+            raise NotReadyError(
+                f"{program} did not come back",
+                remedy=f"{self._network.home.command('network', 'logs', program)} says why; then repeat.",
+            )
         self._restarted.append(program)
 
     def _answers(self, authority: Authority) -> bool:

@@ -1,0 +1,35 @@
+"""Polling: repeat a check or a call at a fixed interval until it succeeds or a timeout passes."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+_Result = TypeVar("_Result")
+
+
+def poll_until(condition: Callable[[], object], interval_s: float, timeout_s: float = math.inf) -> bool:
+    """Wait until `condition()` is true, and return whether that happened in time. It is called at least once."""
+    deadline = time.monotonic() + timeout_s
+    while not condition():
+        if time.monotonic() >= deadline:
+            return False
+        time.sleep(interval_s)
+    return True
+
+
+def retry_on(error_type: type[Exception], call: Callable[[], _Result], interval_s: float, timeout_s: float) -> _Result:
+    """Return the result of `call()`, which is repeated while it raises `error_type`.
+
+    After the timeout, the last error is raised.
+    """
+    deadline = time.monotonic() + timeout_s
+    while True:
+        try:
+            return call()
+        except error_type:
+            if time.monotonic() >= deadline:
+                raise
+        time.sleep(interval_s)

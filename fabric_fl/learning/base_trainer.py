@@ -31,6 +31,7 @@ class BaseTrainer(ABC):
         data: Training data.
         holdout: Held-out data, or the fraction of `data` to hold out, such as 0.2.
         reading: Options for reading a table, such as its headers and units.
+        class_weight: Weight of each class in the loss, by label.
 
     Attributes:
         table: The source table; None if the examples were given as arrays.
@@ -38,14 +39,15 @@ class BaseTrainer(ABC):
 
     _data: Any
     _holdout: Any = None
-    _class_weight: Mapping[int, float] | None = None  # A subclass sets it before it calls `__init__`.
     _terms: str | None = None  # The schema with which the table was last read.
     _selected: tuple[Held, Held] | None = None  # all examples, and those that train
     _share: Share | None = None
     _unsplit: Any = None  # All examples, while their split may still depend on the organisation's memory.
 
-    def __init__(self, data: Any, holdout: Any, reading: ReadingOptions | None) -> None:
-        self._class_weight = checked_class_weight(self._class_weight)
+    def __init__(
+        self, data: Any, holdout: Any, reading: ReadingOptions | None, class_weight: Mapping[int, float] | None = None
+    ) -> None:
+        self._class_weight = checked_class_weight(class_weight)
         data, holdout = opened(data), opened(holdout)
         share = Share(float(holdout)) if isinstance(holdout, Real) else None
         self.table: OwnTable | None = None

@@ -75,8 +75,7 @@ class NumpyTrainer(BaseTrainer):
         reading: ReadingOptions | None = None,
         class_weight: Mapping[int, float] | None = None,
     ) -> None:
-        self._class_weight = class_weight
-        super().__init__(data, holdout, reading)
+        super().__init__(data, holdout, reading, class_weight)
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Check that the data fit the task and its model."""

@@ -70,8 +70,7 @@ class KerasTrainer(BaseTrainer):
         class_weight: Mapping[int, float] | None = None,
     ) -> None:
         require_keras_3()
-        self._class_weight = class_weight
-        super().__init__(data, holdout, reading)
+        super().__init__(data, holdout, reading, class_weight)
         self._key: tuple[TrainingTask, Layout] | None = None
         self._model: Any = None
         self._interface: Interface | None = None

@@ -90,8 +90,7 @@ class TFFTrainer(BaseTrainer):
         class_weight: Mapping[int, float] | None = None,
     ) -> None:
         require_installed()
-        self._class_weight = class_weight
-        super().__init__(data, holdout, reading)
+        super().__init__(data, holdout, reading, class_weight)
         self._path: Literal["executor", "in-process"] = path
         self._private: Path | None = None
         self._key: tuple[TrainingTask, Layout] | None = None

@@ -101,10 +101,9 @@ class TorchTrainer(BaseTrainer):
                 "autocast must be bfloat16 or None, and accumulate at least 1",
                 remedy="For float16, which needs a GradScaler, train with your own `fit`.",
             )
-        self._class_weight = class_weight or None
         self._team: Team | None = None
         self._workers = workers
-        super().__init__(data, holdout, reading)
+        super().__init__(data, holdout, reading, class_weight or None)
         self._given, self._is_share = data, isinstance(holdout, Real)
         self._allow, self._has_warned = allow, False
         is_builder = callable(model) and not isinstance(model, pytorch().nn.Module)

@@ -1,4 +1,4 @@
-"""Chains whose channel changes on the way: members come and go, certificates are renewed and revoked."""
+"""Audits of chains whose channel changes: members come and go, and certificates are renewed and revoked."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def places(chain: SignedChain) -> list[tuple[str, str | None, str]]:
     return [(finding.what, finding.organisation, finding.where) for finding in findings]
 
 
-def test_who_is_admitted_in_the_middle_signs_from_then_on(chain: SignedChain) -> None:
+def test_admitted_member_can_sign_only_after_its_admission(chain: SignedChain) -> None:
     assert chain.add(writing("early", org4().client, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
     since = chain.height
     chain.configure(admit(org4()))
@@ -119,14 +119,14 @@ def test_who_is_admitted_in_the_middle_signs_from_then_on(chain: SignedChain) ->
         assert set(judge.roots["Org1MSP"].values()) == {0}
 
 
-def test_a_block_from_before_an_admission_cannot_say_that_the_later_member_was_valid(chain: SignedChain) -> None:
+def test_transaction_flagged_valid_before_its_creators_admission_is_a_finding(chain: SignedChain) -> None:
     chain.add(writing("early", org4().client, PEERS), flags=[0])
     chain.configure(admit(org4()))
 
     assert places(chain)[0] == ("flags", "Org4MSP", "block 2, transaction 0")
 
 
-def test_who_is_dismissed_stays_in_what_was_signed_and_signs_no_more(chain: SignedChain) -> None:
+def test_dismissed_members_earlier_transactions_stay_valid_and_later_ones_are_not(chain: SignedChain) -> None:
     assert chain.add(writing("early", ORG3.client, (ORG1.node, ORG3.node))) == ["VALID"]
     chain.configure(configupdate.dismiss("Org3MSP"))
     assert chain.add(writing("late", ORG3.client, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
@@ -138,7 +138,7 @@ def test_who_is_dismissed_stays_in_what_was_signed_and_signs_no_more(chain: Sign
     assert places(chain)[0] == ("flags", "Org3MSP", f"block {at}, transaction 0")
 
 
-def test_a_revoked_identity_stays_in_what_it_signed_and_signs_no_more(chain: SignedChain) -> None:
+def test_revoked_identitys_earlier_transactions_stay_valid_and_later_ones_are_not(chain: SignedChain) -> None:
     leaver = member(ORG1.ca)
     assert chain.add(writing("early", leaver, PEERS)) == ["VALID"]
     chain.configure(configupdate.revoke("Org1MSP", revoked(leaver)), [ORG1.admin])
@@ -173,7 +173,7 @@ class Ed25519Identity(SigningIdentity):
         return cls(Identity(organization.msp_id, certificate_pem(certificate)), key)
 
 
-def test_endorsers_whom_nobody_knows_any_more_are_passed_over_where_the_others_are_enough(chain: SignedChain) -> None:
+def test_unknown_endorsers_are_ignored_if_the_others_satisfy_the_policy(chain: SignedChain) -> None:
     """A transaction that was on its way when a member was dismissed, and one with an endorser that is not readable."""
     chain.configure(configupdate.dismiss("Org3MSP"))
     unreadable = SigningIdentity(Identity("Org2MSP", b"no certificate"), ORG2.node.private_key)
@@ -215,7 +215,7 @@ def test_a_revoked_endorser_counts_no_more(chain: SignedChain) -> None:
     assert places(chain) == []
 
 
-def test_a_renewed_root_counts_beside_the_old_one_and_then_alone(chain: SignedChain) -> None:
+def test_renewed_root_is_valid_beside_the_old_one_and_after_its_removal(chain: SignedChain) -> None:
     renewed = CertificateAuthority.create("ca2.org1", "org1")
     newcomer = member(renewed)
     assert chain.add(writing("early", newcomer, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
@@ -293,7 +293,7 @@ def test_every_root_that_ever_counted_has_to_be_one_that_the_reader_trusts(chain
     assert finding.organisation == "Org3MSP"
 
 
-def test_each_transaction_is_held_to_the_definition_of_its_time(chain: SignedChain) -> None:
+def test_each_transaction_is_validated_against_the_chaincode_definition_of_its_time(chain: SignedChain) -> None:
     everybody = policydsl.parse("AND('Org1MSP.peer', 'Org2MSP.peer', 'Org3MSP.peer')")
     policy = policy_pb2.ApplicationPolicy(signature_policy=everybody).SerializeToString()
     assert chain.add(writing("early", ORG1.client, PEERS)) == ["VALID"]
@@ -303,7 +303,7 @@ def test_each_transaction_is_held_to_the_definition_of_its_time(chain: SignedCha
     assert places(chain) == []
 
 
-def test_a_certificate_that_had_ended_is_named_though_peers_take_what_it_signed(chain: SignedChain) -> None:
+def test_expired_certificate_is_a_finding_although_peers_accept_its_transaction(chain: SignedChain) -> None:
     ended = datetime.datetime.now(datetime.UTC) - datetime.timedelta(minutes=1)
     assert chain.add(writing("late", member(ORG1.ca, ended=ended), PEERS)) == ["VALID"]
     assert places(chain) == [("certificate", "Org1MSP", "block 2, transaction 0")]
@@ -373,9 +373,7 @@ REFUSED: dict[str, dict[str, object]] = {
 
 
 @pytest.mark.parametrize("lie", REFUSED.values(), ids=REFUSED)
-def test_a_configuration_that_its_members_did_not_sign_is_where_judging_ends(
-    chain: SignedChain, lie: dict[str, object]
-) -> None:
+def test_unauthorised_configuration_block_breaks_the_chain(chain: SignedChain, lie: dict[str, object]) -> None:
     chain.add(writing("early", ORG1.client, PEERS))
     at = chain.height
     chain.configure(admit(org4()), **lie)
@@ -387,7 +385,7 @@ def test_a_configuration_that_its_members_did_not_sign_is_where_judging_ends(
     assert (broken.value.finding.what, broken.value.finding.where) == ("configuration", f"block {at}")
 
 
-def test_an_update_counts_once(chain: SignedChain) -> None:
+def test_replayed_configuration_update_breaks_the_chain(chain: SignedChain) -> None:
     """What was signed builds on one configuration, so that nobody can bring it back after it was undone."""
     before = chain.config.config
     chain.configure(configupdate.dismiss("Org3MSP"))
@@ -414,7 +412,7 @@ def changed_channel() -> list[bytes]:
 @pytest.mark.filterwarnings("ignore:Attribute's length:UserWarning")  # of cryptography, about a changed certificate
 @given(st.sampled_from([0, 1, 2]), st.data())
 @fuzz(60)
-def test_no_bytes_of_a_block_make_judging_fail(number: int, data: st.DataObject) -> None:
+def test_mutated_block_never_crashes_the_chain_check(number: int, data: st.DataObject) -> None:
     good = changed_channel()
     block = data.draw(mutations(good[number]))
     if block == good[number]:
@@ -432,7 +430,7 @@ def test_no_bytes_of_a_block_make_judging_fail(number: int, data: st.DataObject)
 @pytest.mark.filterwarnings("ignore:Attribute's length:UserWarning")
 @given(st.integers(0), st.integers(0, 7))
 @fuzz(60)
-def test_no_changed_bit_of_a_configuration_makes_judging_fail_or_passes(position: int, bit: int) -> None:
+def test_flipped_bit_in_a_configuration_is_always_a_finding(position: int, bit: int) -> None:
     """In a block that was hashed and signed anew by its orderer."""
     good = changed_channel()
     block = common_pb2.Block.FromString(good[2])

@@ -75,7 +75,7 @@ def url(server, scheme="http", host="127.0.0.1"):
         (503, BlobUnreachableError, "status 503, Service Unavailable"),
     ],
 )
-def test_what_a_server_answers_is_told_apart(tmp_path, status, error, said):
+def test_each_http_status_maps_to_its_own_error(tmp_path, status, error, said):
     with serving(status) as server:
         store = BlobStore(url(server), cache=tmp_path)
         with pytest.raises(error, match=said) as caught:
@@ -104,7 +104,7 @@ def test_a_refused_connection_says_so(tmp_path):
         ("127.0.0.1", DAY, True, "is for another"),
     ],
 )
-def test_a_tls_mistake_says_which(tmp_path, host, end, known, said):
+def test_tls_error_names_its_cause(tmp_path, host, end, known, said):
     authority = CertificateAuthority.create("ca", "org1")
     key = ec.generate_private_key(ec.SECP256R1())
     certificate = authority.issue(
@@ -127,7 +127,7 @@ def test_a_tls_mistake_says_which(tmp_path, host, end, known, said):
     assert ("SSL_CERT_FILE=" in told.value.remedy) == (not known)
 
 
-def test_a_server_that_hangs_costs_its_limit_once(tmp_path, monkeypatch):
+def test_hanging_server_times_out_once_and_is_not_asked_repeatedly(tmp_path, monkeypatch):
     monkeypatch.setattr(remote, "_ANSWER_S", 0.5)
     with closing(socket.create_server(("127.0.0.1", 0))) as silent:
         store = BlobStore(f"http://127.0.0.1:{silent.getsockname()[1]}/blobs", cache=tmp_path / "cache")
@@ -145,7 +145,7 @@ def test_a_server_that_hangs_costs_its_limit_once(tmp_path, monkeypatch):
     assert asked < 5  # and not 21 times
 
 
-def test_proxies_are_for_others_and_not_for_this_machine(tmp_path, monkeypatch):
+def test_proxy_is_bypassed_for_loopback_and_no_proxy_hosts(tmp_path, monkeypatch):
     with serving() as proxy, serving() as server:
         monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{proxy.server_port}")
         monkeypatch.setenv("no_proxy", "inside.example")

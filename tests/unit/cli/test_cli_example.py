@@ -16,7 +16,7 @@ from fabric_fl.learning import LogTrainer
 from hlf.profile import ConnectionProfile
 
 
-def test_the_table_has_mean_and_worst_of_all_seeds(tmp_path, monkeypatch):
+def test_machines_example_reports_the_mean_and_worst_of_all_seeds(tmp_path, monkeypatch):
     earned = {0: (800, 300), 1: (780, 500)}
     monkeypatch.setattr(
         machines,
@@ -63,7 +63,7 @@ def test_a_task_that_learns_from_data_is_refused_without_any(kind, monkeypatch, 
 
 
 @pytest.mark.skipif(importlib.util.find_spec("torch") is not None, reason="PyTorch is installed")
-def test_scans_without_pytorch_tell_the_command_that_installs_it(tmp_path):
+def test_scans_example_without_pytorch_names_the_install_command(tmp_path):
     result = CliRunner().invoke(main, ["example", "scans", "--home", str(tmp_path)])
     assert result.exit_code == 1
     assert "PyTorch is not installed here" in result.output
@@ -71,7 +71,7 @@ def test_scans_without_pytorch_tell_the_command_that_installs_it(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
-def test_each_clinic_mostly_has_the_scans_that_it_often_sees():
+def test_each_clinic_mostly_has_scans_of_its_frequent_classes():
     clinics, held_out = scans.load()
     assert sum(len(clinic.y) for clinic in clinics.values()) + len(held_out.y) == 1797
     for name, often in scans.OFTEN.items():
@@ -80,7 +80,7 @@ def test_each_clinic_mostly_has_the_scans_that_it_often_sees():
         assert set(clinics[name].y) == set(range(10))
 
 
-def test_the_picture_has_the_scans_that_the_common_model_alone_reads_rightly():
+def test_scans_picture_shows_what_only_the_common_model_reads_correctly():
     held_out = scans.Scans(np.full((3, 1, 8, 8), 0.5, np.float32), np.array([3, 5, 7]))
     drawn = Xml.fromstring(scans.picture(held_out, np.array([3, 5, 1]), {"A & B": np.array([3, 8, 1])}))
     texts = ["".join(text.itertext()) for text in drawn.iter("{http://www.w3.org/2000/svg}text")]
@@ -89,7 +89,7 @@ def test_the_picture_has_the_scans_that_the_common_model_alone_reads_rightly():
     assert len(texts) == 3  # the last one says what the numbers are
 
 
-def test_the_example_never_overwrites_what_somebody_has_changed(tmp_path):
+def test_scans_example_never_overwrites_an_edited_file(tmp_path):
     given = scans.load()
     files = scans.write_files(tmp_path, *given)
     assert scans.write_files(tmp_path, *given) == files

@@ -1,4 +1,4 @@
-"""`fabric-fl explain` says what errors say when they are raised, and `fabric-fl docs` has the pages that they name."""
+"""`fabric-fl explain` matches the errors as they are raised, and `fabric-fl docs` prints the manual's pages."""
 
 import json
 
@@ -63,14 +63,14 @@ def test_a_narrowed_code_has_its_own_remedy_and_not_the_meaning_of_its_class(kno
     assert "DataError" in explained.exceptions
 
 
-def test_a_message_keeps_its_remedy_and_has_gaps_for_what_is_computed(known):
+def test_explained_message_keeps_its_remedy_and_has_placeholders_for_values(known):
     remedy = "Choose a folder that exists, is writable and has free space. Nothing was changed."
 
     assert Case("cannot write …: …", remedy) in known["FL-OUTPUT-FILE"].cases
 
 
 @pytest.mark.parametrize("typed", ["FL-TASK-QUORUM", "task-quorum", "FL-TASK-QUORUM:"])
-def test_the_command_prints_cause_and_remedy(typed):
+def test_explain_prints_cause_and_remedy(typed):
     printed = explain(typed).stdout
 
     assert "is not a majority of" in printed

@@ -1,4 +1,4 @@
-"""Files that commands make: whole under their names or not there, and what is in the way is told before any work."""
+"""Output files of commands are written atomically, and an unusable path is reported before any work."""
 
 import errno
 import os
@@ -20,7 +20,7 @@ def refusal(path, content=b"new"):
     return refused.value.message
 
 
-def test_a_file_stands_under_its_name_when_all_of_it_was_written(tmp_path):
+def test_new_file_appears_only_when_it_is_complete(tmp_path):
     target = tmp_path / "model"
     target.write_bytes(b"old")
     with new_file(target) as file:
@@ -42,7 +42,7 @@ def half(file):
     raise KeyError
 
 
-def test_what_fails_midway_leaves_what_was_there(tmp_path):
+def test_failed_write_keeps_the_old_file(tmp_path):
     target = tmp_path / "model"
     target.write_bytes(b"old")
     with pytest.raises(KeyError), new_file(target) as file:
@@ -51,14 +51,14 @@ def test_what_fails_midway_leaves_what_was_there(tmp_path):
     assert list(tmp_path.iterdir()) == [target]
 
 
-def test_a_folder_that_is_not_there_is_told_before_any_work(tmp_path):
+def test_missing_folder_is_reported_before_any_work(tmp_path):
     worked = []
     with pytest.raises(FabricFLError, match="No such file or directory"), new_file(tmp_path / "no" / "model"):
         worked.append(True)
     assert not worked
 
 
-def test_nor_is_anything_written_below_a_file_or_over_what_is_no_file(tmp_path):
+def test_new_file_rejects_unusable_paths_and_special_files(tmp_path):
     (tmp_path / "file").write_bytes(b"")
     os.mkfifo(tmp_path / "pipe")
     assert "Not a directory" in refusal(tmp_path / "file" / "model")
@@ -67,7 +67,7 @@ def test_nor_is_anything_written_below_a_file_or_over_what_is_no_file(tmp_path):
     assert "too long" in refusal(tmp_path / ("n" * 300))
 
 
-def test_a_full_disk_is_told_and_leaves_what_was_there(tmp_path):
+def test_full_disk_is_reported_and_keeps_the_old_file(tmp_path):
     target = tmp_path / "model"
     target.write_bytes(b"old")
     before, handler = resource.getrlimit(resource.RLIMIT_FSIZE), signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
@@ -81,7 +81,7 @@ def test_a_full_disk_is_told_and_leaves_what_was_there(tmp_path):
     assert list(tmp_path.iterdir()) == [target]
 
 
-def test_a_link_goes_on_leading_where_it_did(tmp_path):
+def test_new_file_writes_through_a_symlink(tmp_path):
     (tmp_path / "link").symlink_to(tmp_path / "model")
     with new_file(tmp_path / "link") as file:
         file.write_bytes(b"new")
@@ -89,7 +89,7 @@ def test_a_link_goes_on_leading_where_it_did(tmp_path):
     assert (tmp_path / "model").read_bytes() == b"new"
 
 
-def test_a_model_goes_nowhere_where_there_is_no_folder_for_it(call, clients, tmp_path):
+def test_models_fetch_and_export_reject_a_missing_output_folder(call, clients, tmp_path):
     for command in (("fetch", "none", "--out", "no/such/model"), ("export", "none", "--out", "no/such/model.keras")):
         result = call("models", *command)
         assert result.exit_code == 1

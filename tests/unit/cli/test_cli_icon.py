@@ -1,4 +1,4 @@
-"""The icon that logs in and opens the page, and the page that it finds."""
+"""The desktop icon that logs in and opens the web interface, and the address that it uses."""
 
 import shlex
 
@@ -8,7 +8,7 @@ from fabric_fl.cli.support.icon import forwarding_file, remember_address, starte
 from fabric_fl.errors import FabricFLError
 
 
-def test_the_page_that_was_started_last_is_found_by_a_name(tmp_path):
+def test_address_of_the_last_started_web_interface_is_remembered(tmp_path):
     (tmp_path / "coordinator").mkdir()
     with pytest.raises(FabricFLError, match="no web interface was started"):
         started(tmp_path)
@@ -21,7 +21,7 @@ def test_the_page_that_was_started_last_is_found_by_a_name(tmp_path):
     assert started(tmp_path) == "https://fl.hospital.example"
 
 
-def test_an_icon_runs_the_log_in_whatever_the_folder_is_called(tmp_path, monkeypatch):
+def test_icon_command_quotes_any_folder_name(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
     folder = tmp_path / 'St. Mary "100 %" \\ ward'
 

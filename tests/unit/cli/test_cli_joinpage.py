@@ -73,7 +73,9 @@ def ask(tmp_path, monkeypatch):
     thread.join(60)
 
 
-def test_a_newcomer_tries_asks_and_becomes_a_member(ask, invitation: Invitation, tmp_path: Path) -> None:
+def test_newcomer_tries_the_model_requests_to_join_and_becomes_a_member(
+    ask, invitation: Invitation, tmp_path: Path
+) -> None:
     assert "Open your invitation" in ask("GET")[1]
     status, said = ask("POST", "/invitation", urllib.parse.urlencode({"content": "holiday photo"}))
     assert (status, "incomplete, or has been changed" in said) == (422, True)
@@ -94,5 +96,5 @@ def test_a_newcomer_tries_asks_and_becomes_a_member(ask, invitation: Invitation,
     wait_for(lambda: "You are a member" in ask("GET")[1])
 
 
-def test_whoever_lacks_the_link_finds_nothing(ask) -> None:
+def test_join_page_is_not_found_without_its_secret_link(ask) -> None:
     assert ask("GET", "x")[0] == 404

@@ -202,7 +202,7 @@ def test_a_value_that_the_contract_refuses_has_the_contracts_code(call, clients,
     assert call("task", "create", task_file).stderr.startswith("error FL-TASK-QUORUM: ")
 
 
-def test_tasks_are_listed_with_where_they_stand(call, created):
+def test_task_list_shows_status_models_creator_and_budget(call, created):
     header, row = call("task", "list").stdout.splitlines()
 
     assert header.split() == ["TASK", "STATUS", "MODELS", "CREATOR", "BUDGET"]
@@ -237,7 +237,7 @@ def test_a_task_is_shown_field_by_field(call, created):
     assert "head.status     running" in shown
 
 
-def test_rounds_are_listed_as_they_stand(call, committed):
+def test_round_list_shows_the_state_of_each_round(call, committed):
     header, row = call("round", "list", "task-1").stdout.splitlines()
 
     assert header.split()[:3] == ["ROUND", "MODEL", "STATUS"]
@@ -258,7 +258,7 @@ def test_watching_ends_when_the_task_has_ended_and_every_round_is_settled(call, 
     )
 
 
-def test_watching_misses_nothing_that_happens_while_it_looks(created):
+def test_watch_misses_no_step_that_happens_between_its_reads(created):
     """Each time it has read the status, and before it reads the rounds, the task goes one step on."""
     attest_round(created)
     steps = [lambda: commit_round(created), lambda: settle_round(created)]
@@ -276,7 +276,7 @@ def test_watching_misses_nothing_that_happens_while_it_looks(created):
     assert [(each.status, each.metrics) for each in seen] == [("committed", {}), ("committed", {"loss": 250_000})]
 
 
-def test_scores_sum_what_the_others_found_and_what_was_paid(call, settled):
+def test_scores_shows_median_scores_contributions_and_payments(call, settled):
     header, *rows = call("scores", "task-1").stdout.split("\n\n")[0].splitlines()
     assert header.split() == [
         "MSP",
@@ -311,7 +311,7 @@ def test_the_latest_model_is_shown_and_the_initial_one_fetched_with_its_digest(c
     assert aggregation.digest(target.read_bytes()) == shown["digest"]
 
 
-def test_whoever_sees_or_fetches_a_model_is_told_of_revoked_data_in_it(call, clients, task_file, tmp_path):
+def test_task_show_and_models_fetch_warn_of_revoked_data_in_a_model(call, clients, task_file, tmp_path):
     for client in clients.values():
         client.declare("sepsis", 1, digest="f" * 64, num_examples=1000)
     task_file.write_text(TASK.replace("budget: 90", "budget: 0\npurpose: sepsis"))
@@ -331,7 +331,7 @@ def test_whoever_sees_or_fetches_a_model_is_told_of_revoked_data_in_it(call, cli
     assert fetched.stderr == f"warning: Hospital 2 (Org2MSP) {told}\n"
 
 
-def test_a_model_that_nobody_has_leaves_no_file(call, committed, tmp_path):
+def test_fetch_of_an_unavailable_model_leaves_no_file(call, committed, tmp_path):
     result = call("models", "fetch", "task-1", "--out", tmp_path / "model.safetensors")
 
     assert result.exit_code == 1
@@ -352,7 +352,7 @@ def test_tokens_are_issued_by_a_majority_and_transferred_once_a_request(call, cl
     assert balances == {"Org1MSP": 20, "Org2MSP": 30, "Org3MSP": 0}
 
 
-def test_every_command_answers_for_programs_too():
+def test_every_command_has_a_format_option_except_logs_serve_and_read():
     def leaves(command, path=()):
         context = main.make_context("fabric-fl", [], resilient_parsing=True)
         if hasattr(command, "list_commands"):
@@ -376,7 +376,7 @@ def test_the_task_file_path_may_be_anywhere(call, clients, task_file, monkeypatc
     assert call("task", "create", task_file).exit_code == 0
 
 
-def test_a_masked_file_makes_a_plain_task_when_one_word_says_so(call, clients, task_file):
+def test_plain_option_creates_an_unmasked_task_from_a_masked_file(call, clients, task_file):
     text = TASK.replace("budget: 90", "budget: 0").replace("leave-one-out", "none").replace("updates: 2", "updates: 3")
     task_file.write_text(f"{text}masking: {{groups: 1}}\n")
 
@@ -395,7 +395,7 @@ def test_the_models_are_listed_and_shown_by_number(call, created):
     assert call("models", "list", "misspelt").stderr.startswith("error FL-TASK-UNKNOWN")
 
 
-def test_registered_names_stand_for_msp_ids(call, created):
+def test_commands_accept_registered_names_for_msp_ids(call, created):
     call("participant", "update", "--name", "South Clinic", organisation=2)
 
     call("tokens", "transfer", "south clinic", 7)

@@ -22,7 +22,7 @@ def value(result):
     return json.loads(result.stdout)
 
 
-def test_a_transfer_repeated_under_its_name_is_answered_again_although_its_entries_are_spent(call, rich):
+def test_repeated_transfer_with_the_same_request_id_pays_once(call, rich):
     pay = ("tokens", "transfer", "Org2MSP", 70, "--request-id", "p1", "--format", "json")
     first = value(call(*pay))
     assert value(call(*pay)) == first
@@ -106,7 +106,7 @@ def test_an_offer_is_withdrawn_cancelled_by_both_or_decided_by_vote(call, rich):
 
 
 @pytest.mark.parametrize("service", ["gpu-hour", "gpu-hour=", "=3", "gpu-hour=-1", "gpu-hour=1.5", "gpu-hour=٣"])
-def test_a_price_of_another_form_is_refused_before_anything_is_sent(call, rich, service):
+def test_malformed_price_is_rejected_before_anything_is_sent(call, rich, service):
     result = call("prices", "publish", service)
     assert result.exit_code == 2
     assert "gpu-hour=3" in result.stderr
@@ -139,7 +139,7 @@ def test_the_contract_describes_itself(call, rich):
     assert "tokens:Transfer.order" in value(call("ledger", "describe"))["components"]["schemas"]
 
 
-def test_the_sdk_turns_the_pages(rich):
+def test_ledger_client_paginates_records_and_history(rich):
     ledger = rich["Org1MSP"]
     page = ledger.page(Participant, size=2)
     assert isinstance(page, RecordPage)

@@ -28,7 +28,7 @@ def listed(result) -> list:
     return json.loads(result.stdout)
 
 
-def test_a_profile_is_changed_in_parts(call, clients):
+def test_participant_update_changes_only_the_given_fields(call, clients):
     assert call("participant", "update", "--description", "cases").stdout == "Org1MSP takes part as Hospital 1.\n"
     record = clients["Org2MSP"].participant("Org1MSP")
     assert (record.name, record.description) == ("Hospital 1", "cases")
@@ -93,7 +93,7 @@ def test_votes_for_the_same_thing_add_up_without_a_request_id(call, clients):
     ]
 
 
-def test_who_is_against_a_motion_says_so_once(call, clients):
+def test_vote_against_a_motion_is_recorded_and_leaves_the_todo_list(call, clients):
     call("consortium", "vote", "remove", "Org3MSP")
     against = call("consortium", "vote", "remove", "Org3MSP", "--no", organisation=2)
     assert against.stdout == "Remove Org3MSP: for it are Org1MSP, against it Org2MSP; no majority yet.\n"
@@ -141,7 +141,7 @@ def test_a_file_without_examples_is_not_declared(call, clients, tmp_path, arrays
     assert clients["Org1MSP"].declarations("Org1MSP") == ()
 
 
-def test_a_participant_is_told_what_it_is_to_do(call, clients):
+def test_participant_todo_lists_the_duties_of_a_round(call, clients):
     clients["Org1MSP"].create_task(SPEC)
     header, first, second = call("participant", "todo").stdout.splitlines()
     assert header.split() == ["TASK", "ROUND", "FUNCTION", "VOTE", "WHEN", "ABOUT"]
@@ -149,7 +149,7 @@ def test_a_participant_is_told_what_it_is_to_do(call, clients):
     assert second.split() == ["task-1", "1", "rounds:Vote", "close", "patience", "-"]
 
 
-def test_a_participant_is_told_what_it_may_vote_on(call, clients):
+def test_participant_todo_lists_open_elections_and_motions(call, clients):
     clients["Org2MSP"].vote_on_motion("out", "remove", "Org3MSP")
     clients["Org2MSP"].create_task(SPEC)
     clients["Org2MSP"].elect("task-1", 0, ["Org1MSP", "Org2MSP"], 2)
@@ -233,7 +233,7 @@ def test_a_table_is_declared_by_its_records_and_budgets_are_set_and_shown(call, 
     )
 
 
-def test_a_ledger_that_has_forgotten_what_is_spent_is_told_when_budgets_are_shown(call, clients, tmp_path):
+def test_showing_budgets_restores_the_spent_amount_on_a_restored_ledger(call, clients, tmp_path):
     call("participant", "privacy", "credit", "--epsilon", "3")
     kept = tmp_path / "org1" / "spent.json"
     before = json.loads(kept.read_text())
@@ -260,7 +260,7 @@ def test_a_task_that_waits_for_its_trainers_ends_when_it_is_cancelled(call, clie
 
 
 @pytest.mark.parametrize("masking", [False, True])
-def test_a_round_that_only_waits_says_since_when_and_how_to_go_on(call, clients, masking):
+def test_task_show_says_since_when_a_round_waits_and_how_to_continue(call, clients, masking):
     masked = {"masking": {"groups": 1}, "scoring": {"rule": "none"}, "budget": 0} if masking else {}
     clients["Org1MSP"].create_task(SPEC | {"k": 3, "min_updates": 3} | masked)
     if masking:
@@ -282,7 +282,7 @@ def test_a_round_that_only_waits_says_since_when_and_how_to_go_on(call, clients,
     assert command == f"  fabric-fl task next task-1 task-1-2 {options}"
 
 
-def test_an_organisation_reads_what_has_left_its_house(call, clients, data):
+def test_data_sent_lists_what_has_left_the_organisation(call, clients, data):
     call("participant", "declare", "sepsis", "--data", data)
 
     assert call("data", "sent").stdout.splitlines() == [
@@ -293,7 +293,7 @@ def test_an_organisation_reads_what_has_left_its_house(call, clients, data):
     ]
 
 
-def test_an_organisation_says_whom_others_call(call, clients):
+def test_participant_update_sets_and_clears_the_contact(call, clients):
     call("participant", "update", "--contact", "Ward 3, 030 1234")
     assert clients["Org2MSP"].participant("Org1MSP").contact == "Ward 3, 030 1234"
     call("participant", "update", "--contact", "")

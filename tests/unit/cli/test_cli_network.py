@@ -56,7 +56,7 @@ def test_the_fabric_engine_says_in_a_sentence_what_is_missing(call, tmp_path):
         ((), {"ENGINE": "devnet"}, "fabric-fl coordinator serve"),
     ],
 )
-def test_a_devnet_that_nobody_asked_for_ends_with_the_way_to_fabric(
+def test_default_devnet_ends_with_a_hint_on_how_to_use_fabric(
     call, tmp_path, monkeypatch, programs, variables, last_line
 ):
     running = network.RunningNetwork(tmp_path / ".network", Plan("devnet", network.Consortium.default(1)))
@@ -93,7 +93,7 @@ def test_down_without_a_network_says_so_and_creates_nothing(call, tmp_path):
 
 
 @pytest.mark.parametrize("command", [("status",), ("restart", "devnet"), ("logs",)])
-def test_without_a_network_there_is_nothing_to_show(call, command):
+def test_status_restart_and_logs_fail_without_a_network(call, command):
     result = call(*command)
 
     assert result.exit_code == 1

@@ -1,4 +1,4 @@
-"""Tables that fit a terminal, lines that are written anew, decimals beside millionths."""
+"""Terminal output: tables that fit the width, lines that are updated in place, and decimals beside millionths."""
 
 import io
 import os
@@ -16,7 +16,7 @@ def test_a_table_is_as_wide_as_its_content_where_there_is_no_terminal():
     assert aligned(ROWS) == ["TASK   WHAT", f"heart  {ROWS[1][1]}", "lungs  -"]
 
 
-def test_a_table_that_is_too_wide_goes_on_below_in_its_column():
+def test_wide_table_wraps_within_its_column():
     assert aligned(ROWS, 32) == [
         "TASK   WHAT",
         "heart  nobody reads an update,",
@@ -33,7 +33,7 @@ def test_no_line_is_wider_than_the_terminal_and_nothing_is_lost(width):
     assert "".join(lines).count("a") == 70
 
 
-def test_decimals_stand_beside_what_the_ledger_keeps_in_millionths():
+def test_with_decimals_adds_a_decimal_for_each_value_in_millionths():
     record = {"round": 3, "metrics": {"loss": 543_100}, "head": {"best": None, "j": 1}, "list": [{"score": -2}]}
     assert with_decimals(record) == {
         "round": 3,
@@ -83,7 +83,7 @@ def test_each_round_has_one_line_on_a_terminal(monkeypatch):
     assert terminal.screen() == ["1: committed", "2: sealed", "3: a sentence that…", "4: open", "1: settled", ""]
 
 
-def test_what_is_said_between_rounds_stays_whole(monkeypatch):
+def test_notice_between_live_lines_is_not_truncated_or_overwritten(monkeypatch):
     monkeypatch.setattr(live_output.shutil, "get_terminal_size", lambda **_: os.terminal_size((20, 4)))
     terminal = Terminal()
     lines = LiveLines(terminal)
@@ -94,7 +94,7 @@ def test_what_is_said_between_rounds_stays_whole(monkeypatch):
     assert terminal.screen() == ["1: trained", "heart waits for Hospital 2 to join", "1: attested", ""]
 
 
-def test_elsewhere_every_line_stays():
+def test_live_lines_are_all_kept_without_a_terminal():
     file = io.StringIO()
     lines = LiveLines(file)
     lines.show(1, "open")

@@ -1,4 +1,4 @@
-"""Taking part from the command line: what is found out before anything is joined."""
+"""`fabric-fl participant run`: the checks before an organisation joins a task."""
 
 import json
 
@@ -33,7 +33,7 @@ def test_a_misspelt_file_is_named_at_once_although_the_task_comes_later(call, tm
     ]
 
 
-def test_a_task_whose_name_is_misspelt_is_told_by_its_name(call, clients, tmp_path, monkeypatch):
+def test_misspelt_task_id_gets_a_suggestion(call, clients, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "patients.csv").write_text("dose,well\n1,no\n")
     clients["Org1MSP"].create_task(specification(id="diabetes"))
@@ -50,7 +50,7 @@ def test_a_task_whose_name_is_misspelt_is_told_by_its_name(call, clients, tmp_pa
 @pytest.mark.parametrize(
     ("sick", "answer", "joins"), [("yes", "n", False), ("yes", "y", True), ("no\n64,yes", "", True)]
 )
-def test_who_brings_the_cases_only_is_asked_before_joining(clients, tmp_path, monkeypatch, sick, answer, joins):
+def test_table_with_only_cases_needs_confirmation_before_joining(clients, tmp_path, monkeypatch, sick, answer, joins):
     (tmp_path / "cases.csv").write_text("age,sick\n" + f"64,{sick}\n" * 54)
     columns = [{"name": "age", "kind": "number", "low": "0", "high": "120"}, {"name": "sick", "kind": "yes-no"}]
     data = json.dumps({"columns": columns, "target": "sick"})
@@ -70,7 +70,7 @@ def test_who_brings_the_cases_only_is_asked_before_joining(clients, tmp_path, mo
     assert bool(said.stderr) == bool(answer)
 
 
-def test_everybody_reads_in_the_terms_whose_records_belong_together(call, clients):
+def test_data_show_lists_the_group_column(call, clients):
     columns = [{"name": "age", "kind": "number", "low": "0", "high": "120"}, {"name": "sick", "kind": "yes-no"}]
     data = json.dumps({"columns": columns, "target": "sick", "group": {"name": "patient"}})
     clients["Org1MSP"].create_task(specification(id="ill", model__kind="numpy-mlp", data=data))

@@ -37,7 +37,7 @@ def test_a_remedy_names_the_table_that_was_named(tmp_path):
     assert f"`fabric-fl data check {table} --schema {tmp_path / 'schema.yaml'}`" in said
 
 
-def test_who_has_set_the_variable_needs_no_option(call, clients):
+def test_remedy_omits_the_profile_option_if_the_variable_is_set(call, clients):
     assert call("task", "show", "lungs").stderr.splitlines()[1] == (
         "Check the task's id; `fabric-fl task list` shows what there is."
     )

@@ -33,6 +33,6 @@ def test_a_commands_error_names_the_command_that_helps(error, command, capsys):
     assert f"`{command}`" in remedy.removeprefix(error.remedy)
 
 
-def test_the_codes_are_those_that_errors_have():
+def test_remedy_table_uses_real_error_codes():
     assert CommitError.code in _COMMANDS
     assert GatewayError(EXPIRED).code == "FL-IDENTITY-EXPIRED"

@@ -51,7 +51,7 @@ FIRST = "is the first that differs; the difference comes from"
         "nothing but a budget",
     ],
 )
-def test_status_and_sentences_tell_what_differs_from_what_is_not_known(
+def test_audit_status_and_sentences_distinguish_differences_from_unchecked_rounds(
     rounds: tuple[RoundReplay, ...],
     uncommitted: tuple[UncommittedRound, ...],
     findings: tuple[Finding, ...],
@@ -64,7 +64,7 @@ def test_status_and_sentences_tell_what_differs_from_what_is_not_known(
     assert replay_output.value(replay)["identical"] is (None if not rounds and status == 3 else whole)
 
 
-def test_rows_are_in_the_order_of_the_rounds_with_what_was_said_in_each() -> None:
+def test_audit_rows_are_in_round_order_with_their_findings_and_dissents() -> None:
     dissent = Finding("dissent", "Org3MSP", "has attested another model", "round 1, attempt 1, version 1")
     outvoted = RoundReplay(1, 1, "a" * 64, "a" * 64, (), (dissent,))
     replay = TaskReplay("t", (outvoted, DIFFERENT), (ABORTED,), (ACCOUNT,))

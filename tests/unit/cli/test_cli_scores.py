@@ -103,7 +103,7 @@ def paid(call, clients, tmp_path, rule):
     return clients
 
 
-def test_the_table_has_contributions_that_average_one_and_draws_them(call, paid):
+def test_scores_table_shows_contributions_that_average_one_and_their_sparklines(call, paid):
     people, units, curves, rounds, why, metrics = call("scores", "task-1").stdout.strip().split("\n\n")
 
     assert [line.split() for line in people.splitlines()] == [  # the ledger's grades are 1.064, 1.019 and 0.840
@@ -144,7 +144,7 @@ def test_the_table_separates_training_from_checking_if_a_member_did_not_check(ca
     assert json.loads(call("scores", "task-1", "--format", "json").stdout)["payments"]["Org3MSP"]["checking"] == 50
 
 
-def test_who_was_refused_reads_why(call, paid):
+def test_scores_and_round_list_say_why_an_update_was_rejected(call, paid):
     send(paid, 3)
     for voter in ("Org1MSP", "Org3MSP"):
         paid[voter].vote("task-1", 3, "abort", 1, {"Org1MSP": "FL-BLOB-BOUND"})
@@ -157,7 +157,7 @@ def test_who_was_refused_reads_why(call, paid):
     assert f"Round 3: {why}." in call("round", "list", "task-1").stdout
 
 
-def test_programs_get_all_of_it(call, paid):
+def test_scores_json_has_grades_settlements_and_metrics(call, paid):
     answer = json.loads(call("scores", "task-1", "--format", "json").stdout)
 
     first = answer["participants"]["Org1MSP"]
@@ -166,7 +166,7 @@ def test_programs_get_all_of_it(call, paid):
     assert answer["metrics"]["Org3MSP"] == METRICS
 
 
-def test_a_hospital_can_follow_its_pay_with_a_pocket_calculator(call, paid):
+def test_scores_explain_shows_every_step_of_a_standing_payment(call, paid):
     told = call("scores", "task-1", "--explain", "Org1MSP").stdout
 
     assert (
@@ -240,7 +240,7 @@ def test_leave_one_out_is_explained_and_has_contributions(call, paid):
     assert [line.split()[5] for line in call("scores", "task-1").stdout.splitlines()[1:4]] == ["1.12", "1.05", "0.82"]
 
 
-def test_the_calculation_is_there_for_programs(call, paid):
+def test_scores_explain_is_available_as_json(call, paid):
     answer = json.loads(call("scores", "task-1", "--explain", "Org3MSP", "--format", "json").stdout)
 
     assert [round_["paid"] for round_ in answer["rounds"]] == [89, 90]
@@ -249,7 +249,7 @@ def test_the_calculation_is_there_for_programs(call, paid):
     assert "merit" not in answer["rounds"][0]
 
 
-def test_nobody_is_explained_who_has_no_part(call, paid):
+def test_scores_explain_rejects_an_organisation_outside_the_task(call, paid):
     result = call("scores", "task-1", "--explain", "Org9MSP")
 
     assert result.exit_code == 2

@@ -1,4 +1,4 @@
-"""`fabric-fl scores` of masked tasks, after organisations have trained: what is marked there, and why not more."""
+"""`fabric-fl scores` of masked tasks: groups are scored as a whole, and a single group is not scored."""
 
 from __future__ import annotations
 
@@ -41,7 +41,9 @@ def create(consortium: Consortium, names: tuple[str, ...], groups: int, budget: 
 
 
 @pytest.mark.parametrize("names", [3], indirect=True)
-def test_one_group_has_no_marks_and_people_are_told_why(call: Any, consortium: Consortium, names: Any) -> None:
+def test_single_masked_group_has_no_scores_and_the_output_says_why(
+    call: Any, consortium: Consortium, names: Any
+) -> None:
     create(consortium, names, groups=1, budget=900)
     assert "updates are masked in one group, so all trainers are paid equally" in call("scores", TASK).stdout
     early = call("scores", TASK, "--explain", "Org1MSP").stdout
@@ -59,7 +61,7 @@ def test_one_group_has_no_marks_and_people_are_told_why(call: Any, consortium: C
 
 
 @pytest.mark.parametrize("names", [6], indirect=True)
-def test_members_of_a_group_have_its_mark_and_its_grade(call: Any, consortium: Consortium, names: Any) -> None:
+def test_members_of_a_masked_group_share_its_score_and_grade(call: Any, consortium: Consortium, names: Any) -> None:
     create(consortium, names, groups=2, budget=0)
     consortium.run()
 

@@ -41,7 +41,7 @@ def gained(consortium: Consortium, before: int) -> float:
     return 1e6 * (losses[0] - losses[1])
 
 
-def test_the_values_of_a_round_add_up_to_what_it_gained(call: Any, consortium: Consortium, tmp_path: Path) -> None:
+def test_shapley_values_of_a_round_add_up_to_its_gain(call: Any, consortium: Consortium, tmp_path: Path) -> None:
     file = finish(consortium, tmp_path)
     for options, before in ((("--shapley",), 1), (("--shapley", 1), 0)):
         answer = json.loads(call("scores", TASK, *options, "--holdout", file, "--format", "json").stdout)
@@ -54,7 +54,9 @@ def test_the_values_of_a_round_add_up_to_what_it_gained(call: Any, consortium: C
     assert [line.split()[0] for line in told[2:6]] == ["UPDATE", *ORGANISATIONS]
 
 
-def test_a_masked_task_has_the_value_of_the_group(call: Any, consortium: Consortium, tmp_path: Path) -> None:
+def test_shapley_of_a_masked_task_values_the_group_as_a_whole(
+    call: Any, consortium: Consortium, tmp_path: Path
+) -> None:
     file = finish(consortium, tmp_path, masking={"groups": 1})
     told = call("scores", TASK, "--shapley", "--holdout", file).stdout.splitlines()
     group, value = told[3].rsplit("  ", 1)
@@ -62,7 +64,9 @@ def test_a_masked_task_has_the_value_of_the_group(call: Any, consortium: Consort
     assert told[0] == f"On mine.npz, round 2 gained {value} points:"
 
 
-def test_what_cannot_be_looked_at_is_told(call: Any, consortium: Consortium, tmp_path: Path) -> None:
+def test_shapley_option_needs_a_holdout_and_a_committed_round(
+    call: Any, consortium: Consortium, tmp_path: Path
+) -> None:
     consortium.create_task()
     alone = call("scores", TASK, "--shapley", 1)
     assert (alone.exit_code, "--shapley and --holdout go together" in alone.stderr) == (2, True)

@@ -1,4 +1,4 @@
-"""Creating tasks from the command line: what is found out before anybody has worked for one."""
+"""`fabric-fl task create`: the checks before any organisation works on a task."""
 
 from pathlib import Path
 
@@ -39,7 +39,7 @@ def file(tmp_path):
     return tmp_path / "task.yaml"
 
 
-def test_a_budget_that_is_not_covered_is_told_before_anybody_counts(call, clients, file):
+def test_uncovered_reward_budget_is_reported_before_the_initial_counts(call, clients, file):
     for msp_id in ("Org1MSP", "Org2MSP"):
         clients[msp_id].issue("some", "Org1MSP", 250)
 

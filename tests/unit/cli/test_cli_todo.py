@@ -1,4 +1,4 @@
-"""What people read at the end of a command, and on its own."""
+"""`fabric-fl todo`, and the next step that other commands print when they end."""
 
 import json
 import sys
@@ -27,7 +27,7 @@ def test_the_next_step_is_said_with_its_reason_and_a_command_that_runs(call, cli
     assert [step["who"] for step in json.loads(call("todo", "--format", "json").stdout)] == [["Org1MSP"], ["Org2MSP"]]
 
 
-def test_who_took_part_before_is_shown_the_same_files_and_options(call, clients, tmp_path, monkeypatch):
+def test_todo_repeats_the_files_and_options_of_the_previous_run(call, clients, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     clients["Org1MSP"].create_task(specification(id="heart", start="joined", model__kind="numpy-mlp"))
     reading = ReadingOptions({"Body weight": "weight"}, missing=("n/a",), decimal=",", yes={"dead": ["2", "3"]})
@@ -41,7 +41,7 @@ def test_who_took_part_before_is_shown_the_same_files_and_options(call, clients,
     )
 
 
-def test_a_task_with_a_kind_of_its_sponsor_s_own_is_joined_by_a_program(call, clients):
+def test_todo_suggests_a_program_for_a_task_of_a_custom_kind(call, clients):
     clients["Org1MSP"].create_task(specification(id="heart", start="joined", model__kind="sgd"))
     assert call("todo").stdout.splitlines()[:3] == [
         "Next: start the participant for heart.",
@@ -51,7 +51,7 @@ def test_a_task_with_a_kind_of_its_sponsor_s_own_is_joined_by_a_program(call, cl
 
 
 @pytest.mark.parametrize("organisations", [("All", "It", "heart")])
-def test_organisations_that_are_called_like_words_change_no_sentence(call, clients):
+def test_msp_ids_that_are_ordinary_words_do_not_garble_sentences(call, clients):
     said = specification(trainers=["All", "It", "heart"], validators=["All", "It", "heart"], id="heart", start="joined")
     clients["All"].create_task(said | {"model": said["model"] | {"kind": "numpy-mlp"}})
 

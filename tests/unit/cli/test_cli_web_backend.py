@@ -1,4 +1,4 @@
-"""What a coordinator's page goes on with by itself."""
+"""The web interface's backend creates a task automatically once its initial counts are complete."""
 
 from types import SimpleNamespace
 

@@ -1,4 +1,4 @@
-"""What 1 and 2 mean: nobody guesses, and the file's owner is asked."""
+"""Yes-no columns with codes such as 1 and 2: their meaning is never guessed, and the file's owner is asked."""
 
 import pytest
 
@@ -49,7 +49,7 @@ def test_two_words_are_asked_about_without_quoting_them_in_a_log(asked, tmp_path
     assert asked(["alive", "dead"], yes={"status": "DEAD"}) == [False, True]
 
 
-def test_each_of_three_words_is_to_be_named(asked):
+def test_each_of_three_codes_needs_its_own_answer(asked):
     said = "Say --yes status=WORD, --no status=WORD or --missing WORD"
     assert asked(["1", "2", "3"]) == [f"status: 1, 2 and 3: which is yes? {said}"]
     assert asked(["0", "1", "2"], yes={"status": "2"}) == [f"status: 0 and 1: yes or no? {said}"]
@@ -71,7 +71,7 @@ def test_a_further_word_for_yes_leaves_all_others_as_they_are(asked):
     assert asked([*words, "perhaps"], yes={"status": "reactive"})[0].startswith("status: one word: yes or no?")
 
 
-def test_a_word_of_the_outcome_is_not_left_out_as_missing(asked):
+def test_missing_option_on_one_of_two_outcome_codes_asks_which_is_yes(asked):
     which = (
         "status: --missing leaves out one of two answers. 1 and 2: which is yes? Say --yes status=1 or --yes status=2"
     )
@@ -81,7 +81,7 @@ def test_a_word_of_the_outcome_is_not_left_out_as_missing(asked):
     assert asked(["yes", "unknown"], missing=("unknown",)) == [True, None]
 
 
-def test_an_answer_that_is_left_out_of_another_column_is_doubted(tmp_path):
+def test_missing_option_on_one_of_two_codes_of_a_feature_causes_a_warning(tmp_path):
     (tmp_path / "schema.yaml").write_text(
         "columns:\n- {name: smoker, kind: yes-no}\n- {name: status, kind: yes-no}\ntarget: status\n"
     )
@@ -92,7 +92,7 @@ def test_an_answer_that_is_left_out_of_another_column_is_doubted(tmp_path):
     )
 
 
-def test_a_word_of_the_schema_wins_over_the_common_meaning_of_this_word_alone(asked):
+def test_schemas_meaning_of_a_word_overrides_only_that_words_default(asked):
     assert asked(["1", "2"], ', means_yes: ["2"], means_no: ["1"]') == [False, True]
     assert asked(["1", "2", "0", "no"], ', means_yes: ["2"]') == [True, True, False, False]
     assert asked(["1", "2"], ', means_yes: ["2"], means_no: ["1"]', yes={"status": "1"}) == [True, False]
@@ -100,7 +100,7 @@ def test_a_word_of_the_schema_wins_over_the_common_meaning_of_this_word_alone(as
         asked(["1"], ', means_yes: ["2"], means_no: ["2"]')
 
 
-def test_an_answer_is_given_to_a_column_of_yes_and_no(asked):
+def test_invalid_yes_and_no_options_are_rejected(asked):
     for said, message in (
         ({"yes": {"age": "2"}}, "age is not a yes-no column"),
         ({"yes": {"state": "2"}}, "the schema has no column 'state'"),
@@ -111,7 +111,7 @@ def test_an_answer_is_given_to_a_column_of_yes_and_no(asked):
         assert (refusal.value.message, refusal.value.code) == (message, "FL-DATA-OPTION")
 
 
-def test_a_header_that_stands_again_among_the_records_is_no_word_of_the_column(tmp_path):
+def test_repeated_header_row_is_not_read_as_a_value(tmp_path):
     (tmp_path / "schema.yaml").write_text(SCHEMA % "")
     (tmp_path / "table.csv").write_text("age,status\n1,1\nage,status\n2,2\n")
     schema, reading = read_schema(tmp_path / "schema.yaml"), ReadingOptions(yes={"status": "2"})
@@ -168,7 +168,7 @@ def test_one_typo_among_new_records_is_no_question(tmp_path):
         ),
     ],
 )
-def test_a_table_with_one_answer_is_doubted(tmp_path, column, word, question):
+def test_constant_outcome_causes_a_warning(tmp_path, column, word, question):
     (tmp_path / "schema.yaml").write_text(
         f"columns:\n- {{name: age, kind: number, low: 0, high: 99}}\n- {{name: ill, {column}}}\ntarget: ill\n"
     )

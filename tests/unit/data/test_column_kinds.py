@@ -52,11 +52,11 @@ def site(tmp_path, example):
     return Site(tmp_path, example)
 
 
-def test_a_file_gives_its_records(site):
+def test_each_column_kind_is_read_from_a_file(site):
     assert [record["x"] for record in site.table.records()] == site.example.records * 3
 
 
-def test_a_task_keeps_what_the_schema_says(site):
+def test_each_column_kind_round_trips_through_the_data_spec(site):
     assert DataSpec.from_text(site.terms.to_text()).schema == site.schema
 
 
@@ -72,13 +72,13 @@ def test_a_model_reads_as_many_numbers_as_the_schema_promises(tmp_path, example,
 
 
 @pytest.mark.parametrize("flagged", [False, True])
-def test_a_device_reads_the_same(tmp_path, example, flagged):
+def test_device_reads_the_same_inputs_as_the_sdk(tmp_path, example, flagged):
     site = Site(tmp_path, example, flagged=flagged)
     inputs, _ = DeviceTable(site.file, columns_of(site.terms.to_text()), "point").examples()
     assert inputs.tolist() == site.terms.inputs(site.table.take(site.table.complete())).tolist()
 
 
-def test_all_values_are_counted_in_both_forms(site):
+def test_each_column_kind_has_exact_and_rounded_counts(site):
     for counts in (count(site.table), count_in_threes(site.table, chance_of(b"key"))):
         assert len(counts["x"]) == site.example.counts
         assert sum(counts["x"]) == 12
@@ -94,12 +94,12 @@ def test_counts_of_devices_become_a_table_with_the_same_counts(site):
     assert count_in_threes(again, chance_of(b"key"))["x"] == count_in_threes(sent, chance_of(b"key"))["x"]
 
 
-def test_a_regression_compares_the_answers(site):
+def test_each_column_kind_gives_the_expected_predictors(site):
     columns = predictors(site.terms, ["x"], {}, intercept=False)
     assert columns.matrix(site.table, slice(0, 3)).tolist() == site.example.predictors
 
 
-def test_people_read_what_was_counted(site):
+def test_each_column_kind_has_a_chart_of_its_counts(site):
     terms = DataSpec(site.schema, count(site.table), "study-data")
     _, shown = counted_columns(terms)  # the target comes first
     assert (shown.name, sum(bar.count for bar in shown.bars)) == ("x", 9)

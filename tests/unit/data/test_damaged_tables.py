@@ -81,7 +81,7 @@ def remarks(**texts):
     return ["id,visits,drugs,sick,remark", *(f"{at},{at},3,{at % 2},{texts.get(f'r{at}', '')}" for at in range(30))]
 
 
-def test_rows_between_stray_quotation_marks_are_rejected_until_the_owner_says_what_they_are(tmp_path):
+def test_rows_between_stray_quotation_marks_are_rejected_until_the_owner_answers(tmp_path):
     path = saved(tmp_path, remarks(r3='"dizzy', r20='scar of 2"', r25='"one, quoted"'))
 
     with pytest.raises(TableError, match="In row 5, quotation marks join 18 lines"):
@@ -112,7 +112,7 @@ def test_a_few_rows_with_an_empty_cell_too_many_are_asked_about(tmp_path):
     assert read_table(path, SCHEMA, ReadingOptions(answers={"uneven-rows": "correct"})).notes == ()
 
 
-def test_a_program_that_omits_empty_cells_at_the_end_raises_no_doubt(tmp_path):
+def test_omitted_empty_cells_at_the_end_of_rows_cause_no_warning(tmp_path):
     lines = [line.removesuffix(",") for line in remarks(r3="seen", r9="seen")]
     assert read_table(saved(tmp_path, [*lines, "Total,435,,,,,"]), SCHEMA).doubts == ()
 

@@ -171,7 +171,7 @@ def test_amounts_are_read_with_their_currency_and_sign(table, cell, unit, value)
     assert column_of(table("amount", cell), money(unit), "amount") == [value]
 
 
-def test_amounts_in_an_unknown_or_in_several_currencies_or_with_an_open_mark_are_rejected(table):
+def test_unknown_currency_mixed_currencies_and_ambiguous_marks_are_rejected(table):
     with pytest.raises(TableError, match="row 2, amount: has a unit that the schema does not name"):
         read_table(table("amount", "$5"), money())
     assert open_questions(table("amount", "$5", "5 €"), money("")) == {"amount:unit": ""}

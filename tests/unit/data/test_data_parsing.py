@@ -107,7 +107,7 @@ def test_values_far_from_the_usual_ones_are_asked_about_with_the_likeliest_unit_
         ([*range(1, 11)] * 5, None),
     ],
 )
-def test_a_plausible_code_for_no_value_is_asked_about(table, values, code):
+def test_plausible_missing_value_code_is_asked_about(table, values, code):
     path, schema = (
         table("x|note", *([value, index] for index, value in enumerate(values))),
         schema_with(number("x", high=2000)),
@@ -134,7 +134,7 @@ def test_numbers_of_other_countries_and_of_laboratories_are_read(table, cell, va
     assert column_of(table("x", cell, "1.5"), schema, "x") == [value, "1.5"]
 
 
-def test_what_may_be_a_flag_or_a_time_is_asked_about_and_an_underscore_is_no_digit(table):
+def test_lab_flags_and_clock_times_are_asked_about_and_underscores_are_rejected(table):
     plain, hours = schema_with(number("x")), schema_with(number("x", "unit: min"))
     assert open_questions(table("x", "5 H"), plain) == {"x:flags": ""}
     assert column_of(table("x", "5 H"), plain, "x", answers={"x:flags": "ignore"}) == ["5"]
@@ -172,7 +172,7 @@ def test_two_digits_first_are_a_year_if_no_other_order_fits_and_are_asked_about_
 
 
 @pytest.mark.parametrize(("program", "days"), [("excel", 45292), ("sas", 23376), ("r", 19723)])
-def test_numbers_of_days_are_dates_once_their_program_is_named(table, program, days):
+def test_serial_day_numbers_are_dates_once_their_program_is_named(table, program, days):
     assert open_questions(table("seen", days), SINCE) == {"day-numbers": ""}
     assert column_of(table("seen", days), SINCE, "time", answers={"day-numbers": program}) == ["365"]
 
@@ -216,7 +216,7 @@ def test_encodings_are_recognised_by_their_content(tmp_path, encoding, header):
     assert headers_of(path) == header.split("|")
 
 
-def test_chinese_numbers_of_patients_are_no_features(table):
+def test_chinese_patient_id_columns_are_not_drafted_as_features(table):
     rows = [[20240000 + step // 2, 110101195001010000 + 977 * step, f"{30 + step}岁"] for step in range(40)]
     draft = draft_schema(table("住院号|身份证号|年龄", *rows), "sick")
     assert [(column["name"], column.get("unit")) for column in draft.columns] == [("年龄", "years"), ("sick", None)]
@@ -233,7 +233,7 @@ def test_the_remedy_for_json_lines_works(tmp_path, monkeypatch, count):
     assert column_of("table.csv", schema_with(number("x")), "x") == ["4"] * count
 
 
-def test_an_answer_that_no_question_has_is_rejected(table):
+def test_unknown_question_or_answer_is_rejected(table):
     with pytest.raises(TableError, match="no question is called 'hiden-rows'"):
         column_of(table("x", 1), schema_with(number("x")), "x", answers={"hiden-rows": "exclude"})
     with pytest.raises(TableError, match="Choose exclude or include"):

@@ -204,7 +204,7 @@ target: sick
         ("cp850", "\r\n", "code page 850 of MS-DOS"),
     ],
 )
-def test_a_code_page_is_recognised_by_its_words_and_told(tmp_path, encoding, line_end, page):
+def test_code_page_is_recognised_from_its_words_and_reported(tmp_path, encoding, line_end, page):
     (tmp_path / "schema.yaml").write_text(WARDS, encoding="utf-8")
     schema = read_schema(tmp_path / "schema.yaml")
     path = tmp_path / "table.csv"
@@ -219,7 +219,7 @@ def test_a_code_page_is_recognised_by_its_words_and_told(tmp_path, encoding, lin
 @pytest.mark.parametrize(
     ("ward", "encoding"), [("Köln", "mac_roman"), ("Łódź", "cp1250"), ("Москва", "cp1251"), ("Muğla", "cp1254")]
 )
-def test_words_of_the_schema_tell_the_code_page(tmp_path, ward, encoding):
+def test_words_of_the_schema_determine_the_code_page(tmp_path, ward, encoding):
     (tmp_path / "schema.yaml").write_text(WARDS.replace("Köln", ward), encoding="utf-8")
     path = tmp_path / "table.csv"
     path.write_bytes(f"ward,sick\n{ward},yes\n".encode(encoding))
@@ -227,7 +227,7 @@ def test_words_of_the_schema_tell_the_code_page(tmp_path, ward, encoding):
     assert record["ward"] == ward
 
 
-def test_a_wrong_guess_is_told_beside_what_does_not_fit_and_the_encoding_can_be_named(tmp_path):
+def test_wrong_encoding_guess_is_reported_and_can_be_overridden(tmp_path):
     (tmp_path / "schema.yaml").write_text(WARDS.replace("Café", "Łódź"), encoding="utf-8")
     schema = read_schema(tmp_path / "schema.yaml")
     path = tmp_path / "table.csv"
@@ -240,7 +240,7 @@ def test_a_wrong_guess_is_told_beside_what_does_not_fit_and_the_encoding_can_be_
     assert "--encoding" in examine(path, schema).notes[0]  # also where a column is missing
 
 
-def test_units_of_header_row_cell_and_option_lead_to_the_schemas(read):
+def test_units_in_header_cell_or_option_are_converted_to_the_schemas_unit(read):
     assert [row["glucose"] for row in read("age,glucose mmol/l,sex,sick\n64,5.5,f,yes\n37,10,m,no\n")] == [
         "99.1",
         "180.2",
@@ -250,7 +250,7 @@ def test_units_of_header_row_cell_and_option_lead_to_the_schemas(read):
     assert [row["glucose"] for row in read(without, units={"glucose": "mmol/l"})] == ["99.1", "180.2"]
 
 
-def test_a_value_judged_by_another_unit_is_refused_and_the_unit_named(problems):
+def test_values_in_another_unit_are_rejected_and_that_unit_is_suggested(problems):
     (told,) = problems("age,glucose,sex,sick\n" + "64,5.5,f,yes\n" * 20)
     assert (
         told
@@ -314,7 +314,7 @@ def test_a_file_with_decimal_commas_has_points_between_thousands(tmp_path):
     assert [record["price"] for record in read_table(table, schema, ReadingOptions(decimal=".")).records()] == ["3.73"]
 
 
-def test_programs_write_large_numbers_with_a_point_also_among_commas(read):
+def test_scientific_notation_with_a_point_is_read_among_decimal_commas(read):
     assert read("Alter;glucose;Geschlecht;sick\n6.4E+01;1.8E+02;w;J\n37;95,5;m;N\n") == RECORDS
     assert read("age,glucose,sex,sick\n64,1.8E+02,f,yes\n37,95.5,m,no\n") == RECORDS
 
@@ -351,7 +351,7 @@ def test_dates_that_are_day_or_month_first_are_asked_for_and_mixed_ones_refused(
         ),
     ],
 )
-def test_what_does_not_fit_is_told_with_its_place(problems, text, told):
+def test_invalid_cell_or_header_is_reported_with_its_position(problems, text, told):
     assert told in problems(text)
 
 
@@ -377,7 +377,7 @@ def test_no_message_or_log_quotes_a_cell_and_no_other_column_is_kept(tmp_path, s
     assert set(examination.table.values) == {"age", "glucose", "sex", "sick"}
 
 
-def test_what_is_too_large_is_refused_at_once(tmp_path, schema):
+def test_oversized_file_is_rejected_quickly(tmp_path, schema):
     large = tmp_path / "large.csv"
     with large.open("wb") as file:
         file.write(PLAIN.encode())
@@ -399,7 +399,7 @@ def test_what_is_too_large_is_refused_at_once(tmp_path, schema):
 @pytest.mark.parametrize(
     "content", [b"", b"\x89PNG\r\n\x1a\n" + bytes(500), b"PK\x03\x04 no archive", PLAIN.encode() + b'5,"1,f,yes\n']
 )
-def test_what_is_no_table_is_refused_with_a_remedy(tmp_path, schema, content):
+def test_file_that_is_not_a_table_is_rejected_with_a_remedy(tmp_path, schema, content):
     path = tmp_path / "table.csv"
     path.write_bytes(content)
     with pytest.raises(TableError) as error:
@@ -452,7 +452,7 @@ def records(tmp_path, schema, text, **options):
 
 
 @pytest.mark.parametrize("header", ["Body weight (lb)", "Body weight [lb]", "Weight (lb) at admission", "Gewicht, lb"])
-def test_a_header_that_its_owner_names_keeps_its_unit(tmp_path, weights, header):
+def test_unit_in_an_explicitly_mapped_header_is_converted(tmp_path, weights, header):
     (record,) = records(tmp_path, weights, f'"{header}",fever,sick\n200,37,yes\n', columns={header: "weight"})
     assert record["weight"] == "91"  # 200 lb are 90.7 kg
 
@@ -466,7 +466,7 @@ def test_a_unit_in_a_header_that_the_schema_does_not_know_is_asked_for(tmp_path,
     assert records(tmp_path, weights, fasting, columns={"Weight (fasting)": "weight"})[0]["weight"] == "80"
 
 
-def test_units_whose_zeros_differ_lead_to_each_other(tmp_path, weights):
+def test_units_with_an_offset_such_as_fahrenheit_are_converted(tmp_path, weights):
     assert records(tmp_path, weights, "weight,fever °F,sick\n80,98.6,yes\n")[0]["fever"] == "37.0"
     assert records(tmp_path, weights, "weight,fever,sick\n80,100.4 °F,yes\n80,39.5,no\n")[0]["fever"] == "38.0"
     assert records(tmp_path, weights, "weight,fever,sick\n80,311.65,yes\n", units={"fever": "K"})[0]["fever"] == "38.5"
@@ -487,7 +487,7 @@ def test_units_whose_zeros_differ_lead_to_each_other(tmp_path, weights):
         (["70.5", "81.2", "64.9", "90.1"] * 9, None),
     ],
 )
-def test_what_rounding_takes_away_is_said(tmp_path, values, said):
+def test_precision_lost_to_rounding_causes_a_warning(tmp_path, values, said):
     (tmp_path / "schema.yaml").write_text(
         "columns:\n- {name: n, kind: number, low: 0, high: 200}\n- {name: t, kind: yes-no}\ntarget: t\n"
     )
@@ -519,7 +519,7 @@ def test_formulas_without_a_result_are_named(tmp_path, schema):
     assert told not in saved("<v>0</v>")
 
 
-def test_an_option_that_does_not_hold_is_named(tmp_path, weights):
+def test_reading_option_without_effect_causes_a_warning(tmp_path, weights):
     path = tmp_path / "table.csv"
     path.write_text("weight lb,fever,sick\n200,37,yes\n160,38,no\n")
     options = ReadingOptions(units={"weight": "kg"}, missing=("37", "-9"))
@@ -558,13 +558,13 @@ def test_a_file_of_another_program_is_named_with_the_way_to_a_csv(tmp_path, sche
     assert remedy in error.value.remedy
 
 
-def test_a_limit_of_detection_is_told_apart_from_a_number(problems):
+def test_detection_limit_is_distinguished_from_a_number(problems):
     assert problems(PLAIN.replace("95.5", "<5")) == [
         "row 3, glucose: is a limit, not a number: replace it with a number, or pass it to --missing"
     ]
 
 
-def test_blanks_between_columns_with_a_gap_are_refused(tmp_path, schema):
+def test_space_separated_row_with_a_missing_cell_is_rejected(tmp_path, schema):
     path = tmp_path / "table.dat"
     path.write_text("age glucose sex sick\n64   180   f   yes\n37         m   no\n")
     (problem,) = examine(path, schema).problems
@@ -578,7 +578,7 @@ FILES = sorted(SHARED.glob("*/*.expected.json"))
 @pytest.mark.skipif(not FILES, reason="there are no tables in ../shared")
 @pytest.mark.parametrize("expected", FILES, ids=lambda path: path.name)
 @pytest.mark.parametrize("kind", ["", ".xls", ".ods"])
-def test_tables_as_their_people_save_them_are_read_right(tmp_path, expected, kind):
+def test_sample_tables_give_their_expected_records(tmp_path, expected, kind):
     path = expected.with_name(expected.name.removesuffix(".expected.json"))
     schema = read_schema(path.parent / "schema.yaml")
     if kind:

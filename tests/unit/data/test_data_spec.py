@@ -62,7 +62,7 @@ def test_the_inputs_width_and_order_follow_from_the_schema_alone(schema, table_f
     assert terms.labels(table).tolist() == [0, 1, 0, 1]
 
 
-def test_numbers_are_scaled_by_what_is_usual_whatever_was_counted(tmp_path):
+def test_usual_range_determines_the_scaling_whatever_the_counts(tmp_path):
     path = tmp_path / "schema.yaml"
     path.write_text(SCHEMA.replace("high: 100}", "high: 100, usual: [40, 70.5]}"))
     schema = read_schema(path)
@@ -84,14 +84,14 @@ def test_numbers_are_scaled_by_what_is_usual_whatever_was_counted(tmp_path):
         ("[young, old]", "line 3: columns[0].usual[0]: expected a number, found 'young'"),
     ],
 )
-def test_what_cannot_be_usual_is_refused_with_its_line(tmp_path, usual, told):
+def test_invalid_usual_range_is_rejected_with_its_line(tmp_path, usual, told):
     path = tmp_path / "schema.yaml"
     path.write_text(SCHEMA.replace("high: 100}", f"high: 100, usual: {usual}}}"))
     with pytest.raises(SchemaError, match=re.escape(told)):
         read_schema(path)
 
 
-def test_levels_have_the_same_inputs_everywhere_whatever_comes_first_or_never_comes(schema, tmp_path):
+def test_level_encoding_does_not_depend_on_the_order_or_presence_of_levels(schema, tmp_path):
     terms = DataSpec(schema)
 
     def inputs(text):
@@ -127,7 +127,7 @@ def test_a_label_that_a_site_lacks_keeps_its_number(tmp_path):
     assert NumpyTrainer(path).train(task, described.initial, 1).num_examples == 20
 
 
-def test_one_record_is_written_as_in_anybodys_file(schema):
+def test_table_of_accepts_aliases_and_rejects_incomplete_records(schema):
     terms = DataSpec(schema)
     written = terms.inputs(terms.table_of({"Age": "59", "sex": "M"}))
     assert written.tolist() == [[0.0, 0.0, 1.0, 0.0, 1.0, 0.0]]
@@ -169,7 +169,7 @@ def test_equal_records_are_on_one_side_of_the_holdout_also_after_a_new_export(sc
     assert not trained & kept
 
 
-def test_every_count_is_of_enough_rows_or_0(schema, table_file):
+def test_every_count_is_zero_or_at_least_the_minimum(schema, table_file):
     table = read_table(table_file(200), schema)
     counts = count(table.take(table.complete()))
     assert [len(numbers) for numbers in counts.values()] == [1 + CELLS, 1 + CELLS, 5, 3]
@@ -181,7 +181,7 @@ def test_every_count_is_of_enough_rows_or_0(schema, table_file):
         count(read_table(table_file(5), schema))
 
 
-def test_rare_levels_are_told_together(schema, tmp_path):
+def test_rare_levels_are_counted_together(schema, tmp_path):
     def counted(*levels):
         path = tmp_path / "levels.csv"
         rows = [f"30,100,{level},1" for level, number in levels for _ in range(number)]
@@ -226,7 +226,7 @@ def test_constants_that_do_not_follow_from_the_counts_are_refused(schema, table_
         ("decimals: 1", "decimal: 1", "line 4: columns[1].decimal: unknown field"),
     ],
 )
-def test_a_mistake_in_a_schema_is_told_with_its_line(tmp_path, line, changed, told):
+def test_schema_error_names_its_line(tmp_path, line, changed, told):
     path = tmp_path / "schema.yaml"
     path.write_text(SCHEMA.replace(line, changed))
     with pytest.raises(SchemaError) as error:
@@ -256,7 +256,7 @@ def test_another_table_is_checked_although_counts_are_kept(schema, table_file, t
         CountingTrainer(NumpyTrainer(other), tmp_path / "hospital").check(task, model)
 
 
-def test_whoever_brings_arrays_is_refused_before_zeros_pass_as_its_counts(schema, tmp_path):
+def test_counting_trainer_rejects_arrays(schema, tmp_path):
     task, _ = training_task(schema, DataSpec(schema).to_text())
     trainer = CountingTrainer(NumpyTrainer((np.ones((20, 6)), np.ones(20))), tmp_path)
     with pytest.raises(DataError, match="this task counts the columns of a table"):

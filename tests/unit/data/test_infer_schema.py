@@ -80,7 +80,7 @@ def test_a_range_that_nobody_knows_is_asked_for_and_refused_until_it_is_answered
 
 
 @pytest.mark.parametrize("header", ["Skin fold (mm)", "Glucose [g/l]"])
-def test_the_unit_of_a_header_is_the_columns_where_nothing_else_is_known_of_it(header, tmp_path):
+def test_draft_takes_an_unknown_unit_from_the_header(header, tmp_path):
     path = tmp_path / "folds.csv"
     path.write_text(f"{header},sick\n" + "".join(f"{10 + number % 37},{'yn'[number % 2]}\n" for number in range(60)))
     draft = draft_schema(path, "sick")
@@ -94,7 +94,7 @@ def test_the_unit_of_a_header_is_the_columns_where_nothing_else_is_known_of_it(h
     assert [record[draft.columns[0]["name"]] for record in table.records()][:2] == ["10", "11"]
 
 
-def test_limits_of_detection_do_not_make_words_of_numbers(tmp_path):
+def test_column_with_detection_limits_is_drafted_as_a_number(tmp_path):
     path = tmp_path / "lab.csv"
     path.write_text("crp,sick\n" + "<5,yes\n7.1,no\n12.25,no\n" * 20)
     draft = draft_schema(path, "sick")
@@ -134,7 +134,7 @@ def test_a_mark_that_may_group_digits_is_asked_for(tmp_path):
     assert (told.columns[0]["decimals"], told.notes) == (0, [])
 
 
-def test_a_draft_says_what_check_will_ask_of_two_columns_with_one_name(tmp_path):
+def test_draft_warns_of_duplicate_headers_as_data_check_does(tmp_path):
     draft, problems = lab(tmp_path, "age,age,sick,Sick", lambda n: f"{30 + n},{90 - n},{'yn'[n % 2]},{'ny'[n % 2]}")
     assert [column["name"] for column in draft.columns] == ["age", "sick"]
     assert [*draft.left_out] == ["age (2)", "Sick (2)"]
@@ -154,7 +154,7 @@ def test_a_column_whose_name_is_that_of_another_one_with_its_unit_is_left_out(tm
 @pytest.mark.parametrize(
     ("head", "cell"), [("dose (ml)", ""), ("dose", " ml"), ("dose", "ml"), ("dose,sick\nml,", ""), ("Dose [mL]", " ml")]
 )
-def test_a_unit_is_found_wherever_it_stands(tmp_path, head, cell):
+def test_draft_finds_a_unit_in_the_header_a_second_row_or_the_cells(tmp_path, head, cell):
     header = head if "," in head else f"{head},sick"
     draft, problems = lab(tmp_path, header, lambda n: f"{(n * 7) % 50 / 4}{cell},{'yn'[n % 2]}")
     fields = {name: draft.columns[0][name] for name in ("name", "kind", "unit", "decimals")}
@@ -162,7 +162,7 @@ def test_a_unit_is_found_wherever_it_stands(tmp_path, head, cell):
     assert (len(draft.columns), problems) == (2, [])
 
 
-def test_how_most_cells_write_a_word_is_its_name(tmp_path):
+def test_level_is_named_by_its_most_frequent_spelling(tmp_path):
     wards = ["ICU", "icu ", "North\u00a01", "North 1", "north 1.", "ICU", "North 1"]
     answers = ["yes", "no.", "No", "yes."]
     draft, problems = lab(tmp_path, "ward,sick,note", lambda n: f"{wards[n % 7]},{answers[n % 4]},{n}{n}")
@@ -187,7 +187,7 @@ def test_dates_are_left_out_however_they_are_written(tmp_path, form):
     assert draft.left_out["admitted"].startswith("dates;")
 
 
-def test_more_columns_than_a_schema_may_have_are_refused_at_once_with_another_way(tmp_path):
+def test_more_than_a_thousand_columns_are_rejected_with_a_remedy(tmp_path):
     path = tmp_path / "genes.csv"
     rows = ["".join(f"{(n * 7 + g) % 97 / 10}," for g in range(1200)) + "yn"[n % 2] for n in range(30)]
     path.write_text("\n".join([",".join([*(f"gene{g}" for g in range(1200)), "sick"]), *rows]))
@@ -200,7 +200,7 @@ def test_more_columns_than_a_schema_may_have_are_refused_at_once_with_another_wa
         read_schema(tmp_path / "schema.yaml")
 
 
-def test_what_cannot_be_predicted_is_said(table):
+def test_draft_rejects_a_missing_or_unusable_target(table):
     assert headers_of(table)[-1] == "died"
     with pytest.raises(TableError, match="the table has no column 'dead'"):
         draft_schema(table, "dead")
@@ -212,7 +212,7 @@ def draft(table, *arguments):
     return CliRunner().invoke(main, ["task", "draft", str(table), *arguments])
 
 
-def test_the_command_writes_two_files_and_overwrites_none(table):
+def test_task_draft_writes_two_files_and_overwrites_none(table):
     asked = draft(table)
     assert asked.exit_code == 2
     assert "The file has: Pat.-Nr., Name, Alter," in asked.stderr
@@ -230,7 +230,7 @@ def test_the_command_writes_two_files_and_overwrites_none(table):
     assert table.with_name("task.yaml").read_text() == task
 
 
-def test_who_has_several_records_is_proposed_as_the_group(tmp_path):
+def test_draft_proposes_a_repeated_id_column_as_the_group(tmp_path):
     lines = [f"{n % 30},M{n % 7},{20 + n % 30},{'yes' if n % 3 else 'no'}" for n in range(90)]
     (tmp_path / "visits.csv").write_text("\n".join(["Pat.-Nr.,machine id,age,sick", *lines]))
     draft = draft_schema(tmp_path / "visits.csv", "sick")

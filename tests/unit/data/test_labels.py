@@ -25,11 +25,11 @@ from fabric_fl.data.labels import event_of, had_none, spoken
         ("", ""),
     ],
 )
-def test_a_column_is_called_as_people_say(name, said):
+def test_spoken_gives_a_column_name_as_it_reads_in_a_sentence(name, said):
     assert spoken(name) == said
 
 
-def test_what_has_not_happened_is_said_as_people_say_it():
+def test_had_none_negates_an_outcome_in_plain_english():
     assert [had_none(name) for name in ("Died", "Relapse", "event")] == [
         "were alive",
         "had no relapse",
@@ -37,7 +37,7 @@ def test_what_has_not_happened_is_said_as_people_say_it():
     ]
 
 
-def test_no_stands_before_a_noun_and_never_before_a_participle():
+def test_had_none_puts_no_only_before_nouns():
     assert [had_none(name) for name in ("returned", "Worsened", "treated")] == [
         "had no return",
         "had not had the event “Worsened”",

@@ -1,4 +1,4 @@
-"""Parts that different organisations bring: what a sponsor reads where they do not fit, and what is drafted."""
+"""The schema parts of a linked analysis: errors for parts that do not fit, and drafts of a part."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def read(folder: Path, *, bank: str = BANK, insurer: str = INSURER, task: str = 
     return DataSpec.from_text(read_task_file(folder / "task.yaml").spec["data"])
 
 
-def test_parts_become_one_schema_that_says_whose_each_column_is(tmp_path):
+def test_parts_merge_into_one_schema_with_an_owner_for_each_column(tmp_path):
     terms = read(tmp_path)
 
     assert terms.schema.target == "default"
@@ -73,13 +73,13 @@ def test_parts_become_one_schema_that_says_whose_each_column_is(tmp_path):
         ({"task": TASK.replace("bank.yaml, insurer.yaml", "bank.yaml")}, "1 organisations? provide"),
     ],
 )
-def test_what_does_not_fit_is_told_with_its_line(tmp_path, changes, said):
+def test_invalid_part_or_link_section_is_rejected_with_a_remedy(tmp_path, changes, said):
     with pytest.raises((CrossingFileError, TaskFileError), match=f"(?s){said}") as caught:
         read(tmp_path, **changes)
     assert caught.value.remedy
 
 
-def test_numbers_stay_numbers_where_all_trust_each_other(tmp_path):
+def test_trusted_numbers_are_not_cut_into_levels(tmp_path):
     bank = BANK.replace("cuts: [1500, 3000]", "usual: [1500, 3000]")
 
     terms = read(tmp_path, bank=bank, task=TASK + "numbers: trusted\n")
@@ -93,7 +93,7 @@ def customers(folder: Path) -> Path:
     return folder / "customers.csv"
 
 
-def test_a_part_is_drafted_with_levels_and_the_headers_that_tell_who_somebody_is(tmp_path):
+def test_drafted_part_has_cuts_and_the_identifying_headers(tmp_path):
     drafted = draft_part(customers(tmp_path), "default", "Bank")
 
     assert drafted.people == {"insured": "SV-Nummer", "family": "Nachname"}
@@ -102,7 +102,7 @@ def test_a_part_is_drafted_with_levels_and_the_headers_that_tell_who_somebody_is
     assert age["cuts"] == [34, 48, 63]  # quarters of the people
 
 
-def test_what_tells_who_somebody_is_is_not_drafted_as_a_column(tmp_path):
+def test_identifying_columns_are_not_drafted_as_features(tmp_path):
     rows = [f"{person % 90},{('Anna', 'Eva', 'Tom')[person % 3]},{('no', 'yes')[person % 2]}" for person in range(400)]
     (tmp_path / "insured.csv").write_text("\n".join(["insured,given,smoker", *rows]))
 
@@ -113,7 +113,7 @@ def test_what_tells_who_somebody_is_is_not_drafted_as_a_column(tmp_path):
     assert drafted.schema.left_out.keys() == {"insured", "given"}
 
 
-def test_the_command_writes_one_file_and_overwrites_none(tmp_path):
+def test_task_draft_of_a_part_writes_one_file_and_overwrites_none(tmp_path):
     words = ["task", "draft", str(customers(tmp_path)), "--part", "--target", "default"]
 
     first, second = (CliRunner().invoke(main, words) for _ in range(2))

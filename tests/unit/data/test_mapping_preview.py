@@ -1,4 +1,4 @@
-"""How a table is understood in the terms of a schema, and how its owner's replies change that."""
+"""The preview of a table mapped to a schema, and how its owner's replies change the mapping."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def reply(need, text):
     return {need.field: next(option.value for option in need.options if option.text == text)}
 
 
-def test_the_question_of_1_and_2_tells_how_many_have_each_and_how_long_they_were_seen(tmp_path):
+def test_question_about_codes_1_and_2_shows_counts_and_follow_up_times(tmp_path):
     seen = look(written(tmp_path, *rows()), SCHEMA, ReadingOptions(columns={"status": "death"}))
 
     (need,) = seen.needs
@@ -90,7 +90,7 @@ def test_a_span_between_two_dates_is_shown_as_counted(tmp_path):
 AGE = Schema((Number("age", low="0", high="120", unit="years"), YesNo("death")), "death")
 
 
-def test_dates_instead_of_an_age_are_counted_with_one_press(tmp_path):
+def test_one_reply_computes_an_age_from_two_dates(tmp_path):
     file = written(tmp_path, *rows())
     status = ReadingOptions(columns={"status": "death"}, yes={"death": ["2"]})
     seen = look(file, AGE, ReadingOptions(columns={**status.columns, "born": "age"}, yes=status.yes))
@@ -143,7 +143,7 @@ def test_the_replies_about_a_column_do_not_follow_it_to_another_header():
     assert (moved.columns, moved.yes, moved.units) == ({"days": "time", "outcome": "death"}, {}, {"time": "weeks"})
 
 
-def test_one_date_ends_an_age_and_begins_a_time(tmp_path):
+def test_one_date_column_can_end_an_age_and_begin_a_follow_up_time(tmp_path):
     time = Number("time", low="0", high="9000", unit="days", since=("operation",), until=("last visit",))
     file = written(
         tmp_path, *(f"1.2.1950;{1 + each}.5.2010;{1 + each}.5.2011;yes" for each in range(20)), header="b;s;e;death"
@@ -171,14 +171,14 @@ def test_the_hint_of_1_and_2_holds_for_a_time_between_two_dates(tmp_path):
     ]
 
 
-def test_a_unit_that_nobody_has_named_is_looked_at(tmp_path):
+def test_column_without_a_stated_unit_is_marked_for_review(tmp_path):
     lines = {line.name: line for line in look(written(tmp_path, *rows()), SCHEMA, ReadingOptions()).lines}
 
     assert (lines["weight"].state, lines["weight"].why) == ("look here", "in kg?")
     assert lines["death"].state == "which one?"
 
 
-def test_words_that_do_not_fit_stand_in_one_line_and_can_be_given_a_meaning(tmp_path):
+def test_unknown_word_is_one_question_and_can_be_mapped_to_a_level(tmp_path):
     file = written(tmp_path, *(row.replace("female", "w") for row in rows()))
     said = ReadingOptions(columns={"status": "death"}, yes={"death": ["2"]})
 
@@ -201,7 +201,7 @@ def test_cells_with_the_same_word_for_no_value_are_counted(tmp_path):
     assert "death: 2 means yes, and 1 means no" in seen.notes
 
 
-def test_what_was_said_of_one_table_holds_for_the_next_export(tmp_path):
+def test_saved_replies_apply_to_the_next_export(tmp_path):
     choices = Choices(Desk(tmp_path))
     choices.remember(ReadingOptions(columns={"status": "death"}, yes={"death": ["2"]}, units={"death": ""}))
 
@@ -225,7 +225,7 @@ def test_a_workbook_that_unpacks_to_a_gigabyte_is_refused_with_a_sentence(tmp_pa
     assert "cells" in refused.value.message
 
 
-def test_what_another_question_meant_by_a_word_or_unit_does_not_block_this_one(tmp_path):
+def test_saved_replies_of_another_schema_do_not_block_this_one(tmp_path):
     choices = Choices(Desk(tmp_path))
     columns = {"sex": "sex", "weight": "weight"}
     choices.remember(ReadingOptions(columns, {"weight": "stone"}, yes={"sex": "w"}, levels={"sex": {"w": "f"}}))

@@ -1,4 +1,4 @@
-"""Which of somebody's own columns a schema means, guessed from names and values."""
+"""Guess from names and values which of an organisation's own columns correspond to those of a schema."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_other_languages_and_short_forms_are_found():
     assert not matched["tumour size"].fits  # somebody looks at it
 
 
-def test_the_same_name_with_other_values_is_looked_at():
+def test_same_header_with_implausible_values_is_marked_for_review():
     own = table("age;status", "2;1", "3;2", "4;1")  # in decades, and codes that only people know
 
     matched = matches(own, (AGE, STATUS))
@@ -43,7 +43,7 @@ def test_the_same_name_with_other_values_is_looked_at():
     assert matched["status"].header == "status"
 
 
-def test_a_word_that_stands_above_no_other_column_tells_which_one_is_meant():
+def test_unique_shared_word_in_a_header_gives_a_tentative_match():
     columns = (Number("CD4 at start", low="0", high="1000"), Number("Karnofsky score", low="0", high="100"))
     own = table("CD4 initial;Indice de Karnofsky;Mois", "52;90;3", "610;100;1", "70;80;2")
 
@@ -57,18 +57,18 @@ def test_a_word_that_stands_above_no_other_column_tells_which_one_is_meant():
     assert matches(both, columns[:1])["CD4 at start"].header is None
 
 
-def test_values_alone_say_nothing():
+def test_values_without_a_similar_header_give_no_match():
     assert matches(table("x1;x2", "52;yes", "61;no"), (AGE, STATUS))["age"].header is None
 
 
-def test_two_columns_that_both_could_be_it_are_looked_at():
+def test_two_candidate_columns_are_marked_for_review():
     matched = matches(table("Age;Alter", "52;51", "61;63", "70;44"), (AGE,))
 
     assert matched["age"].header == "Age"
     assert not matched["age"].fits
 
 
-def test_what_stood_for_a_column_before_stands_for_it_again():
+def test_previously_matched_header_is_matched_again():
     own = table("v7;age", "52;1", "61;2", "70;3")
 
     assert matches(own, (AGE,), {"age": "v7"})["age"].header == "v7"
@@ -76,7 +76,7 @@ def test_what_stood_for_a_column_before_stands_for_it_again():
 
 
 @pytest.mark.parametrize(("header", "cell"), [("Gewicht [kg]", "3.2"), ("Gewicht [lb]", "7.1"), ("Gewicht", "3200")])
-def test_a_headers_unit_counts(header, cell):
+def test_matching_converts_the_unit_in_a_header(header, cell):
     weight = Number("birth weight", ("gewicht",), low="200", high="7000", unit="g", units={"kg": "1000", "lb": "453.6"})
 
     match = matches(table(f"{header};x", f"{cell};1", f"{cell};2"), (weight,))["birth weight"]

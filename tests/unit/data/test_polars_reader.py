@@ -151,7 +151,7 @@ def test_each_awkward_cell_is_read_as_without_polars(compare, tmp_path):
 
 
 @pytest.mark.parametrize("line", LINES, ids=lambda line: line[:24])
-def test_from_a_line_that_is_not_a_plain_row_python_reads_on(compare, tmp_path, line):
+def test_python_reader_takes_over_at_an_irregular_line(compare, tmp_path, line):
     lines = plain_lines()
     lines.insert(120, line)
     assert compare(saved(tmp_path, lines)) == 2
@@ -165,7 +165,7 @@ def test_both_readers_look_beyond_a_block_for_the_end_of_the_table(compare, tmp_
     assert len(examine(path, read_schema(tmp_path / "schema.yaml")).table) == 130 - (place == 127)
 
 
-def test_copies_are_found_whichever_reader_has_read_them(compare, tmp_path):
+def test_repeated_rows_are_found_by_both_readers(compare, tmp_path):
     lines = plain_lines()
     path = saved(tmp_path, [*lines, "", *lines[1:]])
     assert compare(path) > 0

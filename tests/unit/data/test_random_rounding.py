@@ -1,4 +1,4 @@
-"""Counts in threes: none tells of one or two people, and they are right on average."""
+"""Random rounding to base 3: no count reveals one or two people, and counts are unbiased."""
 
 import numpy as np
 import pandas as pd
@@ -10,22 +10,22 @@ from fabric_fl.data.random_rounding import chance_of, nobody_or_three, round_to_
 
 
 @pytest.mark.parametrize("size", [0, 1, 2, 3, 7, 20])
-def test_a_count_is_the_multiple_of_three_below_or_above_and_right_on_average(size):
+def test_round_to_base_3_gives_a_neighbouring_multiple_without_bias(size):
     told = [round_to_base_3(size, "smokers", chance_of(bytes([key % 256, key // 256]))) for key in range(6000)]
     assert set(told) <= {size // 3 * 3, -(-size // 3) * 3}
     assert np.mean(told) == pytest.approx(size, abs=0.1)
 
 
-def test_the_same_organisation_tells_the_same_count_again():
+def test_same_key_and_label_always_round_the_same_way():
     chance = chance_of(b"own")
     assert len({round_to_base_3(7, "smokers", chance) for _ in range(10)}) == 1
 
 
-def test_where_it_matters_none_is_told_only_for_nobody():
+def test_nobody_or_three_gives_zero_only_for_an_empty_group():
     assert [nobody_or_three(size, "smokers", chance_of(b"own")) for size in range(4)] == [0, 3, 3, 3]
 
 
-def test_a_table_s_counts_have_all_records_also_few_and_those_without_a_value():
+def test_rounded_counts_include_rare_levels_and_missing_values():
     text = """
 columns:
 - {name: age, kind: number, low: 0, high: 64}

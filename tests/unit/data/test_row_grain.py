@@ -1,4 +1,4 @@
-"""What one row of a table is."""
+"""The grain of a table: rows of totals, repeated rows, frequency tables, visits and periods."""
 
 import random
 
@@ -96,7 +96,7 @@ def test_a_table_of_counts_is_asked_about_and_its_count_is_no_feature(tmp_path):
     assert (draft.columns[0]["levels"], [*draft.left_out]) == (["f", "m"], ["n"])
 
 
-def test_counts_that_cannot_be_are_rejected_and_a_stage_n_is_no_count(tmp_path):
+def test_invalid_frequency_counts_are_rejected_and_a_stage_n_is_not_a_count(tmp_path):
     counts = ReadingOptions(answers={"rows": "counts"})
     with pytest.raises(TableError, match="row 6, n: is not a count"):
         read_table(write_csv(tmp_path, [*COUNTS, ["m", "no", "2.5"]]), SEX, counts)

@@ -29,7 +29,7 @@ def written(path, *rows):
     return path
 
 
-def test_records_of_one_patient_have_one_number_however_a_program_wrote_it(tmp_path, schemas):
+def test_patient_id_is_normalised_across_spellings(tmp_path, schemas):
     visits = written(
         *(tmp_path / "visits.csv", "Pat.-Nr.,age,sick"),
         *("0017,40,yes", "P-1,41,no", "17.0,42,no", ",43,no", "unknown,44,no", " p-1 ,45,yes", "17,46,yes"),

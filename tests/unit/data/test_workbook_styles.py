@@ -76,7 +76,7 @@ def as_ods(path):
 
 
 @pytest.mark.parametrize("write", [as_xlsx, as_xls, as_ods])
-def test_each_kind_of_workbook_shows_per_cent_and_merged_cells_and_asks_about_hidden_rows(tmp_path, write):
+def test_each_workbook_format_handles_percentages_merged_cells_and_hidden_rows(tmp_path, write):
     write(path := tmp_path / f"table.{write.__name__[3:]}")
 
     assert column_of(path, SHOWN, "share") == ["46", "7", "50"]

@@ -1,4 +1,4 @@
-"""A machine that reaches its organisation through a company's proxy alone."""
+"""A device that can reach its organisation only through a company's proxy."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def proxy(plant: Plant) -> Iterator[Proxy]:
     proxy.close()
 
 
-def test_the_proxy_of_the_environment_leads_to_the_service(
+def test_device_connects_through_the_proxy_in_the_environment(
     plant: Plant, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = plant.folder / "far.json"

@@ -1,4 +1,4 @@
-"""Who an organisation's devices are."""
+"""The registry of an organisation's devices."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_a_device_is_known_by_its_secret_until_another_process_removes_it(tmp_pa
     assert stat.S_IMODE((tmp_path / "devices" / module.FILE).stat().st_mode) == 0o600
 
 
-def test_names_are_plain_and_there_is_one_device_of_each(tmp_path: Path) -> None:
+def test_device_names_must_be_simple_and_unique(tmp_path: Path) -> None:
     with Register(tmp_path) as register:
         register.add("press-7")
         for name, code in (
@@ -41,7 +41,7 @@ def test_names_are_plain_and_there_is_one_device_of_each(tmp_path: Path) -> None
             register.remove("press-8")
 
 
-def test_it_tells_who_is_silent_who_has_a_problem_and_whose_the_last_round_was(
+def test_registry_reports_silent_devices_problems_and_the_last_round(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clock = [1_000_000.0]
@@ -69,7 +69,7 @@ def test_it_tells_who_is_silent_who_has_a_problem_and_whose_the_last_round_was(
         assert register.last_round() == LastRound("wear", 1_086_400.0, 2, 3, 40)
 
 
-def test_devices_are_listed_as_people_count_them(tmp_path: Path) -> None:
+def test_devices_are_listed_in_natural_sort_order(tmp_path: Path) -> None:
     names = ["7b", "press-2", "press-2.1", "press-10", "press-x"]
     with Register(tmp_path) as register:
         for name in reversed(names):
@@ -77,7 +77,7 @@ def test_devices_are_listed_as_people_count_them(tmp_path: Path) -> None:
         assert [device.name for device in register.devices()] == names
 
 
-def test_a_register_that_is_none_is_told(tmp_path: Path) -> None:
+def test_corrupt_registry_file_is_an_error(tmp_path: Path) -> None:
     (tmp_path / module.FILE).write_text("something else entirely, and long enough not to be taken for a new file" * 20)
 
     with pytest.raises(DeviceError, match="cannot be used") as refused:

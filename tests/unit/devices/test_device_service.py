@@ -1,4 +1,4 @@
-"""What the service answers, and what it refuses without counting anything."""
+"""The device service: its answers, and the requests that it rejects without counting anything."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def test_work_names_the_round_the_task_and_the_model(caller: Caller) -> None:
     assert caller.call("GET", f"/v1/models/{work['model']['digest']}")[2] == blob
 
 
-def test_a_model_goes_on_where_the_line_broke(caller: Caller) -> None:
+def test_model_download_resumes_with_a_range_request(caller: Caller) -> None:
     path, blob = f"/v1/models/{caller.work()['model']['digest']}", encode(NETWORK.initial)
 
     status, headers, rest = caller.call("GET", path, Range="bytes=100-")
@@ -105,7 +105,7 @@ def test_an_unknown_device_and_a_wrong_secret_get_the_same_answer(caller: Caller
     assert len({content for _, _, content in answers}) == 1
 
 
-def test_what_does_not_fit_is_refused_and_nothing_is_added(caller: Caller, plant: Plant) -> None:
+def test_malformed_update_is_rejected_and_nothing_is_added(caller: Caller, plant: Plant) -> None:
     path = f"/v1/updates/{caller.work()['round']}"
     beyond = np.zeros(SIZE, "<i4")
     beyond[3] = -(1 << 30) - 1
@@ -139,13 +139,13 @@ def test_an_update_counts_once_however_often_it_is_sent(caller: Caller, plant: P
     assert caller.work()["state"] == "wait"
 
 
-def test_a_device_weighs_at_most_three_times_the_one_in_the_middle(caller: Caller, plant: Plant) -> None:
+def test_device_weight_is_capped_at_three_times_the_median(caller: Caller, plant: Plant) -> None:
     caller.call("PUT", f"/v1/updates/{caller.work()['round']}", ZEROS, X_Examples="1000000")
 
     assert plant._trainer._gathering._round.shares == {"press-0": 64}  # of 20, 21, 22 and 23: three times 21.5
 
 
-def test_a_line_that_breaks_in_the_middle_adds_nothing(caller: Caller, plant: Plant) -> None:
+def test_interrupted_upload_adds_nothing(caller: Caller, plant: Plant) -> None:
     path = f"/v1/updates/{caller.work()['round']}"
     head = (
         f"PUT {path} HTTP/1.1\r\nHost: x\r\nX-Examples: 5\r\nContent-Length: {len(ZEROS)}\r\n"
@@ -161,7 +161,7 @@ def test_a_line_that_breaks_in_the_middle_adds_nothing(caller: Caller, plant: Pl
     assert plant._trainer._gathering._round.shares == {"press-0": 6}
 
 
-def test_whoever_comes_while_eight_send_is_asked_to_come_later(caller: Caller, plant: Plant) -> None:
+def test_upload_gets_status_503_while_all_slots_are_busy(caller: Caller, plant: Plant) -> None:
     path = f"/v1/updates/{caller.work()['round']}"
     serving = plant._trainer._gathering.service
     serving._bodies, free, serving.patience_s = asyncio.Semaphore(0), serving._bodies, 0.1
@@ -174,7 +174,7 @@ def test_whoever_comes_while_eight_send_is_asked_to_come_later(caller: Caller, p
     assert caller.call("PUT", path, ZEROS, X_Examples="5")[0] == 200
 
 
-def test_a_device_trusts_its_own_root_and_the_name_alone_and_no_clock(
+def test_device_verifies_root_and_host_name_but_ignores_certificate_dates(
     plant: Plant, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in (certificate.ROOT, certificate.CERTIFICATE):

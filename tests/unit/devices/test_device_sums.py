@@ -1,4 +1,4 @@
-"""Sums of devices' updates: exact, in any order, and not to be moved by few."""
+"""Sums of devices' updates: exact, independent of order, and robust to a few outliers."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_the_mean_is_that_of_weighted_updates() -> None:
 
 
 @given(st.lists(st.integers(-LARGEST, LARGEST), min_size=1, max_size=6))
-def test_the_class_of_a_length_is_exact(values: list[int]) -> None:
+def test_length_class_is_the_exact_bit_length_of_the_norm(values: list[int]) -> None:
     squares = sum(value * value for value in values)
 
     class_ = length_class(np.array(values, np.int32))
@@ -45,7 +45,7 @@ def test_the_order_of_arrival_changes_no_bit(order: list[int], seed: int) -> Non
     assert means[0] == means[1]
 
 
-def test_what_is_far_longer_than_the_others_is_shortened() -> None:
+def test_update_with_an_outlying_norm_is_clipped() -> None:
     sums = Sums(1)
     for value in (5, 6, 7):  # lengths below 8
         sums.add(np.array([value], np.int32), 1)
@@ -55,7 +55,7 @@ def test_what_is_far_longer_than_the_others_is_shortened() -> None:
     assert sums.mean().tolist() == [(18 - 10) / 4]
 
 
-def test_a_fifth_of_liars_does_not_turn_the_mean() -> None:
+def test_fifth_of_malicious_devices_does_not_flip_the_mean() -> None:
     random = np.random.default_rng(3)
     honest = random.normal(1.0, 0.5, size=(80, 50)) * 2**20
     sums = Sums(50)

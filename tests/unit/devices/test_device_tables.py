@@ -67,7 +67,7 @@ def written(folder: Path, text: str, encoding: str = "utf-8") -> Path:
 
 @pytest.mark.parametrize("text", [PLAIN, FOREIGN])
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
-def test_both_read_the_same_numbers(tmp_path: Path, text: str, encoding: str) -> None:
+def test_device_and_sdk_read_the_same_numbers(tmp_path: Path, text: str, encoding: str) -> None:
     path = written(tmp_path, text, encoding)
     expected, _ = OwnTable(path).examples(DATA)
 
@@ -94,7 +94,7 @@ def test_both_read_the_same_numbers(tmp_path: Path, text: str, encoding: str) ->
         ("", "FL-DATA-HEADER", "no column for force, oil"),
     ],
 )
-def test_what_it_cannot_read_is_named_by_row_and_column_and_never_quoted(
+def test_unreadable_device_table_is_rejected_with_row_and_column(
     tmp_path: Path, text: str, code: str, says: str
 ) -> None:
     with pytest.raises(DeviceError, match=says) as refused:
@@ -120,7 +120,7 @@ HEADER, *ROWS = PLAIN.splitlines(keepends=True)
         PLAIN.replace(",,", ",-999,offline,").replace(",", "  ").replace("\n", "\n  "),
     ],
 )
-def test_what_a_loggers_restart_leaves_in_its_file_does_no_harm(tmp_path: Path, text: str) -> None:
+def test_leftovers_of_a_loggers_restart_are_ignored(tmp_path: Path, text: str) -> None:
     expected, labels = Table(written(tmp_path, PLAIN), columns_of(DATA)).examples()
     path = written(tmp_path, text)
 
@@ -144,7 +144,9 @@ def _by_the_sdk(path: Path) -> tuple[np.ndarray, np.ndarray]:
         (["Total of both presses,,,4"], 0),
     ],
 )
-def test_device_and_sdk_tell_totals_from_an_operator_named_max(tmp_path: Path, more: list[str], records: int) -> None:
+def test_device_and_sdk_distinguish_totals_from_an_operator_named_max(
+    tmp_path: Path, more: list[str], records: int
+) -> None:
     numbers = (Number(name, high="99", decimals=1, flagged=name != "wear") for name in ("force", "oil", "wear"))
     data = DataSpec(Schema(tuple(numbers), "wear", least=3)).to_text()
     path = written(tmp_path, "\n".join(["operator,force,oil,wear", *["Lea,5,60,1"] * 20, *more, ""]))
@@ -163,7 +165,7 @@ def test_a_device_names_rows_that_are_split_wrongly(tmp_path: Path) -> None:
     assert (len(two_lines), two_lines.note) == (2, None)
 
 
-def test_a_code_page_is_guessed_told_and_can_be_named(tmp_path: Path) -> None:
+def test_code_page_is_guessed_reported_and_can_be_overridden(tmp_path: Path) -> None:
     schema = Schema((Category("hall", levels=(Level("Süd"), Level("Köln"))), Number("wear", high="5")), "wear")
     columns = columns_of(DataSpec(schema).to_text())
     rows = "hall,wear\nSüd,1\nKöln,2\nSüd,3\n"
@@ -199,7 +201,7 @@ def test_a_mark_that_may_group_digits_is_asked_for(tmp_path: Path) -> None:
     assert (round(float(low), 1), round(float(high), 1)) == (1.2, 5.7)
 
 
-def test_dates_are_left_to_whoever_writes_the_file() -> None:
+def test_devices_reject_a_column_computed_from_dates() -> None:
     schema = Schema((Number("age", unit="years", since=("begin",), until=("end",), high="90"), YesNo("wear")), "wear")
 
     with pytest.raises(DataError, match="the time between two dates"):
@@ -240,7 +242,7 @@ def test_the_counts_of_devices_add_up_to_those_of_all_their_records(tmp_path: Pa
     assert count(table) == expected
 
 
-def test_what_the_organisation_says_of_words_holds_on_each_machine(tmp_path: Path) -> None:
+def test_organisations_reading_options_apply_on_each_device(tmp_path: Path) -> None:
     path = written(tmp_path, FOREIGN.replace(";nein;0,512", ";2;0,512").replace(";nein;4", ";1;4"))
     said = ReadingOptions(yes={"alarm": "2"}, no={"alarm": "1"})
     inputs, _ = Table(path, columns_of(DATA, said)).examples()

@@ -1,4 +1,4 @@
-"""Rounds of real devices over TLS: the same bytes whoever is killed, and in whichever order they come."""
+"""Rounds of real devices over TLS give the same bytes in any order, whichever process is killed."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_the_update_is_the_mean_of_what_each_device_learns(plant: Plant) -> None
         assert np.abs(expected).max() > 2**-10
 
 
-def test_the_same_bytes_come_of_any_order_and_of_any_death(
+def test_mean_is_identical_for_any_arrival_order_and_any_service_restart(
     plant: Plant, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     trainer = plant.start()
@@ -68,7 +68,7 @@ def test_the_same_bytes_come_of_any_order_and_of_any_death(
         assert plant.mean() == expected
 
 
-def test_a_device_that_dies_learns_the_same_again(plant: Plant) -> None:
+def test_restarted_device_sends_the_same_update(plant: Plant) -> None:
     trainer = plant.start()
     gather(trainer, [plant.machine(name) for name in plant.names])
     expected = plant.mean()
@@ -119,7 +119,7 @@ def test_a_repeated_call_gives_the_same_bits_and_no_update_is_on_any_disk(plant:
             assert not any(update[:64] in path.read_bytes() for update in updates), path
 
 
-def test_a_round_that_is_repeated_without_one_device_tells_nothing_of_it(plant: Plant) -> None:
+def test_round_repeated_without_one_device_reveals_nothing_about_it(plant: Plant) -> None:
     from fabric_fl.devices import Register
 
     trainer = plant.start(least=3)
@@ -162,7 +162,7 @@ def test_a_removed_device_stays_out(plant: Plant) -> None:
     assert trainer.train(TASK, NETWORK.initial, SEED).num_examples == 21 + 22 + 23
 
 
-def test_a_round_ends_without_those_who_sleep_once_it_has_lasted_long_enough(plant: Plant) -> None:
+def test_round_ends_without_silent_devices_after_its_time_limit(plant: Plant) -> None:
     trainer = plant.start(within=0, least=2)
     for name in plant.names:
         steps(plant.machine(name))
@@ -176,7 +176,7 @@ def test_a_round_ends_without_those_who_sleep_once_it_has_lasted_long_enough(pla
     assert late.step() > 0  # there is nothing to do any more
 
 
-def test_what_devices_do_not_train_is_refused_before_anybody_joins(plant: Plant) -> None:
+def test_device_trainer_rejects_unsupported_tasks_before_joining(plant: Plant) -> None:
     trainer = plant.start()
     for change, code in (
         ({"kind": "keras"}, "FL-MODEL-KIND"),

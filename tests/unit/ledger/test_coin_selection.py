@@ -1,4 +1,4 @@
-"""Payments of one organisation at the same moment."""
+"""Coin selection, and concurrent payments of one organisation."""
 
 import pytest
 
@@ -36,7 +36,7 @@ def refusing(*taken, code=TAKEN):
     return pay, asked
 
 
-def test_few_large_entries_pay():
+def test_entries_covering_picks_the_largest_entries_first():
     assert entries_covering(entries(a=1, b=5, c=3), 7) == ("b", "c")
     assert entries_covering(entries(a=1), 7) == ("a",)
 
@@ -47,19 +47,19 @@ def test_a_payment_chooses_others_when_its_entry_was_taken():
     assert asked == [("a",), ("c", "b")]
 
 
-def test_whoever_always_comes_second_reads_that_nothing_was_paid():
+def test_payment_that_always_loses_the_race_fails_with_a_remedy():
     pay, _ = refusing("a")
     with pytest.raises(LedgerRefused, match="other payments of Org1MSP took the same tokens first") as refusal:
         pay_from(Purse(entries(a=9)), "Org1MSP", 5, pay, patience=0.0)
     assert "Run the same command again" in refusal.value.remedy
 
 
-def test_another_refusal_is_not_tried_again():
+def test_other_ledger_errors_are_not_retried():
     pay, asked = refusing("a", code="FL-TOKEN-FUNDS")
     with pytest.raises(LedgerRefused):
         pay_from(Purse(entries(a=2)), "Org1MSP", 5, pay)
     assert len(asked) == 1
 
 
-def test_nothing_is_read_to_pay_nothing():
+def test_paying_zero_reads_no_entries():
     assert pay_from(None, "Org1MSP", 0, lambda chosen: chosen) == ()

@@ -1,4 +1,4 @@
-"""The contract's typed face: every function, on the real rules in memory."""
+"""`FLLedger`, the contract's typed client: every function, on the real contract in memory."""
 
 import json
 import threading
@@ -78,7 +78,7 @@ def attest(client, msp_id, round_, aggregate, scores=None, model="model"):
     )
 
 
-def test_a_round_from_creation_to_payment_in_records(clients):
+def test_ledger_client_takes_a_round_from_creation_to_payment(clients):
     ledger = clients["Org1MSP"]
     assert [participant.name for participant in ledger.participants()] == ["Hospital 1", "Hospital 2", "Hospital 3"]
     assert ledger.participant("Org2MSP").description == "cases"
@@ -211,7 +211,7 @@ def test_an_answer_of_another_version_is_refused_with_the_remedy(answer):
     assert "upgrade" in caught.value.remedy
 
 
-def test_events_tell_of_one_task_from_now_on_and_can_be_closed(chain, clients):
+def test_events_stream_one_task_from_now_on_and_can_be_closed(chain, clients):
     ledger = clients["Org1MSP"]
     events = ledger.events("t1")
     fund_and_create(clients)

@@ -1,4 +1,4 @@
-"""Whom several masked tasks show together: held to a slow oracle, and to what random histories of tasks lead to."""
+"""The differencing check across masked tasks, compared with a slow oracle and tried on random histories."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def shown_alone_or_to_one(groups: list[tuple[str, ...]]) -> set[tuple[str, str |
     return pairs
 
 
-def test_a_sum_of_four_less_a_sum_of_three_shows_the_fourth_one() -> None:
+def test_sum_of_four_minus_sum_of_three_exposes_the_fourth_member() -> None:
     before = task("cancer", FOUR)
     after = task("cancer-2", FOUR[:3])
     assert shown_beside(after, [before]) == (ExposedUpdate("Org4MSP", None, ("cancer-2", "cancer")),)
@@ -62,7 +62,7 @@ def test_a_sum_of_four_less_a_sum_of_three_shows_the_fourth_one() -> None:
     assert shown_beside(task("cancer-2", FOUR), [before]) == ()
 
 
-def test_who_differs_by_one_each_way_reads_the_other_ones_update() -> None:
+def test_swapping_one_member_exposes_each_of_the_two_to_the_other() -> None:
     shown = shown_beside(task("b", (*FOUR[1:], "Org5MSP")), [task("a", FOUR)])
     assert {(disclosure.member, disclosure.to) for disclosure in shown} == {
         ("Org1MSP", "Org5MSP"),
@@ -70,7 +70,7 @@ def test_who_differs_by_one_each_way_reads_the_other_ones_update() -> None:
     }
 
 
-def test_three_more_or_fewer_at_once_show_nobody() -> None:
+def test_difference_of_three_members_exposes_nobody() -> None:
     six = (*FOUR, "Org5MSP", "Org6MSP")
     assert shown_beside(task("b", six[:3]), [task("a", six)]) == ()
     assert [disclosure.to for disclosure in shown_beside(task("b", six[:4]), [task("a", six)])] == [
@@ -79,7 +79,7 @@ def test_three_more_or_fewer_at_once_show_nobody() -> None:
     ]
 
 
-def test_tasks_that_name_different_purposes_are_not_put_together() -> None:
+def test_tasks_with_different_purposes_are_not_compared() -> None:
     before = [task("a", FOUR, purpose="sepsis")]
     assert shown_beside(task("b", FOUR[:3], purpose="cancer"), before) == ()
     assert shown_beside(task("b", FOUR[:3], purpose="sepsis"), before) != ()
@@ -87,7 +87,7 @@ def test_tasks_that_name_different_purposes_are_not_put_together() -> None:
     assert shown_beside(task("c", FOUR[1:]), [*before, task("b", FOUR[:3], purpose="cancer")]) != ()
 
 
-def test_who_was_shown_before_is_not_named_where_the_new_task_adds_nothing() -> None:
+def test_earlier_exposure_is_not_reported_for_a_task_that_adds_nothing_to_it() -> None:
     before = [task("a", FOUR), task("b", FOUR[:3])]
     others = ("Org7MSP", "Org8MSP", "Org9MSP")
     assert shown_beside(task("c", others), before) == ()
@@ -95,7 +95,7 @@ def test_who_was_shown_before_is_not_named_where_the_new_task_adds_nothing() -> 
     assert [disclosure.member for disclosure in shown_beside(task("c", FOUR), before)] == ["Org4MSP"]
 
 
-def test_the_one_who_is_shown_answers_for_itself_and_the_others_for_who_takes_no_part() -> None:
+def test_exposed_trainer_decides_for_itself_and_all_trainers_decide_for_an_absent_one() -> None:
     before = task("a", FOUR)
     smaller = task("b", FOUR[:3])
     assert all(answers_for(smaller, shown_beside(smaller, [before]), member) for member in FOUR[:3])
@@ -104,7 +104,7 @@ def test_the_one_who_is_shown_answers_for_itself_and_the_others_for_who_takes_no
     assert [bool(answers_for(larger, shown, trainer)) for trainer in larger.trainers] == [False] * 4 + [True]
 
 
-def test_people_are_told_which_trainers_would_show_nobody() -> None:
+def test_remedy_names_a_set_of_trainers_that_exposes_nobody() -> None:
     before, after = task("a", FOUR), task("b", FOUR[:3])
     told = passing(after, [before], shown_beside(after, [before]))
     assert told.startswith(
@@ -113,7 +113,7 @@ def test_people_are_told_which_trainers_would_show_nobody() -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_what_everybody_joins_without_accepting_never_shows_a_member(seed: int) -> None:
+def test_tasks_joined_without_accepting_an_exposure_never_expose_a_member(seed: int) -> None:
     """Joins, leaves, replacements and other groups, each joined by those only who are not asked to accept."""
     draw = random.Random(seed)
     members = [f"Org{number}MSP" for number in range(1, draw.randint(5, 10))]
@@ -137,7 +137,7 @@ def test_what_everybody_joins_without_accepting_never_shows_a_member(seed: int) 
     assert shown_alone_or_to_one(groups) == set()
 
 
-def test_whom_a_task_shows_is_what_the_smallest_sets_of_sums_say() -> None:
+def test_exposed_members_match_the_oracle_over_all_subsets_of_tasks() -> None:
     """A task shows a member if some sums show it with those of the task, and do not without them."""
     draw = random.Random(1)
     for _ in range(25):
@@ -160,7 +160,7 @@ def test_whom_a_task_shows_is_what_the_smallest_sets_of_sums_say() -> None:
         assert bool(named) == bool(could)
 
 
-def test_purposes_for_which_somebody_has_declared_the_same_data_are_put_together() -> None:
+def test_purposes_declared_with_the_same_data_are_compared() -> None:
     before = [task("a", FOUR, purpose="sepsis"), task("other", FOUR, purpose="teeth")]
     new = task("b", FOUR[:3], purpose="cancer")
     assert shown_beside(new, before) == ()
@@ -169,7 +169,7 @@ def test_purposes_for_which_somebody_has_declared_the_same_data_are_put_together
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_whom_sums_with_weights_show_is_what_elimination_in_whole_numbers_says(seed: int) -> None:
+def test_exposure_with_weights_matches_integer_gaussian_elimination(seed: int) -> None:
     draw = random.Random(seed)
     tasks = [task(f"t{n}", tuple(draw.sample(FOUR, draw.randint(3, 4)))) for n in range(4)]
     sizes = {(each.id, member): draw.choice([1, 2, 600]) for each in tasks for member in each.trainers}
@@ -186,7 +186,7 @@ def test_whom_sums_with_weights_show_is_what_elimination_in_whole_numbers_says(s
     assert told == expected
 
 
-def test_the_same_trainers_with_other_weights_show_each_of_them() -> None:
+def test_same_trainers_with_different_weights_expose_each_of_them() -> None:
     three = [task(name, FOUR[:3]) for name in ("w1", "w2", "w3")]
     capped = {"w1": (100, 150, 300), "w2": (100, 100, 100), "w3": (100, 150, 150)}
     weights = {(name, member): weight for name, of in capped.items() for member, weight in zip(FOUR, of, strict=False)}

@@ -71,7 +71,6 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   └── PortTakenError               another process uses the port
     ├── NotebookPackageError             a table or plot needs a package that is not installed
     ├── NotFiniteError                   an update holds NaN or infinity
-    ├── NamedError                       an analysis would reveal the totals of single organisations
     ├── NotNamedError                    the task names this organisation neither as trainer nor as validator
     ├── NotSignedError                   there is no signature, and no key to make one
     ├── PasskeyError                     a passkey's signature is not valid
@@ -83,6 +82,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── SchemaError                      a schema is not valid
     │   └── CrossingFileError            a file of a linked analysis is not valid
     ├── ShownError                       a masked task would, with other tasks, reveal an organisation's update
+    ├── SiteColumnError                  an analysis would reveal the totals of single organisations
     ├── SpentError                       the spent privacy budget is not known
     ├── TableError                       a table cannot be read, or does not fit the schema
     │   └── OpenQuestionError            its owner must answer a question first

@@ -46,17 +46,17 @@ class NotebookPackageError(FabricFLError):
     remedy = "Install it: python -m fabric_fl.extras notebook"
 
 
-def in_cell() -> bool:
+def is_in_notebook() -> bool:
     """Return whether this code runs in the main thread of a notebook's kernel."""
     shell = sys.modules.get("IPython") and sys.modules["IPython"].get_ipython()
     kernel = shell is not None and "IPKernelApp" in shell.config
     return kernel and threading.current_thread() is threading.main_thread()
 
 
-def is_watched() -> bool:
+def is_interactive() -> bool:
     """Return whether a person is likely to see a progress bar: in a notebook, or in a terminal's main thread."""
     is_terminal = sys.stderr is not None and sys.stderr.isatty()
-    return in_cell() or (is_terminal and threading.current_thread() is threading.main_thread())
+    return is_in_notebook() or (is_terminal and threading.current_thread() is threading.main_thread())
 
 
 class TaskBar:
@@ -73,7 +73,7 @@ class TaskBar:
         self._usual = logging.lastResort
         self._bar: Any = None
 
-    def look(self, status: TaskStatus, logged: Mapping[str, float] | None = None) -> None:
+    def update(self, status: TaskStatus, logged: Mapping[str, float] | None = None) -> None:
         """Show a task's progress, and the training metrics that the organisation's own code has logged."""
         if not self._shown:
             return

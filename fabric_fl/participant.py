@@ -286,10 +286,10 @@ class Participant:
         """
         require_stop_signal(stop)
         require_same_columns({"your data": data, "your holdout": holdout})
-        progress = notebook.is_watched() if progress is None else progress
+        progress = notebook.is_interactive() if progress is None else progress
         rounds = None if on_round is None else self._round_caller(task, on_round)
-        look = None if rounds is None else rounds.look
-        member, choices = self._member, RunOptions(stop, accept, without_noise, progress, approval, on_status=look)
+        on_status = None if rounds is None else rounds.report_settled
+        member, choices = self._member, RunOptions(stop, accept, without_noise, progress, approval, on_status=on_status)
         record = member.outage.call_with_retry(lambda: Question(self.ledger, task).current, stop)
         member.logged = {}
         has_trainer = data is None and holdout is None and not options

@@ -31,20 +31,20 @@ class KindOptionError(FabricFLError):
     remedy = "Correct the task's `model`; `fabric-fl task fields logistic`, for example, lists the fields of a kind."
 
 
-class AddedKind(NamedTuple):
+class Plugin(NamedTuple):
     """A kind of model that a plug-in provides.
 
     Attributes:
         package: The name of the plug-in's distribution, as pip installs it.
-        made: The entry point's object, a `Study` or a `Kind`.
+        target: The entry point's object, a `Study` or a `Kind`.
     """
 
     package: str
-    made: Any
+    target: Any
 
 
 @cache
-def added_kind(kind: str) -> AddedKind | None:
+def load_plugin(kind: str) -> Plugin | None:
     """Load the plug-in for a kind of model, or return None if no installed package provides it.
 
     Raises:
@@ -60,7 +60,7 @@ def added_kind(kind: str) -> AddedKind | None:
         )
     for package, entry in entries.items():
         try:
-            return AddedKind(package, entry.load())
+            return Plugin(package, entry.load())
         except Exception as error:
             raise AddedKindError(
                 f"the package {package} adds the kind {kind}, and {entry.value} cannot be imported: {error!r}",
@@ -69,7 +69,7 @@ def added_kind(kind: str) -> AddedKind | None:
     return None
 
 
-def require_package(kind: str, architecture: str) -> AddedKind | None:
+def require_package(kind: str, architecture: str) -> Plugin | None:
     """Load the plug-in that a task's model needs, or return None if the task names no package.
 
     Args:
@@ -79,7 +79,7 @@ def require_package(kind: str, architecture: str) -> AddedKind | None:
     Raises:
         AddedKindError: The package that the record names is not installed, or cannot be used.
     """
-    added = added_kind(kind)
+    added = load_plugin(kind)
     if added is not None:
         return added
     try:

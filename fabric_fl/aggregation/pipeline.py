@@ -106,7 +106,7 @@ class _Run:
         self._blocks()
         with self._lock:
             self._helpers -= 1
-            self._tell()
+            self._wake_waiters()
 
     def _blocks(self) -> None:
         """Take blocks through all steps until there are none left."""
@@ -123,7 +123,7 @@ class _Run:
         except BaseException as error:  # noqa: BLE001 - re-raised in the calling thread
             with self._lock:
                 self._error = self._error or error
-                self._tell()
+                self._wake_waiters()
 
     def _enter(self, index: int, number: int) -> None:
         """Wait until the previous block has left the step, or a step has raised."""
@@ -134,13 +134,13 @@ class _Run:
     def _leave(self, index: int) -> None:
         with self._lock:
             self._done[index] += 1
-            self._tell()
+            self._wake_waiters()
 
     def _wait(self) -> None:
         self._waiting += 1
         self._changed.wait()
         self._waiting -= 1
 
-    def _tell(self) -> None:
+    def _wake_waiters(self) -> None:
         if self._waiting:
             self._changed.notify_all()

@@ -8,10 +8,10 @@ import numpy as np
 
 from fabric_fl.aggregation.quantisation import Int32, Int64
 
-NARROW = 1 << 31
+INT32_LIMIT = 1 << 31
 """Sums below this limit fit int32."""
 
-EXACT = 1 << 53
+FLOAT64_EXACT_LIMIT = 1 << 53
 """Integers below this limit are exact in float64."""
 
 _SHIFT_LIMIT = 1 << 51
@@ -45,9 +45,9 @@ class Adder:
     def add(self, q: Int32, weights: Sequence[int], total: Int64, largest: int) -> None:
         """Write the sum over i of `weights[i] * q[i]` into `total`; no magnitude in `q` is above `largest`."""
         max_sum = sum(weights) * max(1, largest)
-        if max_sum < NARROW:
+        if max_sum < INT32_LIMIT:
             np.copyto(total, np.einsum("i,ij->j", np.array(weights, np.int32), q))  # multiplies and adds in one pass
-        elif max_sum < EXACT:
+        elif max_sum < FLOAT64_EXACT_LIMIT:
             self._add_exactly(q, weights, total, shifted=max_sum < _SHIFT_LIMIT)
         else:
             np.einsum("i,ij->j", np.array(weights, np.int64), q, out=total)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.learning.registry import LINKED, STUDIES
-from fabric_fl.plugins import PACKAGE, AddedKindError, added_kind, require_package
+from fabric_fl.plugins import PACKAGE, AddedKindError, load_plugin, require_package
 
 if TYPE_CHECKING:
     from fabric_fl.analyses.computation import Study
@@ -71,10 +71,10 @@ def _fields(options: str | Mapping[str, Any]) -> dict[str, Any]:
 
 def _added_class(kind: str) -> type[Study] | None:
     try:
-        added = None if kind in OTHERS else added_kind(kind)
+        added = None if kind in OTHERS else load_plugin(kind)
     except AddedKindError:
         return None
-    return None if added is None else as_study(added.made)
+    return None if added is None else as_study(added.target)
 
 
 def study_class(kind: str, *, first: bool = False) -> type[Study]:
@@ -121,8 +121,8 @@ def read_study(kind: str, architecture: str, terms: DataSpec) -> Study:
 
 def _added_study(kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
     """Return a study of a kind that another package adds, with that package recorded in its options."""
-    added = added_kind(kind)
-    cls = None if added is None else as_study(added.made)
+    added = load_plugin(kind)
+    cls = None if added is None else as_study(added.target)
     if added is None or cls is None:
         raise StudyError(f"there is no analysis of the kind {kind}")
     study = cls(kind, fields, terms)

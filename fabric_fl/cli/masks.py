@@ -30,7 +30,7 @@ def rehearse(task: str, wait: int, profile: Path, out: Output) -> None:
     reveals nothing about any update.
     """
     from fabric_fl.jobs.journal import Journal
-    from fabric_fl.jobs.roles.mask_check import rehearse as rehearsed
+    from fabric_fl.jobs.roles.mask_check import rehearse_masks as rehearsed
     from hlf.profile import ConnectionProfile
 
     deadline = time.monotonic() + wait

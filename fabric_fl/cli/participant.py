@@ -167,7 +167,7 @@ def run(
 ) -> None:
     """Take part in TASK until it ends: train when selected, and validate if your organisation is a validator."""
     from fabric_fl.cli.support.dataset import devices_trainer, trainer_for
-    from fabric_fl.jobs.lock import only_job
+    from fabric_fl.jobs.lock import job_lock
     from fabric_fl.learning import LogTrainer, NoData
     from fabric_fl.learning.registry import CROSSED, kind_of
     from fabric_fl.participant import Participant
@@ -196,7 +196,7 @@ def run(
         lines.show((of, number), f"{of}, round {number}: {step}")
 
     with (
-        only_job(settings.private, task, _say if wait else None),
+        job_lock(settings.private, task, _say if wait else None),
         _interruptible(task),
         ExitStack() as resources,
     ):

@@ -34,7 +34,7 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
     from fabric_fl.models import CommittedModels
     from fabric_fl.reporting.pay_sentences import points
     from fabric_fl.scoring import shapley_round
-    from fabric_fl.scoring.shapley import require_few
+    from fabric_fl.scoring.shapley import require_few_players
 
     ledger = session.ledger
     task, round_ = ledger.task(task_id), _committed(session, task_id, number)
@@ -42,7 +42,7 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
     included = models.record(round_.j).included
     weights = Weights(ledger, task_id)
     groups = {min(group): tuple(sorted(group)) for group in weights.of(round_)}
-    require_few(sum(group in included for group in groups) or len(included))
+    require_few_players(sum(group in included for group in groups) or len(included))
     trainer, training = trainer_for(task.model.kind, holdout, holdout), TrainingTask.from_spec(task)
 
     def loss(model: ModelBlob) -> float:

@@ -182,7 +182,7 @@ def replace(file: Path, plain: bool, accept: tuple[str, ...], profile: Path, out
     """
     from fabric_fl.coordinator import replace_task
     from fabric_fl.reporting.series_names import newest_of
-    from fabric_fl.tasks.replace import counted_again
+    from fabric_fl.tasks.replace import count_for_replacement
     from fabric_fl.tasks.resolve import resolve
 
     def waits(old: str) -> None:
@@ -191,7 +191,7 @@ def replace(file: Path, plain: bool, accept: tuple[str, ...], profile: Path, out
     draft = _read(file, profile, plain)
     with open_session(profile) as session:
         draft = resolve(session.ledger, draft, newest_of(session.ledger, draft.spec["id"]))
-        ready = counted_again(session.ledger, session.store, session.reader, draft)
+        ready = count_for_replacement(session.ledger, session.store, session.reader, draft)
         if ready is None:
             out.text("The organisations first share initial counts. Then run this command again.", {})
             return

@@ -136,8 +136,8 @@ class OrganisationContext:
     def model(self, task: str, number: int | None = None) -> CommittedModel:
         """Fetch a task's committed model by its number; the newest by default."""
         number = self.ledger.latest_model(task).j if number is None else number
-        part = self.job(task)
-        return CommittedModel(part.task, number, part.models.record(number).digest, part.models.read(number))
+        context = self.job(task)
+        return CommittedModel(context.task, number, context.models.record(number).digest, context.models.read(number))
 
     def with_own_layers(self, model: CommittedModel) -> CommittedModel:
         """Return a model with this organisation's own layers, if its task has any."""

@@ -41,7 +41,7 @@ class Dismissal:
         self._next = self._clock() + _LOOK_S
         return self._has_left()
 
-    def found(self, status: TaskStatus) -> bool:
+    def has_left(self, status: TaskStatus) -> bool:
         """Return whether the organisation has left. If the status stops changing, also ask the other peers."""
         if self.on_ledger():
             return True

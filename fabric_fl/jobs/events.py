@@ -47,12 +47,12 @@ class Wakeups:
         self._close_stream()
         self._thread.join(timeout=5)
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Reset the event counts. Call it before reading the ledger, so that no event is missed in between."""
         with self._happened:
             self._counts.clear()
 
-    def tell(self, last: TaskStatus, organisation: str) -> TaskStatus | None:
+    def predicted_status(self, last: TaskStatus, organisation: str) -> TaskStatus | None:
         """Return the task's new status if the events prove that all have submitted; None if the ledger must be read.
 
         Each trainer submits once, so the submissions are complete when there are as many as selected trainers. If a
@@ -70,13 +70,13 @@ class Wakeups:
             del self._counts[_SUBMIT]  # others may have revealed already, and are not waited for again
         return last.with_all_submitted(organisation)
 
-    def wait(self, seconds: float, awaited: Mapping[str, int], leaves_s: float = 0.0) -> None:
+    def wait(self, seconds: float, awaited: Mapping[str, int], defer_s: float = 0.0) -> None:
         """Wait until a function was called as often as `awaited` says, or once if it is not named there.
 
         Args:
             seconds: The timeout.
             awaited: The number of calls to wait for, by contract function.
-            leaves_s: Further seconds to wait for another organisation's reaction, such as its commit, if only awaited
+            defer_s: Further seconds to wait for another organisation's reaction, such as its commit, if only awaited
                 functions were called.
         """
 
@@ -84,8 +84,8 @@ class Wakeups:
             return any(count >= awaited.get(function, 1) for function, count in self._counts.items())
 
         with self._happened:
-            if self._happened.wait_for(enough, seconds) and leaves_s:
-                self._happened.wait_for(lambda: not self._counts.keys() <= awaited.keys(), leaves_s)
+            if self._happened.wait_for(enough, seconds) and defer_s:
+                self._happened.wait_for(lambda: not self._counts.keys() <= awaited.keys(), defer_s)
 
     def _listen(self) -> None:
         while not self._closed.is_set():

@@ -36,15 +36,15 @@ class ExitStatus:
     at: str
 
     @property
-    def is_for_people(self) -> bool:
+    def needs_person(self) -> bool:
         """Whether a person must resolve the error, so that a restart would only repeat it."""
         return self.code.startswith(_NEEDS_PERSON_PREFIXES)
 
 
 @contextmanager
-def last_word(private: Path, task: str) -> Iterator[None]:
-    """Record the exit status of the `with` block. The caller must hold the task's lock; see `only_job`."""
-    forget(private, task)
+def recording_exit_status(private: Path, task: str) -> Iterator[None]:
+    """Record the exit status of the `with` block. The caller must hold the task's lock; see `job_lock`."""
+    clear_exit_status(private, task)
     file = private / task / _FILE
     try:
         yield
@@ -61,7 +61,7 @@ def read_exit_status(private: Path, task: str) -> ExitStatus | None:
     return None
 
 
-def forget(private: Path, task: str) -> None:
+def clear_exit_status(private: Path, task: str) -> None:
     """Delete the exit status of a task's last job."""
     (private / task / _FILE).unlink(missing_ok=True)
 

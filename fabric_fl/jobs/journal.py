@@ -196,7 +196,7 @@ class Journal:
         return entry
 
     @contextmanager
-    def alone(self) -> Iterator[None]:
+    def locked(self) -> Iterator[None]:
         """Hold an exclusive lock on the task's folder: there must never be two masked updates for one round."""
         with writing(self._folder), (self._folder / "lock").open("w") as file:
             lock(file, wait=True)
@@ -254,11 +254,11 @@ class Journal:
         fields = {name: value for name, value in asdict(entry).items() if value is not None}
         _write(self.folder(round_number) / f"scores-{attempt}.json", fields)
 
-    def passed(self) -> dict[str, Any] | None:
+    def retention_progress(self) -> dict[str, Any] | None:
         """Return the stored progress of deleting rounds past the horizon, or None."""
         return _read(self._folder / _HORIZON)
 
-    def record_passed(self, fields: dict[str, Any]) -> None:
+    def record_retention_progress(self, fields: dict[str, Any]) -> None:
         """Record how far the rounds past the horizon are deleted."""
         _write(self._folder / _HORIZON, fields)
 
@@ -272,6 +272,12 @@ class Journal:
     def forget_blob(self, round_number: int) -> None:
         """Remove the round's blob, which is by now in the organisation's store, and keep the record."""
         self.update_path(round_number).unlink(missing_ok=True)
+
+    alone = locked  # Released programs use this name.
+
+    passed = retention_progress  # Released programs use this name.
+
+    record_passed = record_retention_progress  # Released programs use this name.
 
 
 def _read(path: Path) -> dict[str, Any] | None:

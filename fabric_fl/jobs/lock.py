@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import IO
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.exit_status import last_word
+from fabric_fl.jobs.exit_status import recording_exit_status
 from fabric_fl.jobs.journal import make_folder, writing
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_whole
@@ -64,7 +64,7 @@ class LockOwner:
 
 
 @contextmanager
-def only_job(private: Path, task: str, waits: Callable[[str], None] | None = None) -> Iterator[None]:
+def job_lock(private: Path, task: str, waits: Callable[[str], None] | None = None) -> Iterator[None]:
     """Hold the task's job lock in this private folder for the duration of the `with` block.
 
     The lock is re-entrant within a thread. The block's exit status is recorded; see `read_exit_status`.
@@ -95,7 +95,7 @@ def only_job(private: Path, task: str, waits: Callable[[str], None] | None = Non
             write_whole(folder / _RECORD, json.dumps(asdict(job)), mode=PRIVATE)
         held.add(folder)
         try:
-            with last_word(private, task):
+            with recording_exit_status(private, task):
                 yield
         finally:
             held.remove(folder)
@@ -103,10 +103,10 @@ def only_job(private: Path, task: str, waits: Callable[[str], None] | None = Non
 
 def running_job(private: Path, task: str) -> LockOwner | None:
     """Return the process that holds the task's job lock in this private folder; None if the lock is free."""
-    return _read(private / task) if runs(private, task) else None
+    return _read(private / task) if is_job_running(private, task) else None
 
 
-def runs(private: Path, task: str) -> bool | None:
+def is_job_running(private: Path, task: str) -> bool | None:
     """Return whether a job is running for the task in this private folder; None if that is unknown.
 
     It is unknown if there is no lock file, for example because the job runs on another machine.

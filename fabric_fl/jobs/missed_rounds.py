@@ -11,9 +11,9 @@ from fl_chaincode.records import COMMITTED, Settlement
 class MissedRounds:
     """Watch the rounds that ran during an outage, and report those that were committed without this organisation."""
 
-    def __init__(self, part: JobContext) -> None:
-        self._part = part
-        self._outage_ended = part.outage_ended()
+    def __init__(self, context: JobContext) -> None:
+        self._context = context
+        self._outage_ended = context.outage_ended()
         self._last_round: int | None = None
         self._watched: set[int] = set()
 
@@ -22,9 +22,9 @@ class MissedRounds:
         if self._last_round is not None:
             self._watched.add(self._last_round)
 
-    def look(self, status: TaskStatus) -> None:
+    def observe(self, status: TaskStatus) -> None:
         """Report each watched round that was missed, once its payments are known or the task has ended."""
-        number, ended = status.round.number, self._part.outage_ended()
+        number, ended = status.round.number, self._context.outage_ended()
         if ended != self._outage_ended:
             self._watched.update(range(self._last_round or number, number + 1))
         self._outage_ended, self._last_round = ended, number
@@ -32,27 +32,30 @@ class MissedRounds:
             is_settled = watched not in status.head.unsettled
             if status.finished or (watched < number and is_settled):
                 if notice := self._loss(watched, is_settled=is_settled):
-                    self._part.notify(notice)
+                    self._context.notify(notice)
                 self._watched.remove(watched)
 
     def _loss(self, number: int, *, is_settled: bool) -> str:
         """Return a message about what the organisation has lost in a round; "" if it lost nothing."""
-        part, me = self._part, self._part.msp_id
-        round_ = part.ledger.round(part.task.id, number)
+        context, me = self._context, self._context.msp_id
+        round_ = context.ledger.round(context.task.id, number)
         if round_.status != COMMITTED:
             return ""
-        model, is_checking_paid = part.models.record(round_.j), part.task.budget and part.task.scoring.checking_percent
-        lost = f"{name_of(part.task)}: an outage has cost you round {number}. Model {model.j} lacks your"
+        model, is_checking_paid = (
+            context.models.record(round_.j),
+            context.task.budget and context.task.scoring.checking_percent,
+        )
+        lost = f"{name_of(context.task)}: an outage has cost you round {number}. Model {model.j} lacks your"
         if me in round_.selected and me not in (*model.included, *model.refused):
             lost += " update"
         elif is_checking_paid and me in round_.validators and me not in model.attested_by:
             return f"{lost} check, so you are not paid for checking in that round."
         else:
             return ""
-        if not part.task.budget:
+        if not context.task.budget:
             return f"{lost}."
         if not is_settled:
             return f"{lost}, so you are not paid for training in that round."
-        paid = Settlement.from_json(part.ledger.record(Settlement.key_of(part.task.id, number))).payments
+        paid = Settlement.from_json(context.ledger.record(Settlement.key_of(context.task.id, number))).payments
         mean = sum(paid.get(trainer, 0) for trainer in model.included) // len(model.included)
         return f"{lost}. That round paid you {paid.get(me, 0):,} tokens, and those who trained {mean:,} on average."

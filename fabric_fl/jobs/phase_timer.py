@@ -21,7 +21,7 @@ class PhaseTimer:
         self._seconds = seconds
         self._since: dict[tuple[object, ...], float] = {}
 
-    def over(self, *phase: object) -> bool:
+    def has_timed_out(self, *phase: object) -> bool:
         """Return whether the phase has timed out. Its timer starts at the first call that names the phase."""
         return self.elapsed(*phase) >= self._seconds
 
@@ -29,6 +29,6 @@ class PhaseTimer:
         """Return the phase's duration in seconds. Its timer starts at the first call that names the phase."""
         return time.monotonic() - max(self._since.setdefault(phase, time.monotonic()), self._outage_ended())
 
-    def forget(self, but: Collection[object] = ()) -> None:
+    def reset(self, but: Collection[object] = ()) -> None:
         """Reset all timers except those of the rounds in `but`. Call it when a round ends, to bound memory."""
         self._since = {phase: since for phase, since in self._since.items() if phase and phase[0] in but}

@@ -25,16 +25,16 @@ class NotNamedError(FabricFLError):
     remedy = "Ask the task's creator, or only fetch its models: `fabric-fl models fetch TASK --out FILE`."
 
 
-def require_ready(part: JobContext) -> None:
+def require_ready(context: JobContext) -> None:
     """Raise an error that says why the organisation cannot, or must not, take part in a task."""
-    member, task = part.organisation, part.task
-    waived(part.options.accept)  # A misspelt name must not show only in round 3.
+    member, task = context.organisation, context.task
+    waived(context.options.accept)  # A misspelt name must not show only in round 3.
     require_understood(task, "your job cannot take part")
     _require_role(member, task)
-    if not part.options.without_noise:
+    if not context.options.without_noise:
         _require_noise(member, task)
-    if part.spending is not None:
-        part.spending.recall()
+    if context.spending is not None:
+        context.spending.recall()
     if member.msp_id in task.trainers and task.data is not None:
         from fabric_fl.tabular.counts_check import require_counted
         from fabric_fl.tabular.plan_check import require_plan

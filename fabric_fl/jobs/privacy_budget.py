@@ -104,7 +104,7 @@ class SpentFile:
         """
         try:
             self.path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            with self._alone():
+            with self._locked():
                 known = self.read()
                 kept = known | {purpose: _elementwise_max(known.get(purpose), new) for purpose, new in spent.items()}
                 if kept != known:
@@ -122,20 +122,20 @@ class SpentFile:
     def _remember(self, purposes: Iterable[str]) -> None:
         """List the recorded purposes in the private folder, so that a loss of the file is noticed."""
         text, begun = "\n".join(sorted(purposes)), self.private / _PURPOSES_FILE
-        if text and not self._vanishes() and not (begun.exists() and begun.read_text(encoding="ascii") == text):
+        if text and not self._is_ephemeral() and not (begun.exists() and begun.read_text(encoding="ascii") == text):
             make_folder(self.private)
             with writing(begun):
                 write_whole(begun, text, mode=PRIVATE)
 
     @contextmanager
-    def _alone(self) -> Iterator[None]:
+    def _locked(self) -> Iterator[None]:
         """Hold the file's lock, so that the organisation's other jobs cannot write meanwhile."""
         with self.path.with_suffix(".lock").open("w") as lock:
             with suppress(OSError):  # a file system without locks
                 portability.lock(lock, wait=True)
             yield
 
-    def _vanishes(self) -> bool:
+    def _is_ephemeral(self) -> bool:
         """Return whether the file would be lost with its container while the private folder survives."""
         return (
             not self.named
@@ -151,16 +151,16 @@ class Spending:
         msp_id: The organisation's MSP ID.
         ledger: The ledger client that signs as this organisation.
         file: The local record; None if the organisation keeps none.
-        tell: Callback for messages to the user.
+        notify: Callback for messages to the user.
     """
 
     def __init__(
-        self, msp_id: str, ledger: FLLedger, file: SpentFile | None, tell: Callable[[str], None] = logger.warning
+        self, msp_id: str, ledger: FLLedger, file: SpentFile | None, notify: Callable[[str], None] = logger.warning
     ) -> None:
         self._msp_id = msp_id
         self._ledger = ledger
         self._file = file
-        self._tell = tell
+        self._notify = notify
 
     def unknown(self) -> tuple[Budget, ...]:
         """Return the budgets with spending that only the ledger records, because the local file is missing."""
@@ -181,14 +181,14 @@ class Spending:
         lost, kept = self._file.lost(), self._file.read()  # before the ledger, which other jobs go on charging
         budgets = self._ledger.budgets(self._msp_id)
         if unknown := [budget for budget in budgets if budget.purpose in lost]:
-            raise self._asks(unknown)
+            raise self._lost_file_error(unknown)
         for budget in budgets:
             forgotten = any(own > known for own, known in zip(kept.get(budget.purpose, ()), budget.spent, strict=False))
             if forgotten:
                 self._recall(budget, kept[budget.purpose])
         self._file.keep({budget.purpose: budget.spent for budget in budgets})
 
-    def keep(self) -> None:
+    def save(self) -> None:
         """Copy the ledger's spent amounts to the local file. Call it before the charged update is sent."""
         if self._file is not None:
             self._file.keep({budget.purpose: budget.spent for budget in self._ledger.budgets(self._msp_id)})
@@ -204,13 +204,13 @@ class Spending:
 
     def _recall(self, budget: Budget, kept: Spent) -> None:
         known = self._ledger.recall_spent(budget.purpose, kept)
-        self._tell(
+        self._notify(
             f"The ledger had too low an amount for what {self._msp_id} has spent for {budget.purpose}, as happens "
             f"after a restore: {spent_of(budget)} instead of {spent_of(known)} of {budget.epsilon}. "
             "This is now corrected."
         )
 
-    def _asks(self, budgets: Sequence[Budget]) -> SpentError:
+    def _lost_file_error(self, budgets: Sequence[Budget]) -> SpentError:
         assert self._file is not None
         on_ledger = ", ".join(f"{spent_of(budget)} of {budget.epsilon} for {budget.purpose}" for budget in budgets)
         answers = " and ".join(
@@ -225,8 +225,8 @@ class Spending:
         )
 
 
-def _elementwise_max(known: Spent | None, told: Spent) -> Spent:
-    return told if known is None else tuple(map(max, known, told))
+def _elementwise_max(known: Spent | None, new: Spent) -> Spent:
+    return new if known is None else tuple(map(max, known, new))
 
 
 def _parse_record(record: Any) -> dict[str, Spent]:

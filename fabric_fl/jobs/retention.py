@@ -31,7 +31,7 @@ logger = logging.getLogger(__name__)
 
 _MAX_ROUNDS_PER_STEP = 50
 """The most rounds to delete in one step, so that a large backlog does not delay the other organisations."""
-_TOGETHER = 8
+_ROUNDS_PER_BATCH = 8
 """Rounds of a small model to delete per batch: checking what other tasks need costs more than the space saves."""
 _BATCH_BYTES = 1 << 26
 """The most bytes that the rounds waiting for a batch may occupy."""
@@ -59,18 +59,18 @@ class ExpiredRounds:
     loss: float = 0
 
 
-class Horizon:
+class Retention:
     """Delete rounds that are past a task's horizon from the organisation's store and private folder.
 
     Args:
-        participation: The job's context.
+        context: The job's context.
         publisher: The model publisher, which is synced to disk before anything is deleted.
     """
 
-    def __init__(self, participation: JobContext, publisher: ModelPublisher) -> None:
-        self._part = participation
+    def __init__(self, context: JobContext, publisher: ModelPublisher) -> None:
+        self._context = context
         self._publisher = publisher
-        self._passed: ExpiredRounds | None = None
+        self._expired: ExpiredRounds | None = None
         self._done: tuple[int, int] | None = None  # numbers of models and unsettled rounds at the last deletion
         self._reveals: dict[int, Mapping[str, Revealed]] = {}  # of rounds in which all updates were revealed
         self._others: dict[str, CommittedModels] = {}
@@ -90,34 +90,34 @@ class Horizon:
         """
         self._remember(status)
         moment = (status.head.j, len(status.head.unsettled))
-        if status.head.j <= self._part.task.horizon_rounds or moment == self._done:
+        if status.head.j <= self._context.task.horizon_rounds or moment == self._done:
             return
         if self._done is not None and not status.finished:
-            gathered, together = status.head.j - self._done[0], self._together(status)
-            if gathered < (together if waits else 2 * together):
+            gathered, batch_size = status.head.j - self._done[0], self._batch_size(status)
+            if gathered < (batch_size if waits else 2 * batch_size):
                 return
         self._publisher.sync()
-        passed, more = self._load(status), False
+        expired, more = self._load(status), False
         try:
-            more = self._advance(status, passed)
+            more = self._advance(status, expired)
             while more and completely:
-                more = self._advance(status, passed)
+                more = self._advance(status, expired)
         except (BlobRefusedError, LedgerFormatError) as error:  # A newer version's task may need these blobs.
             if time.monotonic() - self._warned >= _DAY_S:
                 self._warned = time.monotonic()
                 logger.warning(
                     "%s cannot delete the blobs that are past the horizon: %s. %s",
-                    self._part.task.id,
+                    self._context.task.id,
                     error,
                     error.remedy,
                 )
         except BlobUnreachableError as error:
-            logger.info("%s will delete the blobs that are past the horizon later: %s", self._part.task.id, error)
+            logger.info("%s will delete the blobs that are past the horizon later: %s", self._context.task.id, error)
         finally:
-            self._part.journal.record_passed(asdict(passed))
-        self._part.journal.forget_rounds(passed.rounds, status.head.unsettled)
+            self._context.journal.record_retention_progress(asdict(expired))
+        self._context.journal.forget_rounds(expired.rounds, status.head.unsettled)
         self._done = None if more else moment
-        self._reveals = {number: reveals for number, reveals in self._reveals.items() if number > passed.rounds}
+        self._reveals = {number: reveals for number, reveals in self._reveals.items() if number > expired.rounds}
 
     def _remember(self, status: TaskStatus) -> None:
         """Cache the digests of a round's updates once all submitted updates are revealed."""
@@ -125,64 +125,64 @@ class Horizon:
         if opened and len(self._reveals) * len(status.reveals) < _MAX_CACHED_DIGESTS:
             self._reveals[status.round.number] = status.reveals
 
-    def _together(self, status: TaskStatus) -> int:
+    def _batch_size(self, status: TaskStatus) -> int:
         """Return the number of rounds to delete per batch; 1 for a large model."""
         files = len(status.round.selected) + 3  # the state is twice as large as the model
-        return max(1, min(_TOGETHER, _BATCH_BYTES // (files * self._part.task.model.size)))
+        return max(1, min(_ROUNDS_PER_BATCH, _BATCH_BYTES // (files * self._context.task.model.size)))
 
     def _load(self, status: TaskStatus) -> ExpiredRounds:
-        if self._passed is None:
-            self._passed = ExpiredRounds(**(self._part.journal.passed() or {}))
-        if self._passed.rounds >= status.round.number:  # the ledger was restored from a backup
-            self._passed = ExpiredRounds()
-        return self._passed
+        if self._expired is None:
+            self._expired = ExpiredRounds(**(self._context.journal.retention_progress() or {}))
+        if self._expired.rounds >= status.round.number:  # the ledger was restored from a backup
+            self._expired = ExpiredRounds()
+        return self._expired
 
-    def _advance(self, status: TaskStatus, passed: ExpiredRounds) -> bool:
+    def _advance(self, status: TaskStatus, expired: ExpiredRounds) -> bool:
         """Delete the next rounds that are past the horizon; return whether more remain."""
-        part, newest = self._part, status.head.j
+        context, newest = self._context, status.head.j
         needed = self._needed(status)
-        for number in sorted(set(map(int, passed.unsettled)) - set(status.head.unsettled)):
-            self._judge(number, passed)
-        self._sweep(needed, passed)
-        first = passed.rounds + 1
-        j = part.ledger.round(part.task.id, first).j if first < status.round.number else newest
+        for number in sorted(set(map(int, expired.unsettled)) - set(status.head.unsettled)):
+            self._track_best(number, expired)
+        self._sweep(needed, expired)
+        first = expired.rounds + 1
+        j = context.ledger.round(context.task.id, first).j if first < status.round.number else newest
         for number in range(first, status.round.number):
-            if j > newest - part.task.horizon_rounds:
+            if j > newest - context.task.horizon_rounds:
                 break
             if number == first + _MAX_ROUNDS_PER_STEP:
                 return True
-            model = part.models.record(j)
+            model = context.models.record(j)
             committed = model.round == number  # otherwise the round was aborted, and a later one made this model
             if committed:
-                before = part.models.record(j - 1)
+                before = context.models.record(j - 1)
                 left = [*filter(None, (before.digest, before.state)), *self._updates(number, model.included)]
-                passed.unsettled[str(number)] = model.digest
+                expired.unsettled[str(number)] = model.digest
                 j += 1
             else:
-                left = [*self._updates(number, part.ledger.round(part.task.id, number).included or ())]
-            passed.left += [digest for digest in dict.fromkeys(left) if digest not in passed.left]
-            passed.rounds = number
+                left = [*self._updates(number, context.ledger.round(context.task.id, number).included or ())]
+            expired.left += [digest for digest in dict.fromkeys(left) if digest not in expired.left]
+            expired.rounds = number
             if committed and number not in status.head.unsettled:
-                self._judge(number, passed)
-            self._sweep(needed, passed)
+                self._track_best(number, expired)
+            self._sweep(needed, expired)
         return False
 
     def _updates(self, number: int, included: Iterable[str]) -> Iterator[str]:
         """Yield the digests of a round's updates that belong to this task."""
-        part = self._part
+        context = self._context
         reveals: Mapping[str, Reveal | Revealed | None] | None = self._reveals.get(number)
         if reveals is None:
-            reveals = {update.participant: reveal for update, reveal in part.ledger.updates(part.task.id, number)}
+            reveals = {update.participant: reveal for update, reveal in context.ledger.updates(context.task.id, number)}
         for participant, reveal in reveals.items():
             if reveal is not None and (participant in included or self._is_ours(reveal)):
                 yield reveal.digest
-            elif reveal is None and participant == part.msp_id:
-                entry = part.journal.update(number)  # stored, but never revealed on the ledger
+            elif reveal is None and participant == context.msp_id:
+                entry = context.journal.update(number)  # stored, but never revealed on the ledger
                 yield from () if entry is None else (entry.digest,)
 
     def _is_ours(self, reveal: Reveal | Revealed) -> bool:
         """Return whether a blob belongs to this task: an update that was not included can name any digest."""
-        path = self._part.reader.held(reveal.digest, reveal.size)
+        path = self._context.reader.held(reveal.digest, reveal.size)
         if path is None:
             return False
         try:
@@ -190,36 +190,38 @@ class Horizon:
                 header = decode_header(file.read(header_length(file.read(8), reveal.size)))
         except BlobError:
             return True  # no blob of any task
-        return header.metadata.get("task") == self._part.task.id
+        return header.metadata.get("task") == self._context.task.id
 
-    def _judge(self, number: int, passed: ExpiredRounds) -> None:
+    def _track_best(self, number: int, expired: ExpiredRounds) -> None:
         """Remember the model of a settled round if it is the best so far."""
-        digest = passed.unsettled.pop(str(number))
+        digest = expired.unsettled.pop(str(number))
         try:
-            settlement = Settlement.from_json(self._part.ledger.record(Settlement.key_of(self._part.task.id, number)))
+            settlement = Settlement.from_json(
+                self._context.ledger.record(Settlement.key_of(self._context.task.id, number))
+            )
         except LedgerRefused:  # there is none
             return
         loss = metric_values(settlement.metrics).get("loss")
-        if loss is not None and (not passed.best or loss * 1e6 < passed.loss):
-            passed.best, passed.loss = digest, loss * 1e6
+        if loss is not None and (not expired.best or loss * 1e6 < expired.loss):
+            expired.best, expired.loss = digest, loss * 1e6
 
-    def _sweep(self, needed: frozenset[str], passed: ExpiredRounds) -> None:
+    def _sweep(self, needed: frozenset[str], expired: ExpiredRounds) -> None:
         """Delete the expired blobs that are no longer needed."""
-        for digest in tuple(passed.left):
-            if digest not in (passed.best, *passed.unsettled.values()) and digest not in needed:
-                self._part.store.delete(digest)
-                passed.left.remove(digest)
+        for digest in tuple(expired.left):
+            if digest not in (expired.best, *expired.unsettled.values()) and digest not in needed:
+                self._context.store.delete(digest)
+                expired.left.remove(digest)
 
     def _needed(self, status: TaskStatus) -> frozenset[str]:
         """Return the digests of all models and states that a task still needs and that could be one of this task's."""
-        part = self._part
-        digests = set(_kept(part.models, status.task, status.head))
-        for task in part.ledger.tasks():
-            if task.id == part.task.id or task.model.size != part.task.model.size:
+        context = self._context
+        digests = set(_kept(context.models, status.task, status.head))
+        for task in context.ledger.tasks():
+            if task.id == context.task.id or task.model.size != context.task.model.size:
                 continue
             if task.id not in self._ended:
-                head = part.ledger.head(task.id)
-                models = self._others.setdefault(task.id, CommittedModels(part.ledger, part.reader, task))
+                head = context.ledger.head(task.id)
+                models = self._others.setdefault(task.id, CommittedModels(context.ledger, context.reader, task))
                 kept = frozenset(_kept(models, task, head))
                 if head.status == RUNNING:
                     digests |= kept

@@ -19,28 +19,28 @@ _MAX_OUTAGE_S = 86_400.0
 """How long to wait for a store that does not answer, or for a peer whose error is not known to be temporary."""
 
 
-class Outage:
+class StoreOutage:
     """The retry policy for unavailable blob stores and missing blobs, with a time limit for each.
 
     Args:
         patience_s: Seconds for which a blob may be missing while every store responds.
-        tell: Callback that receives a message whenever the reason for waiting changes.
+        notify: Callback that receives a message whenever the reason for waiting changes.
     """
 
-    def __init__(self, patience_s: float, tell: Callable[[str], None]) -> None:
+    def __init__(self, patience_s: float, notify: Callable[[str], None]) -> None:
         self._missing = PhaseTimer(patience_s)
         self._away = PhaseTimer(max(patience_s, _MAX_OUTAGE_S))
-        self._tell = tell
-        self._told = ""
+        self._notify = notify
+        self._reported = ""
 
     def raise_unless_transient(self, error: BlobStoreError) -> None:
         """Return if the caller should retry; raise the error if the outage has exceeded its time limit."""
         answers = isinstance(error, BlobUnavailableError) and not error.away
-        if (self._missing if answers else self._away).over():
+        if (self._missing if answers else self._away).has_timed_out():
             raise error
-        if error.message != self._told:
-            self._told = error.message
-            self._tell(f"waits for a blob store: {error.message}. {error.remedy}")
+        if error.message != self._reported:
+            self._reported = error.message
+            self._notify(f"waits for a blob store: {error.message}. {error.remedy}")
 
     def call_with_retry(self, call: Callable[[], _Result], stop: threading.Event | None) -> _Result:
         """Return the result of a call, which is retried until the stores are back, time is up or `stop` is set."""
@@ -55,9 +55,9 @@ class Outage:
 
     def end(self) -> None:
         """Reset the time limits after a successful step."""
-        self._missing.forget()
-        self._away.forget()
-        self._told = ""
+        self._missing.reset()
+        self._away.reset()
+        self._reported = ""
 
 
 class LedgerOutage:
@@ -68,12 +68,12 @@ class LedgerOutage:
 
     Args:
         ledger: The ledger client. If it has never had a response, the settings may be wrong, so nothing is retried.
-        tell: Callback for messages to the user.
+        notify: Callback for messages to the user.
     """
 
-    def __init__(self, ledger: FLLedger, tell: Callable[[str], None]) -> None:
+    def __init__(self, ledger: FLLedger, notify: Callable[[str], None]) -> None:
         self._ledger = ledger
-        self._tell = tell
+        self._notify = notify
         self._unexplained = PhaseTimer(_MAX_OUTAGE_S)
         self._is_waiting = False
 
@@ -81,12 +81,12 @@ class LedgerOutage:
         """Return if waiting can help; otherwise raise the error."""
         # Every repetition after a CommitError would add another invalid transaction to the ledger.
         is_unexplained = is_doubtful(error) and not isinstance(error, CommitError)
-        can_end = is_outage(error) or (is_unexplained and not self._unexplained.over())
+        can_end = is_outage(error) or (is_unexplained and not self._unexplained.has_timed_out())
         if not (can_end and self._ledger.has_answered):
             raise error
         if not self._is_waiting:
             self._is_waiting = True
-            self._tell(f"waits for the ledger, and continues automatically: {error.message}")
+            self._notify(f"waits for the ledger, and continues automatically: {error.message}")
 
     def call_with_retry(self, call: Callable[[], _Result], stop: threading.Event | None = None) -> _Result:
         """Return the result of a call, which is repeated until the ledger is back or `stop` is set."""
@@ -104,7 +104,7 @@ class LedgerOutage:
 
     def end(self) -> None:
         """Note that a step has succeeded."""
-        self._unexplained.forget()
+        self._unexplained.reset()
         if self._is_waiting:
             self._is_waiting = False
-            self._tell("the ledger is available again")
+            self._notify("the ledger is available again")

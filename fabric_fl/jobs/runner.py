@@ -14,18 +14,18 @@ from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.events import POLL_S, Wakeups
 from fabric_fl.jobs.missed_rounds import MissedRounds
 from fabric_fl.jobs.preconditions import require_ready
-from fabric_fl.jobs.retention import Horizon
-from fabric_fl.jobs.retry import Outage
+from fabric_fl.jobs.retention import Retention
+from fabric_fl.jobs.retry import StoreOutage
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.settler import SettlerRole
 from fabric_fl.jobs.roles.trainer import TrainerRole
 from fabric_fl.jobs.roles.validator import ValidatorRole
-from fabric_fl.jobs.unknown_stores import Newcomers
+from fabric_fl.jobs.unknown_stores import UnknownStores
 from fabric_fl.jobs.wait_notices import Announcer, with_names
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.models import CommittedModel
-from fabric_fl.notebook import TaskBar, in_cell
+from fabric_fl.notebook import TaskBar, is_in_notebook
 from fabric_fl.reporting.stopping import stopped_unmeasured
 from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import CANCELLED, SUSPENDED
@@ -44,55 +44,55 @@ class Job:
         FabricFLError: The organisation cannot, or must not, take part.
     """
 
-    def __init__(self, member: OrganisationContext, task: str, choices: RunOptions) -> None:
-        self._member, self._choices = member, choices
-        self._part = part = member.job(task, choices)
-        require_ready(part)
-        if member.msp_id in part.task.trainers:
-            part.approval = member.approvals.digest_for(part.task, member.table, choices.approval, member.notify)
-        self._publisher = ModelPublisher(part)
-        self._settler = SettlerRole(part)
-        self._validator = ValidatorRole(part, member.worker, self._settler.openings, self._publisher)
-        self._trainer = TrainerRole(part, self._publisher)
-        self._horizon = Horizon(part, self._publisher) if member.keep == "horizon" else None
+    def __init__(self, member: OrganisationContext, task: str, options: RunOptions) -> None:
+        self._member, self._options = member, options
+        self._context = context = member.job(task, options)
+        require_ready(context)
+        if member.msp_id in context.task.trainers:
+            context.approval = member.approvals.digest_for(context.task, member.table, options.approval, member.notify)
+        self._publisher = ModelPublisher(context)
+        self._settler = SettlerRole(context)
+        self._validator = ValidatorRole(context, member.worker, self._settler.openings, self._publisher)
+        self._trainer = TrainerRole(context, self._publisher)
+        self._retention = Retention(context, self._publisher) if member.keep == "horizon" else None
         self._announcer = Announcer(member.ledger, member.msp_id, member.notify)
-        self._newcomers = Newcomers(lambda text: member.notify(with_names(text, member.ledger)))
-        self._missed = MissedRounds(part)
-        self._store_outage = Outage(part.task.patience_s, member.notify)
+        self._unknown_stores = UnknownStores(lambda text: member.notify(with_names(text, member.ledger)))
+        self._missed = MissedRounds(context)
+        self._store_outage = StoreOutage(context.task.patience_s, member.notify)
 
     def run(self) -> CommittedModel:
         """Take part until the task has ended or the job is stopped, and return the newest model."""
-        if self._part.task.sending is None or self._member.follow is None:
+        if self._context.task.sending is None or self._member.follow is None:
             return self._run()
         with self._member.follow() as ledger:
-            self._part.ledger = ledger  # The roles write through it, so that it knows what the copy must have.
+            self._context.ledger = ledger  # The roles write through it, so that it knows what the copy must have.
             return self._run()
 
     def _run(self) -> CommittedModel:
-        member, task, ledger = self._member, self._part.task, self._part.ledger
+        member, task, ledger = self._member, self._context.task, self._context.ledger
         refusals, dismissal = _Refusals(member.ledger, member.msp_id), member.dismissal()
         status: TaskStatus | None = None
-        shown = in_cell() if self._choices.progress is None else self._choices.progress
+        shown = is_in_notebook() if self._options.progress is None else self._options.progress
         with Wakeups(ledger, task.id) as wakeups, TaskBar(shown=shown) as bar:
-            while not self._choices.is_stopped:
+            while not self._options.is_stopped:
                 member.approvals.require_no_refusal(name_of(task))
-                known = None if status is None else wakeups.tell(status, member.msp_id)
+                known = None if status is None else wakeups.predicted_status(status, member.msp_id)
                 if known is None:
-                    wakeups.forget()
+                    wakeups.reset()
                 awaited: Mapping[str, int] = {}
                 pause = POLL_S
                 try:
                     status = known or ledger.status(task.id)
                     awaited = status.awaited
-                    self._announcer.look(status, self._validator.refusals, self._validator.unpublished)
-                    self._missed.look(status)
-                    bar.look(status, member.logged)
+                    self._announcer.observe(status, self._validator.refusals, self._validator.unpublished)
+                    self._missed.observe(status)
+                    bar.update(status, member.logged)
                     has_acted, has_ended = self._act(status)
                     awaited = self._trainer.awaited or awaited
                     if has_ended:
                         self._end(status)
                         break
-                    self._newcomers.look(self._validator.lacking, status.round.j)
+                    self._unknown_stores.observe(self._validator.lacking, status.round.j)
                     pause = _SOON_S if has_acted else min(POLL_S, self._validator.turn_in_s)
                 except LedgerRefused as refusal:  # the ledger moved on in between: read again, decide anew
                     refusals.count(refusal)
@@ -108,34 +108,34 @@ class Job:
                     self._store_outage.end()
                     member.outage.end()
                 # Also after a refusal: an organisation that is suspended first gets nothing else from its own peer.
-                if status is not None and dismissal.found(status):
+                if status is not None and dismissal.has_left(status):
                     return self._leave(status)
                 self._report(status)
-                wakeups.wait(pause, awaited, self._validator.leaves_s)
+                wakeups.wait(pause, awaited, self._validator.defer_s)
         self._report(status)
         self._trainer.require_result()
         return self._store_outage.call_with_retry(
-            partial(self._published, member.ledger.latest_model(task.id).j), self._choices.stop
+            partial(self._published, member.ledger.latest_model(task.id).j), self._options.stop
         )
 
     def _act(self, status: TaskStatus) -> tuple[bool, bool]:
         """Let each role do what is due. Return whether any did something, and whether nothing is left to do."""
         validator = self._validator
-        self._part.models.know(status.model)
+        self._context.models.know(status.model)
         self._trainer.unseal(status)  # First, because all validators wait for the file.
         has_acted = any([self._settler.act(status, validator), validator.act(status), self._trainer.act(status)])
         has_ended = status.finished and not self._settler.pending(status)
-        if self._horizon is not None and not self._member.shares_store():
-            waits = validator.leaves_s > 0 or not (has_acted or validator.turn_in_s < math.inf)
-            self._horizon.act(status, waits=waits, completely=has_ended)
+        if self._retention is not None and not self._member.shares_store():
+            waits = validator.defer_s > 0 or not (has_acted or validator.turn_in_s < math.inf)
+            self._retention.act(status, waits=waits, completely=has_ended)
         return has_acted, has_ended
 
     def _report(self, status: TaskStatus | None) -> None:
-        if status is not None and self._choices.on_status is not None and not self._choices.is_stopped:
-            self._choices.on_status(status)
+        if status is not None and self._options.on_status is not None and not self._options.is_stopped:
+            self._options.on_status(status)
 
     def _end(self, status: TaskStatus) -> None:
-        self._part.journal.forget_masking()  # nothing is masked for this task any more
+        self._context.journal.forget_masking()  # nothing is masked for this task any more
         if status.state == CANCELLED:
             self._member.notify(_cancelled(status))
         elif unmeasured := stopped_unmeasured(status.task, status.head):
@@ -144,24 +144,26 @@ class Job:
     def _published(self, number: int) -> CommittedModel:
         self._publisher.publish(number)  # committed just before all jobs were stopped, it is in no store yet
         self._publisher.sync()
-        return self._member.model(self._part.task.id, number)
+        return self._member.model(self._context.task.id, number)
 
     def _leave(self, status: TaskStatus) -> CommittedModel:
         """Return the newest model that can still be read after the channel has dismissed this organisation."""
-        part, number = self._part, status.head.j
+        context, number = self._context, status.head.j
         with contextlib.suppress(FabricFLError):  # this job may have committed one since
-            number = part.ledger.latest_model(part.task.id).j
+            number = context.ledger.latest_model(context.task.id).j
             self._publisher.publish(number)
             self._publisher.sync()
         while True:
             try:
-                model = CommittedModel(part.task, number, part.models.record(number).digest, part.models.read(number))
+                model = CommittedModel(
+                    context.task, number, context.models.record(number).digest, context.models.read(number)
+                )
                 break
             except (BlobUnavailableError, GatewayError):
                 if number == 0:
                     raise
                 number -= 1
-        self._member.leave(part.task, f", with model {number} of {part.task.rounds}")
+        self._member.leave(context.task, f", with model {number} of {context.task.rounds}")
         return model
 
 

@@ -63,16 +63,17 @@ class Scaffold:
     A task without `training.v` keeps the first rule: s is the update before clipping, and K the own number of steps.
     """
 
-    def __init__(self, part: JobContext) -> None:
-        self._part = part
-        self._stored = LocalState(part.private / part.task.id / "scaffold")
-        self._is_first_rule = part.task.training.v is None
+    def __init__(self, context: JobContext) -> None:
+        self._context = context
+        self._stored = LocalState(context.private / context.task.id / "scaffold")
+        self._is_first_rule = context.task.training.v is None
         self._started: _State | None = None  # with which the newest training began
         self._caught_up = 0
-        if self._is_first_rule and part.msp_id in part.task.trainers:
-            part.notify(
-                f"{part.task.id} uses the first rule of SCAFFOLD, which settles on a wrong model if the organisations "
-                "differ in size or an update is clipped. A new task on an upgraded contract has the corrected rule."
+        if self._is_first_rule and context.msp_id in context.task.trainers:
+            context.notify(
+                f"{context.task.id} uses the first rule of SCAFFOLD, which settles on a wrong model if the "
+                "organisations differ in size or an update is clipped. A new task on an upgraded contract has the "
+                "corrected rule."
             )
 
     def correction(self, j: int, model: ModelBlob) -> Tensors:
@@ -105,8 +106,8 @@ class Scaffold:
 
     def _advanced(self, state: _State) -> _State:
         """Return the state after the round that it was stored for."""
-        record = self._part.models.record(state.number)
-        mean = self._mean_update(record) if state.length and self._part.msp_id in record.included else None
+        record = self._context.models.record(state.number)
+        mean = self._mean_update(record) if state.length and self._context.msp_id in record.included else None
         if mean is None:
             return _State(state.number, state.correction, state.update, 0.0, state.weight)
         parts = zip(state.correction, state.update, mean, strict=True)
@@ -121,24 +122,26 @@ class Scaffold:
 
     def _length(self, j: int, examples: int) -> float:
         """Return the steps that so many examples take for the j-th model, times its learning rate."""
-        task = self._part.training.for_round(j)
+        task = self._context.training.for_round(j)
         return task.epochs * math.ceil(examples / task.batch_size) * float(task.learning_rate)
 
     def _weight_in(self, model: Model) -> tuple[float, int]:
         """Return the organisation's weight in a model's sum, and the most examples that any update in it had."""
-        part = self._part
+        context = self._context
         summands: Sequence[Mapping[str, int]]
-        if part.task.masking is None:
-            reveals = (reveal for _, reveal in part.ledger.updates(part.task.id, model.round) if reveal is not None)
+        if context.task.masking is None:
+            reveals = (
+                reveal for _, reveal in context.ledger.updates(context.task.id, model.round) if reveal is not None
+            )
             summands = [{reveal.participant: reveal.num_examples} for reveal in reveals]
         else:
-            summands = part.weights.of(part.ledger.round(part.task.id, model.round))
+            summands = context.weights.of(context.ledger.round(context.task.id, model.round))
         summands = [members for members in summands if members.keys() <= set(model.included)]
         totals = [sum(members.values()) for members in summands]
-        weights = robust_rule(part.task.aggregation.to_json()).weights(totals)
-        own = next(index for index, members in enumerate(summands) if part.msp_id in members)
+        weights = robust_rule(context.task.aggregation.to_json()).weights(totals)
+        own = next(index for index, members in enumerate(summands) if context.msp_id in members)
         most = max(examples for members in summands for examples in members.values())
-        return weights[own] * summands[own][part.msp_id] / totals[own], most
+        return weights[own] * summands[own][context.msp_id] / totals[own], most
 
     def _mean_update(self, model: Model) -> list[Array] | None:
         """Return the mean update that made a model; None if that model or the one before it has been deleted.
@@ -146,19 +149,19 @@ class Scaffold:
         Raises:
             BlobUnavailableError: It may still come, so the job waits.
         """
-        part = self._part
+        context = self._context
         try:
-            before, after = (part.models.read(each).tensors.arrays() for each in (model.j - 1, model.j))
+            before, after = (context.models.read(each).tensors.arrays() for each in (model.j - 1, model.j))
         except BlobUnavailableError as error:
-            if error.away or part.ledger.head(part.task.id).j - part.task.horizon_rounds < model.j:
+            if error.away or context.ledger.head(context.task.id).j - context.task.horizon_rounds < model.j:
                 raise
-            part.notify(
-                f"Model {model.j} of {part.task.id} was deleted while your job was away, so your correction for "
+            context.notify(
+                f"Model {model.j} of {context.task.id} was deleted while your job was away, so your correction for "
                 "SCAFFOLD lacks that round, and the task may settle beside the optimum. A larger `horizon_rounds` "
                 "prevents this."
             )
             return None
-        rate = np.float32(part.task.server.learning_rate)
+        rate = np.float32(context.task.server.learning_rate)
         return [np.subtract(first, last) / rate for first, last in zip(before, after, strict=True)]
 
     def _load(self, before: int | None = None) -> _State | None:

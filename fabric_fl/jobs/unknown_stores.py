@@ -14,23 +14,23 @@ _MAX_POLL_GAP_S = 3.0
 """A longer gap between two polls means that the job was busy, and does not count as waiting."""
 
 
-class Newcomers:
+class UnknownStores:
     """Warn about trainers with an unknown store, and fail the job if no other store supplies their update in time.
 
     Args:
-        tell: Callback that receives a warning for each model that is held up.
+        notify: Callback that receives a warning for each model that is held up.
         clock: Monotonic clock, in seconds.
     """
 
-    def __init__(self, tell: Callable[[str], None], clock: Callable[[], float] = time.monotonic) -> None:
-        self._tell = tell
+    def __init__(self, notify: Callable[[str], None], clock: Callable[[], float] = time.monotonic) -> None:
+        self._notify = notify
         self._clock = clock
         self._model = 0
-        self._told: Sequence[str] = ()
+        self._reported: Sequence[str] = ()
         self._waited = 0.0
         self._looked = clock()
 
-    def look(self, lacking: Sequence[str], model: int) -> None:
+    def observe(self, lacking: Sequence[str], model: int) -> None:
         """Record which trainers' updates are missing for a model, and warn if that has changed.
 
         Args:
@@ -42,7 +42,7 @@ class Newcomers:
         """
         now = self._clock()
         if model != self._model:
-            self._model, self._told, self._waited = model, (), 0.0
+            self._model, self._reported, self._waited = model, (), 0.0
         elif lacking and now - self._looked < _MAX_POLL_GAP_S:
             self._waited += now - self._looked
         self._looked = now
@@ -55,6 +55,6 @@ class Newcomers:
         )
         if self._waited >= _PATIENCE_S:
             raise error
-        if lacking != self._told:
-            self._told = lacking
-            self._tell(error.message + f". {error.remedy}")
+        if lacking != self._reported:
+            self._reported = lacking
+            self._notify(error.message + f". {error.remedy}")

@@ -33,22 +33,22 @@ class Announcer:
     Args:
         ledger: The ledger client, which also supplies the organisations' names.
         msp_id: This organisation's MSP ID, which is omitted from the notices.
-        tell: Callback that receives each notice.
+        notify: Callback that receives each notice.
     """
 
-    def __init__(self, ledger: FLLedger, msp_id: str, tell: Listener) -> None:
+    def __init__(self, ledger: FLLedger, msp_id: str, notify: Listener) -> None:
         self._ledger = ledger
         self._msp_id = msp_id
-        self._tell = tell
+        self._notify = notify
         self._now: tuple[Wait, ...] = ()
         self._since = 0.0
-        self._told = False
-        self._looked = 0
+        self._is_reported = False
+        self._last_round = 0
         self._stop: Stopped | None = None
         self._next_check = time.monotonic() + _SOON_S
         self._refusals: set[Refusal] = set()
 
-    def look(self, status: TaskStatus, refused: Iterable[Refusal] = (), unpublished: tuple[str, ...] = ()) -> None:
+    def observe(self, status: TaskStatus, refused: Iterable[Refusal] = (), unpublished: tuple[str, ...] = ()) -> None:
         """Report a change in whom the task waits for: at once if they have not joined, otherwise after a delay.
 
         Args:
@@ -58,10 +58,10 @@ class Announcer:
         """
         number = status.round.number
         hopeless = [refusal for refusal in refused if refusal.round == number]
-        if self._looked < number:
-            self._looked = number
-            self._tell_refusals(status, last_refusals(self._ledger, status))
-        self._tell_refusals(status, hopeless)
+        if self._last_round < number:
+            self._last_round = number
+            self._report_refusals(status, last_refusals(self._ledger, status))
+        self._report_refusals(status, hopeless)
         if self._has_stopped(status):
             return
         awaited = (Wait("reveal", unpublished),) if unpublished else waits(status)
@@ -69,14 +69,14 @@ class Announcer:
         if hopeless:  # nobody will attest this round
             now = tuple(wait for wait in now if wait.what != "result")
         if now != self._now:
-            self._now, self._since, self._told = now, time.monotonic(), False
+            self._now, self._since, self._is_reported = now, time.monotonic(), False
         lasts = any(wait.what == "join" for wait in now) or time.monotonic() - self._since >= _SOON_S
-        if now and lasts and not self._told:
-            self._told = True
+        if now and lasts and not self._is_reported:
+            self._is_reported = True
             notice = joined(" and ", map(str, now))
             if any(isinstance(wait, NewPatients) and self._msp_id in wait.organisations for wait in now):
                 notice += ". When your table has new ones, stop this program and start it again"
-            self._tell(Waiting(with_names(f"{name_of(status.task)} " + notice, self._ledger)))
+            self._notify(Waiting(with_names(f"{name_of(status.task)} " + notice, self._ledger)))
 
     def _has_stopped(self, status: TaskStatus) -> bool:
         """Return whether the task can never continue, and report it once. The ledger is asked only now and then."""
@@ -85,14 +85,14 @@ class Announcer:
             self._next_check = time.monotonic() + _CHECK_S
             if self._stop not in (None, before):
                 advice = ". This job ends when the task is cancelled; `fabric-fl todo` shows its creator what to do"
-                self._tell(with_names(f"{name_of(status.task)} " + str(self._stop) + advice, self._ledger))
+                self._notify(with_names(f"{name_of(status.task)} " + str(self._stop) + advice, self._ledger))
         return self._stop is not None
 
-    def _tell_refusals(self, status: TaskStatus, refused: Iterable[Refusal]) -> None:
+    def _report_refusals(self, status: TaskStatus, refused: Iterable[Refusal]) -> None:
         for refusal in refused:
             if refusal not in self._refusals:
                 self._refusals.add(refusal)
-                self._tell(with_names(f"{name_of(status.task)}, " + str(refusal), self._ledger))
+                self._notify(with_names(f"{name_of(status.task)}, " + str(refusal), self._ledger))
 
     def _of_others(self, wait: Wait) -> Wait:
         if isinstance(wait, Standstill):  # this job cannot end it, so it concerns this organisation too
@@ -102,7 +102,7 @@ class Announcer:
         )
 
 
-def awaits_creation(task: str, sponsor: str, ledger: FLLedger) -> str:
+def awaiting_creation_notice(task: str, sponsor: str, ledger: FLLedger) -> str:
     """Return the notice that the initial counts are complete and the creator has yet to create the task."""
     return Waiting(
         with_names(f"the initial counts are complete; {task} waits for " + called(sponsor) + " to create it", ledger)

@@ -11,12 +11,12 @@ from functools import partial
 from fabric_fl.data import DataSpec
 from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.events import POLL_S
-from fabric_fl.jobs.lock import JobRunningError, only_job
+from fabric_fl.jobs.lock import JobRunningError, job_lock
 from fabric_fl.jobs.phase_timer import PhaseTimer
 from fabric_fl.jobs.roles.masked_trainer import forget_ended_keys
 from fabric_fl.jobs.runner import Job
 from fabric_fl.jobs.table_copies import forget_ended_copies
-from fabric_fl.jobs.wait_notices import awaits_creation
+from fabric_fl.jobs.wait_notices import awaiting_creation_notice
 from fabric_fl.learning.registry import imported, kind_of
 from fabric_fl.learning.torch.distributed import rank, world_size
 from fabric_fl.learning.trainer import abilities
@@ -34,7 +34,7 @@ _LOOK_S = 0.1
 
 
 def run(
-    member: OrganisationContext, task: str, choices: RunOptions, then: Callable[[Task], None] | None = None
+    member: OrganisationContext, task: str, options: RunOptions, then: Callable[[Task], None] | None = None
 ) -> CommittedModel:
     """Take part in a task, after its initial counts and before the tasks that follow it. Return its newest model.
 
@@ -44,14 +44,14 @@ def run(
     together = abilities(member.trainer).together  # several processes that train as one
     with contextlib.nullcontext(True) if together is None else together(f"{member.msp_id}/{task}") as sends:
         if sends:
-            model = _run_as_only_job(member, task, choices)
-            if then is not None and not (member.has_left or choices.is_stopped):
+            model = _run_as_only_job(member, task, options)
+            if then is not None and not (member.has_left or options.is_stopped):
                 then(model.task)
             return model
     return member.model(task)
 
 
-def count_first(member: OrganisationContext, task: str, choices: RunOptions) -> str | None:
+def run_initial_counts(member: OrganisationContext, task: str, options: RunOptions) -> str | None:
     """Take part in the initial counts of a task that does not exist yet, and wait until it does.
 
     Returns:
@@ -60,24 +60,24 @@ def count_first(member: OrganisationContext, task: str, choices: RunOptions) -> 
     question = Question(member.ledger, task)
     if question.task is not None or question.counts is None:
         return None
-    run(member, question.counts.id, replace(choices, without_noise=False))
-    return None if await_task(member, task, question.counts, choices.stop) else question.counts.id
+    run(member, question.counts.id, replace(options, without_noise=False))
+    return None if await_task(member, task, question.counts, options.stop) else question.counts.id
 
 
-def count_in_one_rank(member: OrganisationContext, task: str, counts: Task, choices: RunOptions) -> bool:
-    """Do what `count_first` does, in one of the organisation's processes. Return whether the task exists then.
+def count_in_one_rank(member: OrganisationContext, task: str, counts: Task, options: RunOptions) -> bool:
+    """Do what `run_initial_counts` does, in one of the organisation's processes. Return whether the task exists then.
 
     A rank can be another process of the same organisation, or a separate organisation. So every rank tries, rank 0
     first, and one that finds its organisation's job running waits.
     """
     if rank():
-        (choices.stop or threading.Event()).wait(_HEAD_START_S)
+        (options.stop or threading.Event()).wait(_HEAD_START_S)
     try:
-        return count_first(member, task, choices) is None
+        return run_initial_counts(member, task, options) is None
     except JobRunningError:
         if world_size() == 1:
             raise
-    return await_task(member, task, counts, choices.stop)
+    return await_task(member, task, counts, options.stop)
 
 
 def await_settlement(member: OrganisationContext, task: Task, stop: threading.Event | None) -> None:
@@ -87,7 +87,7 @@ def await_settlement(member: OrganisationContext, task: Task, stop: threading.Ev
     patience, waiting = PhaseTimer(_SETTLEMENT_S), stop or threading.Event()
     read = partial(member.outage.call_with_retry, partial(member.ledger.head, task.id), stop)
     while (head := read()).status != RUNNING and head.unsettled:
-        if patience.over() or waiting.wait(min(POLL_S, _LOOK_S + patience.elapsed() / 2)):
+        if patience.has_timed_out() or waiting.wait(min(POLL_S, _LOOK_S + patience.elapsed() / 2)):
             member.notify(
                 f"The payments and metrics of {task.id} are not final: its validators have not settled the last round "
                 f"yet. Read them later with `result({task.id!r})`."
@@ -104,7 +104,7 @@ def await_task(member: OrganisationContext, task: str, counts: Task, stop: threa
     create()
     if not member.has_left and find() is None:
         require_open()
-        member.notify(awaits_creation(task, counts.sponsor, member.ledger))
+        member.notify(awaiting_creation_notice(task, counts.sponsor, member.ledger))
     while not member.has_left and find() is None:
         if dismissal.on_ledger():
             member.leave(counts)
@@ -116,30 +116,30 @@ def await_task(member: OrganisationContext, task: str, counts: Task, stop: threa
     return not member.has_left
 
 
-def _run_as_only_job(member: OrganisationContext, task: str, choices: RunOptions) -> CommittedModel:
+def _run_as_only_job(member: OrganisationContext, task: str, options: RunOptions) -> CommittedModel:
     def take_part() -> CommittedModel:
         forget_ended_keys(member.ledger, member.private)
         forget_ended_copies(member.ledger, member.private)
-        counts = count_first(member, task, choices)
-        return Job(member, task, choices).run() if counts is None else member.model(counts)
+        counts = run_initial_counts(member, task, options)
+        return Job(member, task, options).run() if counts is None else member.model(counts)
 
-    with only_job(member.private, task):
+    with job_lock(member.private, task):
         try:
-            model = member.outage.call_with_retry(take_part, choices.stop)
-            _follow_up(member, model.task, choices)
+            model = member.outage.call_with_retry(take_part, options.stop)
+            _follow_up(member, model.task, options)
         except KeyboardInterrupt as stopped:
             stopped.add_note(f"Nothing is lost: start the same program again, and it continues {task}.")
             raise stopped.with_traceback(None) from None  # the interrupted call would not help anybody
         return model
 
 
-def _follow_up(member: OrganisationContext, task: Task, choices: RunOptions) -> None:
+def _follow_up(member: OrganisationContext, task: Task, options: RunOptions) -> None:
     """Take part in the further tasks of a task's plan."""
     follow_up = kind_of(task.model.kind).follow_up
-    if not follow_up or member.msp_id not in (*task.trainers, *task.validators) or choices.is_stopped:
+    if not follow_up or member.msp_id not in (*task.trainers, *task.validators) or options.is_stopped:
         return
     if task.data is not None and DataSpec.from_text(task.data).plan is not None:
-        imported(follow_up)(member, task, choices)
+        imported(follow_up)(member, task, options)
 
 
 class JoinDeadline(threading.Event):
@@ -153,8 +153,10 @@ class JoinDeadline(threading.Event):
 
     def is_set(self) -> bool:
         """Return whether the job should stop: the time is up, or the caller's own signal is set."""
-        if not super().is_set() and self._patience.over():
+        if not super().is_set() and self._patience.has_timed_out():
             with contextlib.suppress(GatewayError):  # the job waits for the ledger, and then asks again
-                if self._ledger.status(self._task.id).absent and self._patience.over():  # Reading may end an outage.
+                if (
+                    self._ledger.status(self._task.id).absent and self._patience.has_timed_out()
+                ):  # Reading may end an outage.
                     self.set()
         return super().is_set() or (self._also is not None and self._also.is_set())

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from fabric_fl.learning.errors import LearningUnavailableError, ModelError
-from fabric_fl.plugins import AddedKindError, added_kind, require_package
+from fabric_fl.plugins import AddedKindError, load_plugin, require_package
 
 if TYPE_CHECKING:
     from fabric_fl.learning.trainer import Trainer
@@ -322,11 +322,11 @@ def kind_of(name: str) -> Kind:
     if name in CROSSED:
         return CROSSED[name]
     try:
-        added = added_kind(name)
+        added = load_plugin(name)
     except AddedKindError as error:  # `require_kind` refuses what needs it; a page of all tasks goes on without it
         logger.warning("%s", error.message)
         return Kind()
-    return (None if added is None else _added_kind(name, added.made)) or Kind()
+    return (None if added is None else _added_kind(name, added.target)) or Kind()
 
 
 def _added_kind(name: str, made: Any) -> Kind | None:
@@ -347,7 +347,7 @@ def require_kind(name: str, architecture: str = "") -> None:
     if name in KINDS or name in CROSSED:
         return
     added = require_package(name, architecture)
-    if added is not None and _added_kind(name, added.made) is None:
+    if added is not None and _added_kind(name, added.target) is None:
         raise AddedKindError(
             f"the package {added.package} adds the kind {name}, which is neither a Study nor a Kind",
             remedy="Tell the package's author: `fabric-fl docs own-studies` shows what the entry point must name.",

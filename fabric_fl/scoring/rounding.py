@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from fabric_fl.aggregation.millionths import ERRORS, metric_values, opened_metrics
 from fl_chaincode.training.metric_digits import SUFFIX
 
-LEAST = 10
+MIN_EXAMPLES = 10
 """The fewest held-out examples for which a proportion is published."""
 
 _ONE = 10**6  # in millionths
@@ -20,7 +20,7 @@ _STEPS: tuple[int, ...] = tuple(factor * 10**power for power in range(6) for fac
 _DIGITS = 3
 
 
-def rounded(metrics: Mapping[str, int], examples: int | None, exact: str | None = None) -> dict[str, int]:
+def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str | None = None) -> dict[str, int]:
     """Return the metrics as they are committed to and published.
 
     Proportions become multiples of 0.2, 0.1, 0.05, 0.02, 0.01 and so on: the smallest of these that is no finer than
@@ -28,7 +28,7 @@ def rounded(metrics: Mapping[str, int], examples: int | None, exact: str | None 
 
     Args:
         metrics: The metrics by name, in millionths.
-        examples: The number of held-out examples; None if unknown, which counts as `LEAST`.
+        examples: The number of held-out examples; None if unknown, which counts as `MIN_EXAMPLES`.
         exact: The metric that the task's stop rule compares, which stays as it is.
     """
     published = {name: value for name, value in metrics.items() if name.removesuffix(SUFFIX) == exact}
@@ -41,8 +41,8 @@ def rounded(metrics: Mapping[str, int], examples: int | None, exact: str | None 
                 published |= opened_metrics({name: float(f"{number:.{_DIGITS}g}")})
             else:
                 published[name] = round(value, _DIGITS - len(str(abs(value)))) if abs(value) >= 10**_DIGITS else value
-        elif examples is None or examples >= LEAST:
-            step = _step(examples or LEAST)
+        elif examples is None or examples >= MIN_EXAMPLES:
+            step = _step(examples or MIN_EXAMPLES)
             published[name] = min(_ONE, round(value / step) * step)
     return {name: published[name] for name in sorted(published)}
 

@@ -25,7 +25,7 @@ from fabric_fl.aggregation.millionths import millionths
 from fabric_fl.aggregation.robust import combining
 from fabric_fl.errors import FabricFLError
 
-MOST = 10
+MAX_PLAYERS = 10
 """The most updates, or masked groups, for which Shapley values are computed. Ten need 1,024 models."""
 
 
@@ -33,9 +33,9 @@ def shapley(players: Sequence[str], worth: Callable[[frozenset[str]], int]) -> d
     """Return each player's Shapley value, in the unit of `worth`, which is called once for each coalition.
 
     Raises:
-        FabricFLError: There are more than `MOST` players (FL-SHAPLEY-MANY).
+        FabricFLError: There are more than `MAX_PLAYERS` players (FL-SHAPLEY-MANY).
     """
-    require_few(len(players))
+    require_few_players(len(players))
     count = len(players)
     worths = {
         coalition: worth(coalition)
@@ -56,17 +56,17 @@ def shapley(players: Sequence[str], worth: Callable[[frozenset[str]], int]) -> d
     }
 
 
-def require_few(count: int) -> None:
+def require_few_players(count: int) -> None:
     """Reject a number of updates that is too large for exact Shapley values.
 
     Raises:
-        FabricFLError: `count` exceeds `MOST` (FL-SHAPLEY-MANY).
+        FabricFLError: `count` exceeds `MAX_PLAYERS` (FL-SHAPLEY-MANY).
     """
-    if count > MOST:
+    if count > MAX_PLAYERS:
         raise FabricFLError(
             f"{count} updates make {2**count:,} combinations, and exact Shapley values need a model of each",
             code="FL-SHAPLEY-MANY",
-            remedy=f"Shapley values are limited to {MOST} updates. Scores and contributions have no such limit.",
+            remedy=f"Shapley values are limited to {MAX_PLAYERS} updates. Scores and contributions have no such limit.",
         )
 
 
@@ -90,14 +90,14 @@ def shapley_round(
         The value by participant; in a masked round by the first member of each group.
 
     Raises:
-        FabricFLError: There are more than `MOST` updates or groups (FL-SHAPLEY-MANY).
+        FabricFLError: There are more than `MAX_PLAYERS` updates or groups (FL-SHAPLEY-MANY).
         AggregationError: As `aggregate`.
     """
     rows = {
         row[0].participant: row
         for row in inputs.rows([update for update in inputs.updates if update.participant in included])
     }
-    require_few(len(rows))
+    require_few_players(len(rows))
     layout = _read(inputs.model).layout
     zeros = {name: tuple(_zero(inputs, update, layout, directory) for update in row) for name, row in rows.items()}
     combined = replace(inputs, rule=combining(inputs.rule))  # a zero must not change which updates are chosen

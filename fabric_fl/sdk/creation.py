@@ -18,7 +18,7 @@ from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.create import checked_draft, create_task
 from fabric_fl.tasks.notices import unmasked_notices
-from fabric_fl.tasks.resolve import repeats
+from fabric_fl.tasks.resolve import is_same_task
 from fabric_fl.tasks.taskfile import TaskDraft
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.tasks.warm_start import fetch_model
@@ -94,7 +94,7 @@ class Creator:
         model = draft.spec["model"]
         same = draft.spec | {"model": model | {"initial": existing.model.initial}}
         is_own = existing.sponsor == self._msp_id
-        return is_own and model["initial"] != existing.model.initial and repeats(same, existing)
+        return is_own and model["initial"] != existing.model.initial and is_same_task(same, existing)
 
     def _registered(self) -> tuple[str, ...]:
         """Return the MSP IDs of the organisations that can train."""

@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
 
-class Printed(ABC):
+class PrintableTable(ABC):
     """Base class of objects that print as a table with notes, as text and as HTML."""
 
     note: str = ""

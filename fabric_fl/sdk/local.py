@@ -30,7 +30,7 @@ from fabric_fl.ledger.display_names import listed
 from fabric_fl.network import Consortium, NetworkError
 from fabric_fl.network.directory import Home
 from fabric_fl.network.plan import load_asked
-from fabric_fl.notebook import TaskBar, is_watched
+from fabric_fl.notebook import TaskBar, is_interactive
 from fabric_fl.participant import Participant
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.result import Result
@@ -168,7 +168,7 @@ class LocalNetwork(Mapping[str, Participant]):
                 jobs[name] = partial(me.train, task, given.get(name), stop=stop, progress=False, **own)
             elif me.msp_id == record.sponsor and record.id != task:
                 jobs[name] = partial(me.await_task, task, record, stop)
-        is_shown = is_watched() if shown is None else shown
+        is_shown = is_interactive() if shown is None else shown
         result: Result = self._run(task, jobs, stop, caller, shown=is_shown)[trainers[0]]
         if self[trainers[0]].msp_id in record.validators or stop.is_set():
             return result
@@ -233,7 +233,7 @@ class LocalNetwork(Mapping[str, Participant]):
                     _raise_first_error({name: future for name, future in futures.items() if future in ended})
                     if shown:
                         with suppress(FabricFLError):  # The task may not exist until the records are counted.
-                            bar.look(ledger.status(task), next(filter(None, (me.logged for me in self.values())), {}))
+                            bar.update(ledger.status(task), next(filter(None, (me.logged for me in self.values())), {}))
                     if not running:
                         return {name: future.result() for name, future in futures.items()}
             except BaseException:

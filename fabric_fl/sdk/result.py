@@ -20,7 +20,7 @@ from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.history import history_rows, metric_text, metrics_of_row
 from fabric_fl.reporting.payments import Payment, is_checking_uneven, split_payments
 from fabric_fl.reporting.score_findings import IdleRounds, read_score_findings
-from fabric_fl.sdk.display import Printed
+from fabric_fl.sdk.display import PrintableTable
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.native_model import module_builder
 
@@ -58,7 +58,7 @@ class Score:
         return self.payment - self.checking
 
 
-class Scores(Printed, Mapping[str, Score]):
+class Scores(PrintableTable, Mapping[str, Score]):
     """Each organisation's `Score` by its registered name or MSP ID. It prints as a table.
 
     Attributes:
@@ -110,7 +110,7 @@ class Scores(Printed, Mapping[str, Score]):
         return [*super()._notes(), *self.findings]
 
 
-class History(Printed, list[dict[str, Any]]):
+class History(PrintableTable, list[dict[str, Any]]):
     """A dict for each committed round, which `pandas.DataFrame(history)` takes. It prints as a table.
 
     A row has `model`, `round`, `trainers` and `digest`. Once validators have measured the model, it also has:

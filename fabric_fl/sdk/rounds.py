@@ -64,7 +64,7 @@ class RoundCaller:
         self._called: int | None = None  # the last model; None in a process that only helps to train
         self._oldest = 0  # the first model within the task's horizon
 
-    def look(self, status: TaskStatus) -> None:
+    def report_settled(self, status: TaskStatus) -> None:
         """Report the models whose rounds are settled."""
         if status.task.id == self._task:
             self._called = self._called or 0

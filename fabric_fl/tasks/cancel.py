@@ -1,4 +1,4 @@
-"""Ending a task that was cancelled."""
+"""End a cancelled task without waiting for its round."""
 
 from __future__ import annotations
 

@@ -12,10 +12,10 @@ from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.coin_selection import entries_covering, pay_from
 from fabric_fl.ledger.display_names import named
 from fabric_fl.reporting.revoked import revoked_data
-from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fabric_fl.tasks.notices import task_notices
 from fabric_fl.tasks.resolve import resolve, with_msp_ids
-from fabric_fl.tasks.site_column_check import require_unnamed
+from fabric_fl.tasks.site_column_check import require_no_site_column
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Task
 
@@ -76,9 +76,9 @@ def checked_draft(
     """
     draft = resolve(ledger, draft)
     require_funds(ledger, msp_id, draft)
-    notes = [] if REVEALED_UPDATE in waived(accept) else list(require_hidden(ledger, draft.spec))
+    notes = [] if REVEALED_UPDATE in waived(accept) else list(require_no_exposed_update(ledger, draft.spec))
     if SITE_COLUMN not in waived(accept):
-        require_unnamed(ledger, draft.spec)
+        require_no_site_column(ledger, draft.spec)
     return draft, notes
 
 

@@ -18,7 +18,7 @@ _CHOICES = {"server": "step", "aggregation": "rule", "scoring": "rule", "stop": 
 _OF_TRAINING = {"optimizer": ("learning_rate", *SETTINGS), "algorithm": ("mu",)}
 
 
-def inherited(earlier: Task, given: Mapping[str, Any], turned_off: Collection[str]) -> dict[str, Any]:
+def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collection[str]) -> dict[str, Any]:
     """Return the given fields of a task, completed by those of the earlier one.
 
     What depends on a field that changes is left to its default, such as the learning rate of another optimizer.

@@ -19,7 +19,7 @@ from fl_chaincode.training.spec_parser import specification
 _ACCEPTED = f"To create it anyway, add {how_to_waive(REVEALED_UPDATE)}; its trainers must then accept it, too."
 
 
-def require_hidden(ledger: FLLedger, spec: Mapping[str, Any], ending: str | None = None) -> tuple[str, ...]:
+def require_no_exposed_update(ledger: FLLedger, spec: Mapping[str, Any], ending: str | None = None) -> tuple[str, ...]:
     """Reject a masked task whose sums, combined with those of other tasks, would reveal one member's update.
 
     Return a warning for each update that they would reveal approximately.

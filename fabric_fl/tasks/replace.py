@@ -16,8 +16,8 @@ from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.reporting.series_names import following_name, newest_of
 from fabric_fl.tasks.cancel import end_task
 from fabric_fl.tasks.create import create_task
-from fabric_fl.tasks.masking_check import require_hidden
-from fabric_fl.tasks.site_column_check import require_unnamed
+from fabric_fl.tasks.masking_check import require_no_exposed_update
+from fabric_fl.tasks.site_column_check import require_no_site_column
 from fabric_fl.tasks.taskfile import TaskDraft
 from fabric_fl.tasks.taskgroup import counted_task
 from fl_chaincode.records import RUNNING, Task
@@ -64,10 +64,10 @@ def replace_task(
     """
     old = newest_of(ledger, draft.spec["id"])
     if SITE_COLUMN not in waived(accept):
-        require_unnamed(ledger, draft.spec)
+        require_no_site_column(ledger, draft.spec)
     if old is None:
         if REVEALED_UPDATE not in waived(accept):
-            require_hidden(ledger, draft.spec)
+            require_no_exposed_update(ledger, draft.spec)
         return Replacement(create_task(ledger, store, msp_id, draft), None)
     status = ledger.status(old.id)
     spec = with_newest_versions(draft.spec, old)
@@ -77,7 +77,7 @@ def replace_task(
         return Replacement(old, None)
     following = replace(draft, spec={**draft.spec, "id": following_name(old.id, draft.spec["id"])})
     if REVEALED_UPDATE not in waived(accept):
-        require_hidden(ledger, following.spec, ending=old.id)
+        require_no_exposed_update(ledger, following.spec, ending=old.id)
     if running and not status.cancelled:
         ledger.cancel_task(old.id)
     has_notified = False
@@ -94,7 +94,7 @@ def replace_task(
         time.sleep(_POLL_S)
 
 
-def counted_again(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
+def count_for_replacement(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
     """Return what `count_data` does, for the next task of a file; with another schema the data is counted anew.
 
     Raises:

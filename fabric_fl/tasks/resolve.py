@@ -42,7 +42,7 @@ def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) ->
         with suppress(FabricFLError):  # An earlier version may have created it, without inheriting anything.
             plain = draft.uninherited()
             plain = resolve(ledger, replace(plain, defaults=plain.defaults | {"sending"}), made)
-            if repeats(plain.spec, made):
+            if is_same_task(plain.spec, made):
                 return plain
     spec = dict(draft.spec)
     if _has_names(spec):
@@ -74,7 +74,7 @@ def with_msp_ids(ledger: FLLedger, draft: TaskDraft) -> TaskDraft:
     return resolve(ledger, draft) if any(folded(member.name) in others for member in participants) else draft
 
 
-def repeats(spec: Mapping[str, Any], existing: Task) -> bool:
+def is_same_task(spec: Mapping[str, Any], existing: Task) -> bool:
     """Return whether a specification is that of an existing task."""
     wanted = _as_record(spec, existing)
     return wanted is not None and wanted | {"sponsor": existing.sponsor} == existing.to_json()

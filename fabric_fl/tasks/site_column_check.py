@@ -15,13 +15,13 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 
 
-class NamedError(FabricFLError):
+class SiteColumnError(FabricFLError):
     """An analysis would reveal the totals of single organisations."""
 
     code = "FL-DATA-ORGANISATION"
 
 
-def require_unnamed(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
+def require_no_site_column(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
     """Reject an analysis that uses a categorical column whose levels name two or more of its organisations.
 
     Args:
@@ -29,7 +29,7 @@ def require_unnamed(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
         spec: The specification for tasks:Create.
 
     Raises:
-        NamedError: It names the column and the organisations.
+        SiteColumnError: It names the column and the organisations.
     """
     kind, data = spec["model"]["kind"], spec.get("data")
     if not kind_of(kind).results or data is None or ledger.find_task(str(spec["id"])) is not None:
@@ -51,9 +51,13 @@ def require_unnamed(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
         words = (folded(word) for level in column.levels for word in (level.name, *level.aliases))
         named = dict.fromkeys(trainers[word] for word in words if word in trainers)
         if len(named) > 1:
-            raise NamedError(
+            raise SiteColumnError(
                 f"{column.name} distinguishes {', '.join(named)}, so all members could read the totals of single "
                 "organisations",
                 remedy=f"Leave {column.name} out of the model's columns: the model already has an intercept for each "
                 f"organisation. To create it anyway, add {how_to_waive(SITE_COLUMN)}.",
             )
+
+
+NamedError = SiteColumnError
+"""The earlier name, which released programs use."""

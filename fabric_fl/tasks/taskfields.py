@@ -18,12 +18,12 @@ _KEEP_ALL_BELOW_BYTES = 10**9
 """By default, all updates of a task are kept if they need fewer bytes than this."""
 
 
-HEAVIEST = 3
+MAX_WEIGHT_RATIO = 3
 """By how many times an update may outweigh the median, if the file does not say it."""
-USUAL_RULE: Mapping[str, Any] = {"rule": "norm-bound", "norm": "4", "heaviest": HEAVIEST}
+DEFAULT_RULE: Mapping[str, Any] = {"rule": "norm-bound", "norm": "4", "heaviest": MAX_WEIGHT_RATIO}
 """The default rule for built-in networks. In trials with tables of 50 to 10,000 records, 5 and 20 columns, 0 or 16
 hidden units and 1 or 5 epochs, honest updates had an L2 norm of up to 3.97 in the first round, and below 1 after 6."""
-NO_RULE: Mapping[str, Any] = {"rule": "none", "heaviest": HEAVIEST}
+NO_RULE: Mapping[str, Any] = {"rule": "none", "heaviest": MAX_WEIGHT_RATIO}
 """The default rule for models whose typical update norms have not been measured."""
 
 
@@ -140,8 +140,8 @@ FIELDS: Mapping[str, TaskField] = {
     "server": TaskField("how the mean update changes the model", {"step": "fedavg", "learning_rate": "1"}),
     "aggregation": TaskField(
         "the rule against bad updates",
-        USUAL_RULE,
-        otherwise=f"{in_yaml(USUAL_RULE)} for the built-in networks; {in_yaml(NO_RULE)}, which bounds no update, for "
+        DEFAULT_RULE,
+        otherwise=f"{in_yaml(DEFAULT_RULE)} for the built-in networks; {in_yaml(NO_RULE)}, which bounds no update, for "
         "your own Keras or PyTorch model, every other kind, and tasks with `policy` or `privacy`",
     ),
     "quantisation": TaskField(

@@ -46,7 +46,7 @@ _REQUIRED = tuple(name for name, field in FIELDS.items() if field.required)
 _OPTIONAL = tuple(name for name, field in FIELDS.items() if not field.required)
 _MODEL = "{kind: numpy-mlp}"
 """The default model for a task with a schema. It needs no TensorFlow."""
-_CROSSED = "{kind: logistic}"
+_LINKED_MODEL = "{kind: logistic}"
 _FILES = ("architecture", "loss", "initial")
 OPTIONAL_FEATURES = ("masking", "privacy", "stop", "metrics", "worst", "seed", "own")
 """Fields that the value `none` turns off, so that a continuing task does not inherit them."""
@@ -58,7 +58,7 @@ _DECIMALS = {
 
 
 class TaskFileError(FabricFLError):
-    """The task file says something that cannot be."""
+    """A task file is not valid."""
 
     code = "FL-TASK-FILE"
     remedy = (
@@ -126,9 +126,9 @@ def read_task_file(path: Path, fetch: Fetch | None = None) -> TaskDraft:
     rule are decimals or per cent, or whole numbers of millionths.
 
     What the file leaves out has a default. A small network reads the columns of a table. All organisations that train
-    also validate, by majority; of more than seven, seven by lot. The task pays by standing, and then starts when all
-    trainers have joined, unless the file says `start: at once`. All trainers are selected for a round, eight at most
-    where updates are plain. What the kind of model fixes may be left out as well.
+    also validate, by majority; of more than seven, seven are drawn. The scoring rule is `standing`, so the task starts
+    when all trainers have joined, unless the file says `start: at once`. All trainers are selected for a round, eight
+    at most where updates are plain. What the kind of model fixes may be left out as well.
 
     Args:
         path: The file.
@@ -229,13 +229,13 @@ def _read_task(
             raise fields.get("data", fields["model"]).error("leave out `data` and `policy`: the earlier task has them")
         described, terms, task = earlier_model(fields["model"], fetch)
         if inherits:
-            from fabric_fl.tasks.inheritance import inherited
+            from fabric_fl.tasks.inheritance import inherit_fields
 
             earlier = task
             uninherited = partial(_read_task, as_written, root, path, None, scoring, fetch, inherits=False)
-            completed = inherited(earlier, given, turned_off)
+            completed = inherit_fields(earlier, given, turned_off)
             given, taken = completed, completed.keys() - given.keys()
-    usual = _MODEL if terms is None or terms.crossing is None else _CROSSED
+    usual = _MODEL if terms is None or terms.crossing is None else _LINKED_MODEL
     model_field = fields.get("model") or loads(usual, str(path), TaskFileError)
     if "plan" in fields:
         terms = _with_plan(fields["plan"], terms, model_field)
@@ -407,12 +407,12 @@ def _read_schema(fields: Mapping[str, Field], path: Path) -> DataSpec | None:
         for name in ("link", "numbers"):
             if name in fields:
                 raise fields[name].error("this is for `data` that lists the files of different organisations")
-        return None if data is None else read_terms(_beside(data, path))
+        return None if data is None else read_terms(_path_of(data, path))
     if "link" not in fields:
         raise data.error("several files mean a linked analysis, which needs `link` to match the records of one person")
     if "numbers" in fields:
         fields["numbers"].string(TRUSTED, TRUSTED)
-    parts = [_beside(file, path) for file in data.sequence()]
+    parts = [_path_of(file, path) for file in data.sequence()]
     schema, crossing = read_parts(parts, fields["link"], trusted="numbers" in fields)
     return DataSpec(schema, crossing=crossing)
 
@@ -432,20 +432,20 @@ def _with_plan(place: Field, terms: DataSpec | None, model: Field) -> DataSpec:
     return replace(terms, plan=replace(plan, model=model.json()))
 
 
-def _beside(file: Field, beside: Path) -> Path:
-    return beside.parent / file.string(r".+", "the path of a file")
+def _path_of(file: Field, task_file: Path) -> Path:
+    return task_file.parent / file.string(r".+", "the path of a file")
 
 
-def _bytes(file: Field, beside: Path) -> bytes:
-    path = _beside(file, beside)
+def _bytes(file: Field, task_file: Path) -> bytes:
+    path = _path_of(file, task_file)
     try:
         return path.read_bytes()
     except OSError as error:
         raise file.error(f"{path} cannot be read: {error.strerror}") from error
 
 
-def _text(file: Field, beside: Path) -> str:
+def _text(file: Field, task_file: Path) -> str:
     try:
-        return _bytes(file, beside).decode("utf-8").strip()
+        return _bytes(file, task_file).decode("utf-8").strip()
     except UnicodeDecodeError as error:
         raise file.error("the file is not text in UTF-8") from error

@@ -50,7 +50,7 @@ def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, 
     """Return the model that the field names, the terms in which it reads columns, and its task.
 
     Raises:
-        Exception: As reading the field raises it.
+        TaskFileError: The field names no model that can be trained further.
     """
     fields = model.mapping(("from",), ("number",))
     if fetch is None:

@@ -25,7 +25,7 @@ from fabric_fl.ledger.mirror import MirrorContract, Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import noise_told
 from fabric_fl.tasks.create import checked_draft
 from fabric_fl.tasks.notices import task_notices, unmasked_notices
-from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING
+from fabric_fl.tasks.taskfields import FIELDS, MAX_WEIGHT_RATIO, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode import canonical
 from fl_chaincode.caller import Caller
@@ -155,7 +155,7 @@ def _training(values: Mapping[str, str], original: Mapping[str, Any]) -> dict[st
 
 def _heaviest(rule: str, like: Mapping[str, Any]) -> dict[str, int]:
     """Return the cap on an update's weight, as a multiple of the median: the original's, or the default."""
-    heaviest = like["aggregation"].get("heaviest") if like else HEAVIEST
+    heaviest = like["aggregation"].get("heaviest") if like else MAX_WEIGHT_RATIO
     return {} if heaviest is None or rule not in ROBUST or not ROBUST[rule].weighted else {"heaviest": heaviest}
 
 

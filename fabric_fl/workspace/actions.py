@@ -243,7 +243,7 @@ def go_on(
     from fabric_fl.reporting.masking_notice import difference
     from fabric_fl.tasks.continuation import next_task
     from fabric_fl.tasks.create import create_task
-    from fabric_fl.tasks.masking_check import require_hidden
+    from fabric_fl.tasks.masking_check import require_no_exposed_update
     from fabric_fl.tasks.resolve import msp_id_of
 
     ledger = own.ledger
@@ -253,7 +253,7 @@ def go_on(
     status = ledger.status(task)
     newest = CommittedModels(ledger, own.reader, status.task).weights(status.head.j).path.read_bytes()
     draft = next_task(status.task, status.head, newest, name, without=without, including=including, plain=plain)
-    notes = [] if REVEALED_UPDATE in waived(accept) else list(require_hidden(ledger, draft.spec))
+    notes = [] if REVEALED_UPDATE in waived(accept) else list(require_no_exposed_update(ledger, draft.spec))
     created = create_task(ledger, own.store, own.msp_id, draft, notes.append)
     follows = [(note, "") for note in (*notes, difference(status.task, created))]
     if not status.finished:

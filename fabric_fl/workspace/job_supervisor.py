@@ -25,8 +25,8 @@ from pathlib import Path
 
 from fabric_fl.data import ReadingOptions
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.exit_status import ExitStatus, forget, read_exit_status
-from fabric_fl.jobs.lock import LockOwner, running_job, runs
+from fabric_fl.jobs.exit_status import ExitStatus, clear_exit_status, read_exit_status
+from fabric_fl.jobs.lock import LockOwner, is_job_running, running_job
 from fabric_fl.workspace.approvals import Approvals
 from fabric_fl.workspace.folder import Desk
 from fabric_fl.workspace.table_store import Files
@@ -128,9 +128,9 @@ class Parts:
         Raises:
             PartError: A job for this task is already running.
         """
-        if runs(self._private, task):
+        if is_job_running(self._private, task):
             raise PartError(f"this organisation takes part in {task} already", remedy="Stop that job first.")
-        forget(self._private, task)  # The exit status belongs to an earlier job.
+        clear_exit_status(self._private, task)  # The exit status belongs to an earlier job.
         if reading is not None:
             options = self._file(task).with_suffix(".reading").absolute()
             write_whole(options, json.dumps(asdict(reading), ensure_ascii=False), mode=PRIVATE, durable=True)
@@ -187,7 +187,7 @@ class Parts:
             return State(WAITS, wish)
         if not last.code:
             return State(DONE, wish, last=last)
-        is_open = last.is_for_people and not self._was_approved(task, last)
+        is_open = last.needs_person and not self._was_approved(task, last)
         return State(NEEDS if is_open else WAITS, wish, last=last)
 
     def _was_approved(self, task: str, last: ExitStatus) -> bool:

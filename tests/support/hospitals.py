@@ -13,7 +13,7 @@ from fabric_fl.blobs import BlobReader
 from fabric_fl.coordinator import count_data, create_task, read_task_file
 from fabric_fl.data import ReadingOptions
 from fabric_fl.learning import NumpyTrainer, TrainingTask
-from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fabric_fl.tasks.taskgroup import Question
 
 
@@ -62,7 +62,7 @@ class Hospitals(LivingStudy):
         fields |= {"plan": {"question": "What differs?", "population": population}} if population else {}
         (self.folder / "task.yaml").write_text(json.dumps(fields))
         draft = read_task_file(self.folder / "task.yaml")
-        require_hidden(self.consortium.ledgers[creator], draft.spec)
+        require_no_exposed_update(self.consortium.ledgers[creator], draft.spec)
         assert self._counted(draft, creator) is None
         return draft
 

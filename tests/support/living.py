@@ -17,7 +17,7 @@ from fabric_fl.coordinator import count_data, create_task, read_task_file
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.models import CommittedModels
 from fabric_fl.tasks.continuation import next_task
-from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fabric_fl.tasks.taskgroup import Question
 from fl_chaincode.records import Task
 
@@ -126,5 +126,5 @@ class LivingStudy:
         newest = CommittedModels(self.ledger, BlobReader(store, dict(self.consortium.stores)), status.task)
         blob = newest.weights(status.head.j).path.read_bytes()
         draft = next_task(status.task, status.head, blob, name, including=including)
-        require_hidden(self.ledger, draft.spec)
+        require_no_exposed_update(self.ledger, draft.spec)
         return create_task(self.ledger, store, "Org1MSP", draft)

@@ -54,21 +54,21 @@ class PairMask:
             tuple(secret for other, secret in secrets.items() if me < other),
         )
 
-    def instead_of(self, other: Self) -> Self:
+    def replacing(self, other: Self) -> Self:
         """Return the mask that removes `other` and applies this mask in its place."""
         return type(self)(self.added + other.subtracted, self.subtracted + other.added)
 
-    def put_on(self, values: Int32) -> None:
+    def apply(self, values: Int32) -> None:
         """Add the mask to `values` in place, using all cores."""
         starts = iter(range(0, values.size, BLOCK))  # shared: each free thread takes the next block
 
         def work(_thread: int) -> None:
-            self.put_on_blocks(values, starts)
+            self.apply_to_blocks(values, starts)
 
         threads = min(pipeline.cores(), -(-values.size // BLOCK))
         pipeline.run([Step(work, ordered=False)], threads, threads)
 
-    def put_on_blocks(self, values: Int32, starts: Iterable[int]) -> None:
+    def apply_to_blocks(self, values: Int32, starts: Iterable[int]) -> None:
         """Add the mask to the blocks at the offsets in `starts`, an iterator that several threads may share."""
         ciphers: list[tuple[CipherContext, np.ufunc]] = [(_cipher(secret), np.add) for secret in self.added]
         ciphers += [(_cipher(secret), np.subtract) for secret in self.subtracted]
@@ -87,7 +87,7 @@ class PairMask:
 def pair_mask(me: str, secrets: Mapping[str, bytes], size: int) -> UInt32:
     """Return a member's mask as an array of `size` elements; see `PairMask.of`."""
     mask = np.zeros(size, np.int32)
-    PairMask.of(me, secrets).put_on(mask)
+    PairMask.of(me, secrets).apply(mask)
     return mask.view(np.uint32)
 
 

@@ -26,7 +26,7 @@ def sample_key(member: str) -> MaskingKey:
 
 
 @cache
-def require_masks() -> None:
+def require_reference_masks() -> None:
     """Check that this process generates the reference masks of three sample members.
 
     Raises:

@@ -48,7 +48,7 @@ class Weighing:
         """
         x = self._fixed_point(delta)
         selection = robust_rule(self.rule).selection
-        return self._shortened(x, selection) if isinstance(selection, NormBound) else x
+        return self._clip_norm(x, selection) if isinstance(selection, NormBound) else x
 
     def mask(self, delta: Tensors, mask: PairMask) -> Tensors:
         """Return x + mask modulo 2^32, int32. See `weigh`.
@@ -58,13 +58,13 @@ class Weighing:
         """
         if isinstance(robust_rule(self.rule).selection, NormBound):  # norm clipping needs all of x before masking
             return _apply_mask(self.weigh(delta), mask)
-        return self._fixed_point(delta, mask.put_on_blocks)
+        return self._fixed_point(delta, mask.apply_to_blocks)
 
     def _fixed_point(self, delta: Tensors, finish: Finish | None = None) -> Tensors:
         scale = self.num_examples * 2.0 ** (self.f - self.shift)
         return quantisation.fixed_point(delta, self.bound * 2.0**-self.f, scale, pipeline.cores(), finish)
 
-    def _shortened(self, x: Tensors, bound: NormBound) -> Tensors:
+    def _clip_norm(self, x: Tensors, bound: NormBound) -> Tensors:
         """Clip this member's L2 norm, so that the group's mean stays within the norm bound even after rounding."""
         rounding_error = isqrt(x.size) // 2 + 1  # each element of the mean is off by at most half a unit
         max_norm = max(Fraction(0), bound.norm * 2**self.f - rounding_error) * self.num_examples / 2**self.shift
@@ -73,19 +73,19 @@ class Weighing:
 
 def _apply_mask(x: Tensors, mask: PairMask) -> Tensors:
     values = x.flat().astype(np.int32, copy=False)
-    mask.put_on(values)
+    mask.apply(values)
     return x.layout.split(values)
 
 
-def masked_blob(header: UpdateHeader, weighing: Weighing, delta: Tensors, mask: PairMask) -> MaskedBlob:
+def masked_blob(header: UpdateHeader, weighting: Weighing, delta: Tensors, mask: PairMask) -> MaskedBlob:
     """Return a member's weighted, quantised and masked update as a blob.
 
     Raises:
         NotFiniteError: A value is NaN or infinite.
     """
-    return MaskedBlob(header, weighing.shift, weighing.mask(delta, mask))
+    return MaskedBlob(header, weighting.shift, weighting.mask(delta, mask))
 
 
-def exchange_mask(blob: MaskedBlob, header: UpdateHeader, old: PairMask, new: PairMask) -> MaskedBlob:
+def replace_mask(blob: MaskedBlob, header: UpdateHeader, old: PairMask, new: PairMask) -> MaskedBlob:
     """Return the member's update with the mask of one round replaced by the mask of another."""
-    return MaskedBlob(header, blob.shift, _apply_mask(blob.tensors, new.instead_of(old)))
+    return MaskedBlob(header, blob.shift, _apply_mask(blob.tensors, new.replacing(old)))

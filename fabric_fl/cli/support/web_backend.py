@@ -15,7 +15,7 @@ from fabric_fl.audit.replay import Replay
 from fabric_fl.coordinator import TaskDraft, count_data, create_task
 from fabric_fl.devices.registry import FILE, Register
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.retry import Outage
+from fabric_fl.jobs.retry import StoreOutage
 from fabric_fl.models import CommittedModels
 from fabric_fl.tabular.benefit.comparison import Comparison
 from fabric_fl.tasks.taskgroup import Question
@@ -133,7 +133,7 @@ class ConnectedOrganisation:
         return counting
 
     def _create_when_counted(self, draft: TaskDraft) -> None:
-        name, outage = draft.spec["id"], Outage(_PATIENCE_S, logger.warning)
+        name, outage = draft.spec["id"], StoreOutage(_PATIENCE_S, logger.warning)
         while True:
             time.sleep(_POLL_S)
             try:

@@ -21,21 +21,21 @@ logger = logging.getLogger(__name__)
 _MAX_DIVERGED_ROUNDS = 3
 
 
-class Divergence:
+class DivergenceCheck:
     """Compare each round's model with its base on this organisation's holdout.
 
     Args:
-        participation: The job's context.
+        context: The job's context.
     """
 
-    def __init__(self, participation: JobContext) -> None:
-        self._part = participation
+    def __init__(self, context: JobContext) -> None:
+        self._context = context
         self._losses: dict[str, float] = {}  # of the present round's two models, by digest
         self._judged: dict[int, bool] = {}
 
-    def found(self, round_: Round, base: BlobFile, model: BlobFile) -> bool:
+    def has_diverged(self, round_: Round, base: BlobFile, model: BlobFile) -> bool:
         """Return whether the model's loss is more than the task's `worst` times the base's."""
-        worst = self._part.task.worst
+        worst = self._context.task.worst
         if worst is None:
             return False
         if round_.number not in self._judged:
@@ -54,22 +54,22 @@ class Divergence:
             self._judged[round_.number] = after > worst * before
             if self._judged[round_.number]:
                 text = "%s does not attest round %d: its loss is %.6g, that of the model before %.6g"
-                logger.warning(text, self._part.msp_id, round_.number, after, before)
+                logger.warning(text, self._context.msp_id, round_.number, after, before)
                 self._ask_for_the_end(round_.number)
         return self._judged[round_.number]
 
     def _loss(self, file: BlobFile) -> float:
         if file.digest in self._losses:
             return self._losses[file.digest]
-        part = self._part
+        context = self._context
         model = read_model(file.path, file.digest, file.size, file.verified)
-        loss = measured(part.trainer, part.training, model)["loss"]
+        loss = measured(context.trainer, context.training, model)["loss"]
         return math.inf if math.isnan(loss) else loss
 
     def _ask_for_the_end(self, number: int) -> None:
         if not all(self._judged.get(earlier) for earlier in range(number - _MAX_DIVERGED_ROUNDS + 1, number + 1)):
             return
         try:
-            self._part.ledger.cancel_task(self._part.task.id)
+            self._context.ledger.cancel_task(self._context.task.id)
         except LedgerRefused as refusal:  # such as a sponsor whose certificate is not a coordinator's
-            logger.warning("%s cannot ask for the end of %s: %s", self._part.msp_id, self._part.task.id, refusal)
+            logger.warning("%s cannot ask for the end of %s: %s", self._context.msp_id, self._context.task.id, refusal)

@@ -19,7 +19,7 @@ Parts = Mapping[str, Rehearsal]
 
 
 @dataclass(frozen=True)
-class Rehearsed:
+class RehearsalResult:
     """The result of a masking rehearsal.
 
     Attributes:
@@ -32,7 +32,9 @@ class Rehearsed:
     wrong: Mapping[str, str]
 
 
-def rehearse(ledger: FLLedger, journal: Journal, task_id: str, me: str, wait: Callable[[str], bool]) -> Rehearsed:
+def rehearse_masks(
+    ledger: FLLedger, journal: Journal, task_id: str, me: str, wait: Callable[[str], bool]
+) -> RehearsalResult:
     """Take part in the newest rehearsal of a task that lacks this organisation, or in a new one.
 
     Args:
@@ -63,11 +65,11 @@ def rehearse(ledger: FLLedger, journal: Journal, task_id: str, me: str, wait: Ca
     parts = _await_records(ledger, task_id, number, group, lambda _: True, wait)
     total = sum(np.frombuffer(bytes.fromhex(part.masked), "<u4").astype(np.uint64) for part in parts.values())
     if not np.any(total % 2**32):
-        return Rehearsed(number, group, {})
+        return RehearsalResult(number, group, {})
     hex_secrets = {other: secret.hex() for other, secret in secrets.items()}
     ledger.rehearse(task_id, number, masked, hex_secrets)
     parts = _await_records(ledger, task_id, number, group, lambda part: part.secrets is not None, wait)
-    return Rehearsed(number, group, dict(culprits(parts)))
+    return RehearsalResult(number, group, dict(culprits(parts)))
 
 
 def culprits(parts: Parts) -> Iterator[tuple[str, str]]:

@@ -12,8 +12,8 @@ from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive, waived
 from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode_masked
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
-from fabric_fl.aggregation.masking.self_test import require_masks
-from fabric_fl.aggregation.masking.weighting import Weighing, exchange_mask, masked_blob
+from fabric_fl.aggregation.masking.self_test import require_reference_masks
+from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob, replace_mask
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import Journal, MaskingEntry, Member, UpdateEntry, tasks_with_keys
 from fabric_fl.jobs.roles.publisher import ModelPublisher
@@ -50,7 +50,7 @@ class MaskedRole:
     """Do the masking for an organisation that trains in a masked task.
 
     Args:
-        participation: The job's context.
+        context: The job's context.
         publisher: The model publisher, which is synced to disk before an update is published.
         train: Function of `j` and the round number that trains from model j - 1. The same `j` gives the same result.
         scaffold: The SCAFFOLD state, which receives each update as it enters the sum; None without SCAFFOLD.
@@ -58,52 +58,52 @@ class MaskedRole:
 
     def __init__(
         self,
-        participation: JobContext,
+        context: JobContext,
         publisher: ModelPublisher,
         train: Callable[[int, int], TrainResult],
         scaffold: Scaffold | None = None,
     ) -> None:
-        self._part = participation
+        self._context = context
         self._publisher = publisher
         self._train = train
         self._scaffold = scaffold
         self._trained: dict[int, TrainResult] = {}  # by j: what was trained to learn this organisation's weight
-        self._told = False
+        self._has_warned = False
         self._compared: str | None = None  # the newest study when the table was last compared with earlier ones
         self._masking: MaskingEntry | None = None  # cached once the group's keys are verified
 
     def join(self, status: TaskStatus) -> None:
         """Join the task with a new masking key, which is stored durably before the transaction is sent."""
-        part = self._part
-        require_masks()
+        context = self._context
+        require_reference_masks()
         self._require_accepted()
-        with part.journal.alone():
-            entry = part.journal.masking()
+        with context.journal.locked():
+            entry = context.journal.masking()
             if entry is None:
                 key = MaskingKey.generate()
                 entry = MaskingEntry(key.private.hex(), self._weight(status.round))
-                part.journal.record_masking(entry)
+                context.journal.record_masking(entry)
         self._join(entry, self._table())
-        part.done("joined", status.round.number)
+        context.done("joined", status.round.number)
 
     def join_again(self, status: TaskStatus) -> bool:
         """Rejoin an analysis that waits for new patients if the table's version has changed; return whether it did."""
         if status.renewal is None or status.renewal.last == self._compared:
             return False
         self._compared = status.renewal.last
-        part = self._part
-        entry, joined = part.journal.masking(), self._records().get(part.msp_id)
+        context = self._context
+        entry, joined = context.journal.masking(), self._records().get(context.msp_id)
         if entry is None or joined is None or joined.public != entry.key.public:
             return False
         number = self._table()
         if number == joined.number:
             return False
         self._join(entry, number)
-        part.done("joined", status.round.number)
+        context.done("joined", status.round.number)
         return True
 
     def _join(self, entry: MaskingEntry, table: int) -> None:
-        ledger, task, approval = self._part.ledger, self._part.task, self._part.approval
+        ledger, task, approval = self._context.ledger, self._context.task, self._context.approval
         try:
             ledger.join_masked(task.id, entry.key.public, entry.num_examples, table, approval)
         except LedgerRefused as refused:
@@ -114,12 +114,12 @@ class MaskedRole:
 
     def _table(self) -> int:
         """Return the version number of this organisation's table; 1 for a trainer without a table."""
-        part = self._part
-        number = abilities(part.trainer).table_number
+        context = self._context
+        number = abilities(context.trainer).table_number
         if number is None:
             return 1
-        own = part.ledger.records(Masking, {"participant": part.msp_id})
-        return int(number(part.training, {record.task: record.number for record in own}))
+        own = context.ledger.records(Masking, {"participant": context.msp_id})
+        return int(number(context.training, {record.task: record.number for record in own}))
 
     def _require_table(self, joined: Masking) -> None:
         """Reject sending totals if the table is now older than the version with which this organisation joined."""
@@ -134,21 +134,21 @@ class MaskedRole:
     def _require_accepted(self) -> None:
         """Reject joining if differencing with other masked tasks would expose an update, unless that is waived."""
         others = self._masked_tasks()
-        shown = others.shown(self._part.task)
-        self._judge(shown, lambda: others.passing(self._part.task, shown))
-        for case in answers_for(self._part.task, others.nearly(self._part.task), self._part.msp_id):
-            logger.warning("%s: %s", self._part.task.id, case)
+        shown = others.shown(self._context.task)
+        self._reject_exposures(shown, lambda: others.passing(self._context.task, shown))
+        for case in answers_for(self._context.task, others.nearly(self._context.task), self._context.msp_id):
+            logger.warning("%s: %s", self._context.task.id, case)
 
     def _require_weights(self) -> None:
         """Reject sending if the weights and table versions with which the members joined would expose an update.
 
         Exposure that follows from the membership itself was checked before this organisation joined.
         """
-        task, others = self._part.task, self._masked_tasks()
+        task, others = self._context.task, self._masked_tasks()
         known = {(case.member, case.to) for case in others.shown(task, weighed=False)}
         shown = tuple(case for case in others.shown(task) if (case.member, case.to) not in known)
         why = "use the same table as in" if task.max_examples == 1 else "have other weights than in"
-        self._judge(
+        self._reject_exposures(
             shown,
             lambda: (
                 f"Nothing was sent. Some organisations {why} {', '.join(shown[0].tasks[1:])}: ask the creator to end "
@@ -157,27 +157,27 @@ class MaskedRole:
         )
 
     def _masked_tasks(self) -> MaskedTasks:
-        return MaskedTasks(self._part.ledger, same_populations=self._same_populations())
+        return MaskedTasks(self._context.ledger, same_populations=self._same_populations())
 
     def _same_populations(self) -> frozenset[str]:
         """Return the other populations that overlap with this task's, according to the data manager."""
-        population, private = population_in(self._part.task), self._part.private
+        population, private = population_in(self._context.task), self._context.private
         return frozenset() if private is None else Patients.as_answered(population, private).same_populations
 
-    def _judge(self, shown: tuple[ExposedUpdate, ...], remedy: Callable[[], str]) -> None:
+    def _reject_exposures(self, shown: tuple[ExposedUpdate, ...], remedy: Callable[[], str]) -> None:
         """Raise an error for exposed updates that this organisation is responsible for; only warn if that is waived."""
-        part = self._part
-        concerned = answers_for(part.task, shown, part.msp_id)
+        context = self._context
+        concerned = answers_for(context.task, shown, context.msp_id)
         if shown and self._same_populations():  # The others may not know that two populations are the same people.
-            visible = {case.member for case in MaskedTasks(part.ledger).shown(part.task)}
+            visible = {case.member for case in MaskedTasks(context.ledger).shown(context.task)}
             concerned = tuple(case for case in shown if case in concerned or case.member not in visible)
-        if concerned and REVEALED_UPDATE not in waived(part.options.accept):
+        if concerned and REVEALED_UPDATE not in waived(context.options.accept):
             raise ShownError(
                 "; ".join(map(str, concerned)),
                 remedy=f"{remedy()} To take part anyway, pass {how_to_waive(REVEALED_UPDATE)}.",
             )
         for case in concerned:
-            logger.warning("%s joins %s, although %s", part.msp_id, part.task.id, case)
+            logger.warning("%s joins %s, although %s", context.msp_id, context.task.id, case)
 
     def publish(self, round_: Round) -> bool:
         """Publish the digest of this organisation's masked update; return False if the key is not in this folder.
@@ -189,20 +189,20 @@ class MaskedRole:
         The file is handed over only when the round is sealed. Otherwise the last member could read its partners' sum
         first.
         """
-        part = self._part
+        context = self._context
         masking = self.members()
         if masking is None:
             return False
-        with part.journal.alone():  # another process on the same folder finds what this one has masked
+        with context.journal.locked():  # another process on the same folder finds what this one has masked
             opened = self.opened(round_.number)
-            entry = part.journal.update(round_.number)
+            entry = context.journal.update(round_.number)
             if entry is None or entry.opened != opened:  # or of a round that a restored ledger forgot
                 entry = self._mask(round_, masking, opened)
         self._publisher.sync()
-        if part.spending is not None:
-            part.spending.recall()
-        part.ledger.publish_update(part.task.id, round_.number, digest=entry.digest, size=entry.size)
-        part.done("submitted", round_.number)
+        if context.spending is not None:
+            context.spending.recall()
+        context.ledger.publish_update(context.task.id, round_.number, digest=entry.digest, size=entry.size)
+        context.done("submitted", round_.number)
         return True
 
     def _weight(self, round_: Round) -> int:
@@ -210,31 +210,31 @@ class MaskedRole:
 
         It keeps the weight of its first task with the same data: `masked_weights.py` says why.
         """
-        part = self._part
-        count = abilities(part.trainer).num_examples
+        context = self._context
+        count = abilities(context.trainer).num_examples
         if count is None:
             self._trained[round_.j] = self._train(round_.j, round_.number)
             examples = self._trained[round_.j].num_examples
         else:
-            examples = require_count(count(part.training), f"{type(part.trainer).__name__}.num_examples returned")
-        kept = MaskedTasks(part.ledger).kept(part.task, part.msp_id)
-        if kept is not None and kept != examples and part.task.max_examples > 1:
+            examples = require_count(count(context.training), f"{type(context.trainer).__name__}.num_examples returned")
+        kept = MaskedTasks(context.ledger).kept(context.task, context.msp_id)
+        if kept is not None and kept != examples and context.task.max_examples > 1:
             text = (
                 "%s counts with %d examples in %s, as in earlier tasks, although it has %d now. Others cannot work out "
             )
             text += (
                 "its update from several sums then. Are these other data? Then ask for a task with another `purpose`"
             )
-            logger.warning(text, part.msp_id, kept, part.task.id, examples)
+            logger.warning(text, context.msp_id, kept, context.task.id, examples)
         examples = examples if kept is None else kept
-        allowed = [part.task.max_examples]
-        if part.task.purpose is not None:
+        allowed = [context.task.max_examples]
+        if context.task.purpose is not None:
             declared = [
                 declaration
-                for declaration in part.ledger.declarations(part.msp_id)
-                if declaration.purpose == part.task.purpose
+                for declaration in context.ledger.declarations(context.msp_id)
+                if declaration.purpose == context.task.purpose
             ]
-            allowed += [declaration.num_examples * part.task.training.epochs for declaration in declared[-1:]]
+            allowed += [declaration.num_examples * context.task.training.epochs for declaration in declared[-1:]]
         return int(min(examples, *allowed))
 
     def members(self) -> MaskingEntry | None:
@@ -247,34 +247,34 @@ class MaskedRole:
         return self._masking
 
     def _checked_members(self) -> MaskingEntry | None:
-        part = self._part
-        entry = part.journal.masking()
+        context = self._context
+        entry = context.journal.masking()
         records = {} if entry is not None and entry.members else self._records()
-        if entry is None or (records and records[part.msp_id].public != entry.key.public):
-            if not self._told:
+        if entry is None or (records and records[context.msp_id].public != entry.key.public):
+            if not self._has_warned:
                 text = "%s has joined %s with a key that is not in this private folder, and cannot mask here"
-                logger.warning(text, part.msp_id, part.task.id)
-                self._told = True
+                logger.warning(text, context.msp_id, context.task.id)
+                self._has_warned = True
             return None
         if entry.members:
             return entry
-        (group,) = (group for group in part.task.groups if part.msp_id in group)
+        (group,) = (group for group in context.task.groups if context.msp_id in group)
         for member in group:
-            if member != part.msp_id:
-                self._require_own(records[member])
+            if member != context.msp_id:
+                self._require_signed_key(records[member])
         members = {member: Member(records[member].public, records[member].num_examples) for member in group}
         warning = outweighed({name: member.num_examples for name, member in members.items()})
         if warning is not None:
-            logger.warning("%s: %s", part.task.id, warning)
+            logger.warning("%s: %s", context.task.id, warning)
         self._require_weights()
-        self._require_table(records[part.msp_id])
+        self._require_table(records[context.msp_id])
         entry = replace(entry, members=members)
-        part.journal.record_masking(entry)
+        context.journal.record_masking(entry)
         return entry
 
-    def _require_own(self, record: Masking) -> None:
+    def _require_signed_key(self, record: Masking) -> None:
         """Reject a public key that its owner has not signed: colluding endorsers can write any record."""
-        call = self._part.ledger.call_behind(record.key)
+        call = self._context.ledger.call_behind(record.key)
         given: dict[str, object] = {"public": record.public, "num_examples": record.num_examples}
         given |= {} if record.approval is None else {"approval": record.approval}
         function, task, *rest = (*call.arguments, "", "")
@@ -287,15 +287,15 @@ class MaskedRole:
             )
 
     def _records(self) -> dict[str, Masking]:
-        records = self._part.ledger.records(Masking, {"task": self._part.task.id})
+        records = self._context.ledger.records(Masking, {"task": self._context.task.id})
         return {record.participant: record for record in records}
 
     def opened(self, number: int) -> str:
         """Return the ID of the transaction that opened a round; "" if the task's masks are not derived from it."""
-        part = self._part
-        if part.task.masking is None or part.task.masking.v is None:
+        context = self._context
+        if context.task.masking is None or context.task.masking.v is None:
             return ""
-        versions = part.ledger.history(Round.key_of(part.task.id, number))
+        versions = context.ledger.history(Round.key_of(context.task.id, number))
         return [
             version.transaction
             for version in versions
@@ -304,37 +304,37 @@ class MaskedRole:
 
     def _mask(self, round_: Round, masking: MaskingEntry, opened: str) -> UpdateEntry:
         """Mask the update for this round: the one that was trained for an earlier run, or a new one."""
-        part, quantisation = self._part, self._part.task.quantisation
-        require_masks()
+        context, quantisation = self._context, self._context.task.quantisation
+        require_reference_masks()
         if round_.groups is None or tuple(sorted(masking.members)) not in round_.groups:
             raise MaskingError(f"round {round_.number} has other groups than the task", code="FL-MASK-MEMBERS")
         header = UpdateHeader(
-            part.task.id, round_.number, part.msp_id, round_.base, masking.num_examples, quantisation.f
+            context.task.id, round_.number, context.msp_id, round_.base, masking.num_examples, quantisation.f
         )
-        weighing = Weighing(
+        weighting = Weighing(
             masking.num_examples,
             sum(member.num_examples for member in masking.members.values()),
             quantisation.f,
             quantisation.bound,
-            part.task.aggregation.to_json(),
+            context.task.aggregation.to_json(),
         )
         mask = self._pair_mask(masking, round_.number, opened)
         earlier = self._earlier(round_)
         if earlier is not None:
-            masked = exchange_mask(earlier.blob, header, self._pair_mask(masking, earlier.number, earlier.opened), mask)
+            masked = replace_mask(earlier.blob, header, self._pair_mask(masking, earlier.number, earlier.opened), mask)
         else:
             trained = self._trained.pop(round_.j, None) or self._train(round_.j, round_.number)
-            masked = masked_blob(header, weighing, trained.delta, mask)
+            masked = masked_blob(header, weighting, trained.delta, mask)
             if self._scaffold is not None:
-                unit = 2.0 ** (weighing.shift - weighing.f) / weighing.num_examples
-                self._scaffold.remember(round_.j, trained, weighing.weigh(trained.delta), unit)
-        entry = part.journal.record_update(round_.number, round_.base, masked, opened)
-        part.journal.forget_masked(round_.base)
-        part.done("journaled", round_.number)
+                unit = 2.0 ** (weighting.shift - weighting.f) / weighting.num_examples
+                self._scaffold.remember(round_.j, trained, weighting.weigh(trained.delta), unit)
+        entry = context.journal.record_update(round_.number, round_.base, masked, opened)
+        context.journal.forget_masked(round_.base)
+        context.done("journaled", round_.number)
         return entry
 
     def _pair_mask(self, masking: MaskingEntry, number: int, opened: str) -> PairMask:
-        me, task = self._part.msp_id, self._part.task.id
+        me, task = self._context.msp_id, self._context.task.id
         others = {name: member.public for name, member in masking.members.items() if name != me}
         return PairMask.of(me, masking.key.secrets(ROUND, task, number, me, others, opened))
 
@@ -344,12 +344,14 @@ class MaskedRole:
         The difference between two sums would reveal changes in a member's data. The update that the ledger names takes
         precedence over the journal's, which may come from a backup.
         """
-        part, lost = self._part, False
+        context, lost = self._context, False
         for number in range(round_.number - 1, round_.j - 1, -1):  # none, unless there were rounds without a model
-            if part.ledger.round(part.task.id, number).base != round_.base:
+            if context.ledger.round(context.task.id, number).base != round_.base:
                 break
-            published = {update.participant: reveal for update, reveal in part.ledger.updates(part.task.id, number)}
-            reveal = published.get(part.msp_id)
+            published = {
+                update.participant: reveal for update, reveal in context.ledger.updates(context.task.id, number)
+            }
+            reveal = published.get(context.msp_id)
             if reveal is not None:
                 blob = self._own(number, reveal.digest, reveal.size, round_.validators)
                 if blob is not None:
@@ -359,20 +361,22 @@ class MaskedRole:
             if kept is not None:
                 return kept
         kept = self._kept(round_.number, round_)
-        if kept is None and lost and part.task.privacy is not None:
-            part.ledger.pay_again(part.task.id, round_.number)  # a second noisy update spends privacy budget again
+        if kept is None and lost and context.task.privacy is not None:
+            context.ledger.pay_again(
+                context.task.id, round_.number
+            )  # a second noisy update spends privacy budget again
         return kept
 
     def _kept(self, number: int, round_: Round) -> _EarlierUpdate | None:
         """Return the journal's masked update of round `number`, if it has the same base model as `round_`."""
-        entry = self._part.journal.update(number)
+        entry = self._context.journal.update(number)
         if entry is None or entry.base != round_.base:
             return None
         blob = self._own(number, entry.digest, entry.size, round_.validators)
         return None if blob is None else _EarlierUpdate(number, entry.opened, blob)
 
     def _own(self, number: int, digest: str, size: int, validators: Iterable[str]) -> MaskedBlob | None:
-        path = own_update(self._part, number, digest, size, validators)
+        path = own_update(self._context, number, digest, size, validators)
         return None if path is None else decode_masked(path.read_bytes())
 
 

@@ -17,17 +17,17 @@ class ModelPublisher:
     this process is busy or stopped. All roles of a job share one publisher.
 
     Args:
-        participation: The job's context.
+        context: The job's context.
     """
 
-    def __init__(self, participation: JobContext) -> None:
-        self._part = participation
+    def __init__(self, context: JobContext) -> None:
+        self._context = context
         self._written: dict[int, tuple[str, ...]] = {}
         self._models = 0  # the number of committed models handled so far
         self._rounds = 0  # the round of the last of them
         self._unsynced: list[str] = []
 
-    def wrote(self, number: int, *digests: str) -> None:
+    def note_written(self, number: int, *digests: str) -> None:
         """Record the digests of files that this process wrote to a round's folder, so they are not hashed again."""
         self._written = {key: value for key, value in self._written.items() if key >= number - 1} | {number: digests}
 
@@ -35,30 +35,30 @@ class ModelPublisher:
         """Publish the locally computed models up to model `j` that are not yet in the store."""
         if j <= self._models:
             return
-        newest = self._part.models.record(j)
-        for number in self._part.journal.computed(range(self._rounds + 1, newest.round + 1)):
+        newest = self._context.models.record(j)
+        for number in self._context.journal.computed(range(self._rounds + 1, newest.round + 1)):
             record = newest if number == newest.round else self._committed(number)
             if record is None:
-                self._part.journal.forget_computed(number)
+                self._context.journal.forget_computed(number)
             else:
                 self.publish_model(record)
         self._models, self._rounds = j, newest.round
 
     def publish_model(self, record: Model) -> None:
         """Publish what was computed in a committed round, and discard files whose digest was not committed."""
-        folder, written = self._part.journal.folder(record.round), self._written.get(record.round, ())
+        folder, written = self._context.journal.folder(record.round), self._written.get(record.round, ())
         for name, digest in ((MODEL, record.digest), (STATE, record.state)):
             path = folder / name
             if digest is None or not path.exists():
                 continue
             if digest in written:
-                self._part.store.adopt(path, digest, durable=False)
+                self._context.store.adopt(path, digest, durable=False)
                 self._unsynced.append(digest)
                 continue
             with suppress(BlobCorruptError):  # another model than was committed: a dissent, or an attempt
-                self._part.store.put(path, digest)
+                self._context.store.put(path, digest)
             path.unlink()
-        self._part.done("published", record.round)
+        self._context.done("published", record.round)
 
     def sync(self) -> None:
         """Wait until all published files are on disk.
@@ -66,10 +66,10 @@ class ModelPublisher:
         Other organisations can read a model, and train from it, at once. This organisation sends its next transaction
         only when a power cut can no longer lose the files.
         """
-        self._part.store.sync(self._unsynced)
+        self._context.store.sync(self._unsynced)
         self._unsynced.clear()
 
     def _committed(self, number: int) -> Model | None:
         """Return the model that a round committed; None if the round was aborted."""
-        round_ = self._part.ledger.round(self._part.task.id, number)
-        return self._part.models.record(round_.j) if round_.status == COMMITTED else None
+        round_ = self._context.ledger.round(self._context.task.id, number)
+        return self._context.models.record(round_.j) if round_.status == COMMITTED else None

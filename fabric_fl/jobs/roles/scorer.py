@@ -20,7 +20,7 @@ from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import measured, slope
 from fabric_fl.scoring import Scores, score_gains, score_round
 from fabric_fl.scoring.leave_one_out import score_scale
-from fabric_fl.scoring.rounding import rounded
+from fabric_fl.scoring.rounding import rounded_metrics
 from fabric_fl.scoring.updates import Held, Row
 from fl_chaincode.records import Model, Round
 
@@ -36,18 +36,18 @@ class Scorer:
         seconds: How long the last round's scoring took.
 
     Args:
-        participation: The job's context.
+        context: The job's context.
         worker: The aggregation worker, which builds the leave-one-out models.
     """
 
-    def __init__(self, participation: JobContext, worker: AggregationWorker) -> None:
-        self._part = participation
+    def __init__(self, context: JobContext, worker: AggregationWorker) -> None:
+        self._context = context
         self._worker = worker
         self._scored: dict[int, tuple[Row, ...]] = {}  # the latest round's updates, for comparison with the next
         self._held = Held()
         self._examples: int | None = None  # of the holdout, which stays the same
-        self._scale: float | None = 1.0 if kind_of(participation.task.model.kind).answers else None
-        self.is_cumulative = participation.task.scoring.is_cumulative
+        self._scale: float | None = 1.0 if kind_of(context.task.model.kind).answers else None
+        self.is_cumulative = context.task.scoring.is_cumulative
         self.seconds = 0.0
 
     def score(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> ScoreEntry | None:
@@ -56,10 +56,10 @@ class Scorer:
         Raises:
             LearningError: The holdout does not fit the model.
         """
-        part = self._part
-        if part.task.scoring.rule == "none":
+        context = self._context
+        if context.task.scoring.rule == "none":
             return None
-        entry = part.journal.scores(round_.number, round_.attempt)
+        entry = context.journal.scores(round_.number, round_.attempt)
         if entry is not None and entry.result == result.result:
             return entry
         began = time.monotonic()
@@ -72,25 +72,25 @@ class Scorer:
                 return None
             raise
         self.seconds = time.monotonic() - began
-        metrics, new = self._opened(round_, scored.metrics), None if scored.new is None else dict(scored.new)
+        metrics, new = self._published_metrics(round_, scored.metrics), None if scored.new is None else dict(scored.new)
         entry = ScoreEntry(result.result, new_nonce(), dict(scored.scores), metrics, new)
-        part.journal.record_scores(round_.number, round_.attempt, entry)
-        part.done("scored", round_.number)
+        context.journal.record_scores(round_.number, round_.attempt, entry)
+        context.done("scored", round_.number)
         return entry
 
     def _effects(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
-        folder = self._part.journal.folder(round_.number)
+        folder = self._context.journal.folder(round_.number)
         return score_round(inputs, result, self._worker, self._evaluate, folder, self._score_scale(round_))
 
     def _gains(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
-        trainer, task = self._part.trainer, self._part.training
+        trainer, task = self._context.trainer, self._context.training
         method = abilities(trainer).holdout_gradient
 
         def gradient(model: ModelBlob) -> Tensors:
             assert method is not None  # Without it, the scorer uses losses.
             return slope(trainer, method(task, model), model.tensors)
 
-        earlier = self._earlier(self._part.models.record(round_.j - 1))
+        earlier = self._earlier(self._context.models.record(round_.j - 1))
         self._scored = {
             round_.number: inputs.rows([update for update in inputs.updates if update.participant in result.included])
         }
@@ -101,8 +101,8 @@ class Scorer:
             self._evaluate,
             None if method is None else gradient,
             self._held,
-            merit=self._part.task.scoring.by_merit,
-            aborted=aborted_updates(self._part, round_),
+            merit=self._context.task.scoring.by_merit,
+            aborted=aborted_updates(self._context, round_),
             scale=self._score_scale(round_),
         )
         examples = self._holdout_examples(round_)
@@ -113,44 +113,46 @@ class Scorer:
         """Return `score_scale` for this organisation's loss of the initial model, which is measured once."""
         if self._scale is None:
             try:
-                first = self._part.models.read(0)
+                first = self._context.models.read(0)
             except BlobUnavailableError:  # A validator that joins late may not reach the creator's store.
-                first = self._part.models.read(round_.j - 1)
+                first = self._context.models.read(round_.j - 1)
             self._scale = score_scale(self._evaluate(first)["loss"])
         return self._scale
 
-    def _opened(self, round_: Round, metrics: Mapping[str, int]) -> dict[str, int]:
+    def _published_metrics(self, round_: Round, metrics: Mapping[str, int]) -> dict[str, int]:
         """Return the metrics to publish. In a masked task they are rounded, to protect the held-out records."""
-        task = self._part.task
+        task = self._context.task
         if task.masking is None or task.masking.v is None:
             return dict(metrics)
         exact = None if task.stop is None else task.stop.metric
-        return rounded(metrics, self._holdout_examples(round_), exact)
+        return rounded_metrics(metrics, self._holdout_examples(round_), exact)
 
     def _holdout_examples(self, round_: Round) -> int | None:
         """Return the number of held-out examples; None if the trainer does not report it."""
-        count = abilities(self._part.trainer).holdout_examples
+        count = abilities(self._context.trainer).holdout_examples
         if self._examples is None and count is not None:
-            self._examples = count(self._part.training, self._part.models.read(round_.j - 1))
+            self._examples = count(self._context.training, self._context.models.read(round_.j - 1))
         return self._examples
 
     def _evaluate(self, model: ModelBlob) -> dict[str, float]:
-        return measured(self._part.trainer, self._part.training, model)
+        return measured(self._context.trainer, self._context.training, model)
 
     def _earlier(self, model: Model) -> tuple[Row, ...]:
         """Return the updates that were included in `model`, omitting those that no store has any more."""
         known = self._scored.get(model.round, ())
         if {update.participant for row in known for update in row} == set(model.included):
             return known
-        part, updates = self._part, []
-        for update, reveal in part.ledger.updates(part.task.id, model.round):
+        context, updates = self._context, []
+        for update, reveal in context.ledger.updates(context.task.id, model.round):
             if reveal is None or update.participant not in model.included:
                 continue
             try:
-                sources = part.models.sources([update.participant, *model.attested_by])
-                path = part.reader.fetch(reveal.digest, reveal.size, sources)
+                sources = context.models.sources([update.participant, *model.attested_by])
+                path = context.reader.fetch(reveal.digest, reveal.size, sources)
             except BlobUnavailableError as error:
-                _log.warning("%s compares with model %d without an update: %s", part.msp_id, model.j, error)
+                _log.warning("%s compares with model %d without an update: %s", context.msp_id, model.j, error)
                 continue
             updates.append(UpdateInput(update.participant, path, reveal.digest, reveal.size, reveal.num_examples))
-        return summands(updates, part.weights.of(part.ledger.round(part.task.id, model.round)) if updates else ())
+        return summands(
+            updates, context.weights.of(context.ledger.round(context.task.id, model.round)) if updates else ()
+        )

@@ -18,13 +18,13 @@ class SettlerRole:
     Separate transactions are needed only when the task has ended, or when a silent validator holds up a settlement.
     """
 
-    def __init__(self, participation: JobContext) -> None:
-        self._part = participation
-        self._patience = PhaseTimer(participation.task.patience_s, participation.outage_ended)
+    def __init__(self, context: JobContext) -> None:
+        self._context = context
+        self._patience = PhaseTimer(context.task.patience_s, context.outage_ended)
 
     def pending(self, status: TaskStatus) -> bool:
         """Return whether a round that this organisation validated is still unsettled."""
-        return any(self._part.msp_id in unsettled.round.validators for unsettled in status.unsettled)
+        return any(self._context.msp_id in unsettled.round.validators for unsettled in status.unsettled)
 
     def openings(self, status: TaskStatus) -> list[dict[str, Any]]:
         """Return the scores that this organisation has yet to reveal, in the format of an attestation's `openings`."""
@@ -37,44 +37,44 @@ class SettlerRole:
 
     def act(self, status: TaskStatus, validator: ValidatorRole) -> bool:
         """Take the next step towards a settlement; return whether there was one."""
-        self._patience.forget(but=[unsettled.round.number for unsettled in status.unsettled])
-        mine = (unsettled for unsettled in status.unsettled if self._part.msp_id in unsettled.round.validators)
+        self._patience.reset(but=[unsettled.round.number for unsettled in status.unsettled])
+        mine = (unsettled for unsettled in status.unsettled if self._context.msp_id in unsettled.round.validators)
         return any(self._act(unsettled, status, validator) for unsettled in mine)
 
     def _act(self, unsettled: Unsettled, status: TaskStatus, validator: ValidatorRole) -> bool:
-        part, round_ = self._part, unsettled.round
-        if part.msp_id not in unsettled.attestations and validator.attest_late(round_, status):
+        context, round_ = self._context, unsettled.round
+        if context.msp_id not in unsettled.attestations and validator.attest_late(round_, status):
             return True
-        waited = self._patience.over(round_.number)
+        waited = self._patience.has_timed_out(round_.number)
         if status.head.status == RUNNING and not waited:
             return False
         opening = self._owed(unsettled)
         if opening is not None:
-            part.ledger.open_scores(part.task.id, round_.number, **opening)
-            part.done("opened", round_.number)
+            context.ledger.open_scores(context.task.id, round_.number, **opening)
+            context.done("opened", round_.number)
             return True
-        if part.task.scoring.is_cumulative and unsettled is not status.unsettled[0]:
+        if context.task.scoring.is_cumulative and unsettled is not status.unsettled[0]:
             return False  # scores add up in the order of the rounds
         everybody = len(unsettled.attestations) == len(round_.validators)
         if (everybody or waited) and self._opened(unsettled):
             return self._settle(round_.number)
         if not waited:
             return False
-        if part.msp_id not in unsettled.settle_votes:
-            part.ledger.vote(part.task.id, round_.number, SETTLE, round_.attempt)
-            part.done("voted to settle", round_.number)
+        if context.msp_id not in unsettled.settle_votes:
+            context.ledger.vote(context.task.id, round_.number, SETTLE, round_.attempt)
+            context.done("voted to settle", round_.number)
             return True
         return len(unsettled.settle_votes) >= round_.q and self._settle(round_.number)
 
     def _settle(self, round_number: int) -> bool:
-        self._part.ledger.settle(self._part.task.id, round_number)
-        self._part.done("settled", round_number)
+        self._context.ledger.settle(self._context.task.id, round_number)
+        self._context.done("settled", round_number)
         return True
 
     def _opened(self, unsettled: Unsettled) -> bool:
         """Return whether all validators that attested the committed result have revealed their scores."""
         round_ = unsettled.round
-        committed = self._part.models.record(round_.j).result
+        committed = self._context.models.record(round_.j).result
         return all(
             attestation.score_commitment is None or organisation in unsettled.openings
             for organisation, attestation in unsettled.attestations.items()
@@ -83,11 +83,11 @@ class SettlerRole:
 
     def _owed(self, unsettled: Unsettled) -> dict[str, Any] | None:
         """Return nonce, scores and metrics of a commitment on the ledger that is not open yet, or None."""
-        me, round_ = self._part.msp_id, unsettled.round
+        me, round_ = self._context.msp_id, unsettled.round
         attestation = unsettled.attestations.get(me)
         if attestation is None or attestation.score_commitment is None or me in unsettled.openings:
             return None
-        entry = self._part.journal.scores(round_.number, attestation.attempt)
+        entry = self._context.journal.scores(round_.number, attestation.attempt)
         if entry is None:  # the journal was lost; the others vote to settle without these scores
             return None
         if not set(entry.scores) <= set(round_.included or ()):  # outvoted: a scored update was not included

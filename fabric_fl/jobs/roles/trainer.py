@@ -58,22 +58,22 @@ class TrainerRole:
     """Take a trainer's next step in a round: join, train and submit, or reveal.
 
     Args:
-        participation: The job's context.
+        context: The job's context.
         publisher: The model publisher, which is synced to disk before an update is submitted.
     """
 
-    def __init__(self, participation: JobContext, publisher: ModelPublisher) -> None:
-        self._part = participation
+    def __init__(self, context: JobContext, publisher: ModelPublisher) -> None:
+        self._context = context
         self._publisher = publisher
         self._checked = False
-        self._worths: list[BaselineComparison | None] | None = None
+        self._comparisons: list[BaselineComparison | None] | None = None
         self._awaited: tuple[int, ModelBlob] | None = None
-        self._selection = _selection(participation)
-        _inherit_own_layers(participation)
-        self._scaffold = _scaffold(participation)
-        self._masked = MaskedRole(participation, publisher, self._trained, self._scaffold)
-        role = kind_of(participation.task.model.kind).role
-        self._custom: CustomRole | None = imported(role)(participation, self._masked) if role else None
+        self._selection = _selection(context)
+        _inherit_own_layers(context)
+        self._scaffold = _scaffold(context)
+        self._masked = MaskedRole(context, publisher, self._trained, self._scaffold)
+        role = kind_of(context.task.model.kind).role
+        self._custom: CustomRole | None = imported(role)(context, self._masked) if role else None
 
     def act(self, status: TaskStatus) -> bool:
         """Take the steps that the round waits for from this organisation; return whether there was one."""
@@ -99,7 +99,7 @@ class TrainerRole:
         if sends and round_.groups is not None:
             return self._masked.publish(round_)
         if sends:
-            self._submit(round_, self._part.journal.update(round_.number) or self._train(round_))
+            self._submit(round_, self._context.journal.update(round_.number) or self._train(round_))
             return True
         if self._scaffold is not None and not status.finished:
             self._scaffold.catch_up(status.head.j)
@@ -110,20 +110,23 @@ class TrainerRole:
 
         The file stays in the private folder if the round has gone on without it, or its declaration is revoked.
         """
-        part, round_ = self._part, status.round
-        published = status.reveals.get(part.msp_id)
+        context, round_ = self._context, status.round
+        published = status.reveals.get(context.msp_id)
         if not round_.publishes or published is None or not status.sealed or round_.final or self._custom is not None:
             return
-        if part.msp_id not in (round_.included or round_.set or ()):
+        if context.msp_id not in (round_.included or round_.set or ()):
             return
-        if not part.journal.update_path(round_.number).exists() or self._has_revoked(round_):
+        if not context.journal.update_path(round_.number).exists() or self._has_revoked(round_):
             return
-        if hand_over(part, round_.number, published.digest) and round_.groups is None:
-            part.done("revealed", round_.number)
+        if hand_over(context, round_.number, published.digest) and round_.groups is None:
+            context.done("revealed", round_.number)
 
     def _has_revoked(self, round_: Round) -> bool:
-        part, number = self._part, round_.declarations.get(self._part.msp_id)
-        return number is not None and part.ledger.declaration(part.msp_id, part.task.purpose or "", number).revoked
+        context, number = self._context, round_.declarations.get(self._context.msp_id)
+        return (
+            number is not None
+            and context.ledger.declaration(context.msp_id, context.task.purpose or "", number).revoked
+        )
 
     @property
     def awaited(self) -> Mapping[str, int]:
@@ -141,44 +144,50 @@ class TrainerRole:
 
     def _trains_at_once(self, round_: Round) -> bool:
         """Return whether the update is already in the journal, or the trainer can return it without waiting."""
-        if self._part.journal.update(round_.number) is not None:
+        if self._context.journal.update(round_.number) is not None:
             return True
         return self._ready(round_.j - 1, self._seed(round_.j, round_.number))
 
     def _ready(self, number: int, seed: int | None = None) -> bool:
         """Return whether the trainer can respond without waiting for others, so that the job's loop is not blocked."""
-        answers = abilities(self._part.trainer).answers_at_once
+        answers = abilities(self._context.trainer).answers_at_once
         if answers is None:
             return True
         self._require_able()
         if self._awaited is None or self._awaited[0] != number:
-            self._awaited = (number, self._part.models.read(number))
-        return bool(answers(self._part.training.for_round(number + 1), self._awaited[1], seed))
+            self._awaited = (number, self._context.models.read(number))
+        return bool(answers(self._context.training.for_round(number + 1), self._awaited[1], seed))
 
     def _seed(self, j: int, number: int) -> int:
         """Return the training seed. In a masked task it depends on the model, so a repeated round has the same one."""
-        part = self._part
-        return training_seed(part.task.lot, number if part.task.masking is None else j, part.msp_id)
+        context = self._context
+        return training_seed(context.task.lot, number if context.task.masking is None else j, context.msp_id)
 
     def _join(self, status: TaskStatus) -> None:
         """Join the task once the trainer and the data have passed their checks."""
         self._check_before_joining(status)
-        self._part.ledger.join_task(self._part.task.id, self._part.approval)
-        self._part.done("joined", status.round.number)
+        self._context.ledger.join_task(self._context.task.id, self._context.approval)
+        self._context.done("joined", status.round.number)
 
     def _check_before_joining(self, status: TaskStatus) -> None:
-        model = self._part.models.read(status.head.j)
+        model = self._context.models.read(status.head.j)
         self._check(model)
         if status.head.j == 0:
             self._rehearse_noise(model)
 
     def _rehearse_noise(self, initial: ModelBlob) -> None:
         """As the creator, simulate a task with noise on local records, before any privacy budget is spent."""
-        part, task = self._part, self._part.task
-        if task.privacy is None or part.msp_id != task.sponsor or NOISY_MODEL in waived(part.options.accept):
+        context, task = self._context, self._context.task
+        if task.privacy is None or context.msp_id != task.sponsor or NOISY_MODEL in waived(context.options.accept):
             return
         comparison = rehearse_noise(
-            part.trainer, part.training, task.id, part.msp_id, initial, rounds=task.rounds, organisations=task.k
+            context.trainer,
+            context.training,
+            task.id,
+            context.msp_id,
+            initial,
+            rounds=task.rounds,
+            organisations=task.k,
         )
         if comparison is None:
             logger.info("%s: nothing is rehearsed, because there are no held-out records to test a model on", task.id)
@@ -197,22 +206,24 @@ class TrainerRole:
         The creator is then asked whether to continue, and confirms by sending its own update. Until then, an
         organisation that sees the same on its own records sends no update and spends no privacy budget.
         """
-        part, task, round_ = self._part, self._part.task, status.round
-        if task.privacy is None or round_.j != _TRIAL_MODELS + 1 or part.journal.update(round_.number) is not None:
+        context, task, round_ = self._context, self._context.task, status.round
+        if task.privacy is None or round_.j != _TRIAL_MODELS + 1 or context.journal.update(round_.number) is not None:
             return False
-        if NOISY_MODEL in waived(part.options.accept):
+        if NOISY_MODEL in waived(context.options.accept):
             return False
         if task.sponsor in status.submitted or task.sponsor not in round_.selected:
             return False
-        if self._worths is None:
+        if self._comparisons is None:
             tried = range(1, _TRIAL_MODELS + 1)
-            self._worths = [worth_of(part.trainer, part.training, part.models.read(number)) for number in tried]
-        if any(comparison is None or comparison.is_better for comparison in self._worths):
+            self._comparisons = [
+                worth_of(context.trainer, context.training, context.models.read(number)) for number in tried
+            ]
+        if any(comparison is None or comparison.is_better for comparison in self._comparisons):
             return False
-        if part.msp_id == task.sponsor:
+        if context.msp_id == task.sponsor:
             raise ModelError(
                 f"should {task.id} continue? Its first two models are no better than the simplest guess: "
-                f"{self._worths[-1]}. Organisations that see the same on their records wait, and spend no privacy "
+                f"{self._comparisons[-1]}. Organisations that see the same on their records wait, and spend no privacy "
                 "budget",
                 code="FL-PRIVACY-GUESS",
                 remedy=f"To end it: `fabric-fl task cancel {task.id}`. To continue, take part with "
@@ -223,25 +234,26 @@ class TrainerRole:
     def _check(self, model: ModelBlob) -> None:
         if not self._checked:
             self._require_able()
-            self._part.trainer.check(self._part.training, model)
+            self._context.trainer.check(self._context.training, model)
             if self._selection is not None and self._selection.choose():
-                self._part.trainer.check(self._part.training, model)  # the selected records may be too few
+                self._context.trainer.check(self._context.training, model)  # the selected records may be too few
             self._rehearse(model)
             self._checked = True
 
     def _require_able(self) -> None:
         """Reject a trainer that would ignore the algorithm or the noise that the task asks for."""
-        algorithm = self._part.training.algorithm
-        if algorithm is not None and not abilities(self._part.trainer).corrects_drift:
+        algorithm = self._context.training.algorithm
+        if algorithm is not None and not abilities(self._context.trainer).corrects_drift:
             raise ModelError(
-                f"{self._part.task.id} trains with {algorithm}, which {type(self._part.trainer).__name__} lacks",
+                f"{self._context.task.id} trains with {algorithm}, which {type(self._context.trainer).__name__} lacks",
                 code="FL-MODEL-OPTION",
                 remedy="Take part with NumpyTrainer, TFFTrainer, KerasTrainer or TorchTrainer. "
                 "For a custom trainer, see `fabric-fl docs custom-trainers`.",
             )
-        if self._part.task.privacy is not None and not abilities(self._part.trainer).adds_noise:
+        if self._context.task.privacy is not None and not abilities(self._context.trainer).adds_noise:
             raise ModelError(
-                f"{self._part.task.id} asks for noise in training, which {type(self._part.trainer).__name__} lacks",
+                f"{self._context.task.id} asks for noise in training, which "
+                f"{type(self._context.trainer).__name__} lacks",
                 code="FL-PRIVACY-TRAINER",
                 remedy="Take part with a trainer that adds it: NumpyTrainer, TFFTrainer, KerasTrainer, or TorchTrainer "
                 "without a custom loop or loss. Or ask for a task without `privacy`.",
@@ -249,9 +261,9 @@ class TrainerRole:
 
     def _rehearse(self, model: ModelBlob) -> None:
         """Check the trainer's metrics before the first round, if this organisation will publish or compare them."""
-        task, trainer = self._part.task, self._part.trainer
+        task, trainer = self._context.task, self._context.trainer
         scores = task.scoring.rule != "none"
-        if self._part.msp_id not in task.validators or not (scores or task.worst):
+        if self._context.msp_id not in task.validators or not (scores or task.worst):
             return
         if task.stop is not None and task.stop.patience is not None and not kind_of(task.model.kind).adapter:
             self._warn_unmeasured(task.stop.metric, model)
@@ -261,46 +273,46 @@ class TrainerRole:
             and not has_one_group
             and (abilities(trainer).holdout_gradient is None or not task.scoring.is_cumulative)
         )
-        check_trainer_outputs(trainer, self._part.training, model, compares=by_losses or task.worst is not None)
+        check_trainer_outputs(trainer, self._context.training, model, compares=by_losses or task.worst is not None)
 
     def _warn_unmeasured(self, metric: str, model: ModelBlob) -> None:
         """Warn before the first round if this validator cannot measure the metric by which the task stops."""
-        part, count = self._part, abilities(self._part.trainer).holdout_examples
+        context, count = self._context, abilities(self._context.trainer).holdout_examples
         try:
             if count is not None:
-                count(part.training, model)
+                count(context.training, model)
         except DataError as error:
             if error.code != "FL-DATA-HOLDOUT":
                 raise
-            part.notify(
-                f"{part.task.id} stops when its {metric} no longer improves, and your organisation has no holdout. "
+            context.notify(
+                f"{context.task.id} stops when its {metric} no longer improves, and your organisation has no holdout. "
                 "If no validator measures it, the task ends early."
             )
 
     def _train(self, round_: Round) -> UpdateEntry:
-        part = self._part
+        context = self._context
         with ThreadPoolExecutor(1) as disk:
-            folder = disk.submit(part.journal.folder, round_.number)  # the folder is fsynced during training
-            blob = None if part.task.privacy is None else self._sent_before(round_)
+            folder = disk.submit(context.journal.folder, round_.number)  # the folder is fsynced during training
+            blob = None if context.task.privacy is None else self._sent_before(round_)
             blob = blob or self._update(round_)
         folder.result()
         if round_.sending is not None:
             blob = replace(blob, header=replace(blob.header, salt=new_nonce()))
-        entry = part.journal.record_update(round_.number, round_.base, blob)
-        part.done("journaled", round_.number)
+        entry = context.journal.record_update(round_.number, round_.base, blob)
+        context.done("journaled", round_.number)
         return entry
 
     def _update(self, round_: Round) -> UpdateBlob:
-        quantisation, result = self._part.task.quantisation, self._trained(round_.j, round_.number)
+        quantisation, result = self._context.task.quantisation, self._trained(round_.j, round_.number)
         update = make_update(
             result,
-            task=self._part.task.id,
+            task=self._context.task.id,
             round=round_.number,
-            participant=self._part.msp_id,
+            participant=self._context.msp_id,
             base=round_.base,
             f=quantisation.f,
             bound=quantisation.bound,
-            rule=self._part.task.aggregation.to_json(),
+            rule=self._context.task.aggregation.to_json(),
         )
         if self._scaffold is not None:
             self._scaffold.remember(round_.j, result, update.tensors, 2.0**-quantisation.f)
@@ -311,103 +323,113 @@ class TrainerRole:
 
         A second update with fresh noise would reveal more about single records than the privacy budget was charged for.
         """
-        part, lost = self._part, False
+        context, lost = self._context, False
         for number in range(round_.number - 1, round_.j - 1, -1):
-            if part.ledger.round(part.task.id, number).base != round_.base:
+            if context.ledger.round(context.task.id, number).base != round_.base:
                 break
-            revealed = {update.participant: reveal for update, reveal in part.ledger.updates(part.task.id, number)}
-            sent = revealed.get(part.msp_id) or part.journal.update(number)
+            revealed = {
+                update.participant: reveal for update, reveal in context.ledger.updates(context.task.id, number)
+            }
+            sent = revealed.get(context.msp_id) or context.journal.update(number)
             if sent is None:
                 continue
-            path = own_update(part, number, sent.digest, sent.size, round_.validators)
+            path = own_update(context, number, sent.digest, sent.size, round_.validators)
             if path is not None:
                 update = decode_update(path.read_bytes())
                 return replace(update, header=replace(update.header, round=round_.number))
-            lost = lost or revealed.get(part.msp_id) is not None
+            lost = lost or revealed.get(context.msp_id) is not None
         if lost:
-            part.ledger.pay_again(part.task.id, round_.number)
+            context.ledger.pay_again(context.task.id, round_.number)
         return None
 
     def _trained(self, j: int, number: int) -> TrainResult:
         """Train for model `j` in round `number`. In a masked task, the result depends on `j` and not on the round."""
-        part = self._part
-        model = part.models.read(j - 1)
+        context = self._context
+        model = context.models.read(j - 1)
         self._check(model)
         if self._selection is not None:
             self._selection.begin()
-        training = part.training.for_round(j, None if self._scaffold is None else self._scaffold.correction(j, model))
-        result = train_and_validate(part.trainer, training, model, self._seed(j, number))
+        training = context.training.for_round(
+            j, None if self._scaffold is None else self._scaffold.correction(j, model)
+        )
+        result = train_and_validate(context.trainer, training, model, self._seed(j, number))
         if not kind_of(training.kind).adapter:  # The totals of an analysis can be zero.
-            require_change(part.trainer, training, result)
-        part.done("trained", number)
+            require_change(context.trainer, training, result)
+        context.done("trained", number)
         return result
 
     def _submit(self, round_: Round, entry: UpdateEntry) -> None:
-        part = self._part
+        context = self._context
         self._publisher.sync()
-        if part.spending is not None:
-            part.spending.recall()
+        if context.spending is not None:
+            context.spending.recall()
         if round_.sending is None:
             commitment = update_commitment(
-                part.task.id, round_.number, part.msp_id, round_.base, entry.num_examples, entry.digest, entry.nonce
+                context.task.id,
+                round_.number,
+                context.msp_id,
+                round_.base,
+                entry.num_examples,
+                entry.digest,
+                entry.nonce,
             )
-            part.ledger.submit_update(part.task.id, round_.number, commitment)
+            context.ledger.submit_update(context.task.id, round_.number, commitment)
         else:
-            part.ledger.publish_update(
-                part.task.id, round_.number, digest=entry.digest, size=entry.size, num_examples=entry.num_examples
+            context.ledger.publish_update(
+                context.task.id, round_.number, digest=entry.digest, size=entry.size, num_examples=entry.num_examples
             )
-        part.done("submitted", round_.number)
+        context.done("submitted", round_.number)
 
     def _reveal(self, round_: Round) -> bool:
-        part = self._part
-        entry = part.journal.update(round_.number)
+        context = self._context
+        entry = context.journal.update(round_.number)
         if entry is None:  # submitted from another private folder, so the nonce is not here
             return False
-        if part.spending is not None:
-            part.spending.keep()
-        if not part.store.has(entry.digest):
-            part.store.adopt(part.journal.update_path(round_.number), entry.digest)
-            part.done("published", round_.number)
-        part.ledger.reveal_update(
-            part.task.id,
+        if context.spending is not None:
+            context.spending.save()
+        if not context.store.has(entry.digest):
+            context.store.adopt(context.journal.update_path(round_.number), entry.digest)
+            context.done("published", round_.number)
+        context.ledger.reveal_update(
+            context.task.id,
             round_.number,
             digest=entry.digest,
             size=entry.size,
             num_examples=entry.num_examples,
             nonce=entry.nonce,
         )
-        part.journal.forget_blob(round_.number)
-        part.done("revealed", round_.number)
+        context.journal.forget_blob(round_.number)
+        context.done("revealed", round_.number)
         return True
 
 
-def _scaffold(part: JobContext) -> Scaffold | None:
-    if part.training.algorithm != SCAFFOLD:
+def _scaffold(context: JobContext) -> Scaffold | None:
+    if context.training.algorithm != SCAFFOLD:
         return None
     from fabric_fl.jobs.scaffold import Scaffold
 
-    return Scaffold(part)
+    return Scaffold(context)
 
 
-def _inherit_own_layers(part: JobContext) -> None:
+def _inherit_own_layers(context: JobContext) -> None:
     """Take over the organisation's own layers from the task whose committed model this one continues."""
-    known = [] if part.task.own is None else tasks_with_own_layers(part.private)
-    for name in () if part.task.id in known else known:
-        earlier = part.ledger.find_task(name)
-        models = () if earlier is None else part.ledger.models(name)
-        numbers = [model.j for model in models if model.j and model.digest == part.task.model.initial]
+    known = [] if context.task.own is None else tasks_with_own_layers(context.private)
+    for name in () if context.task.id in known else known:
+        earlier = context.ledger.find_task(name)
+        models = () if earlier is None else context.ledger.models(name)
+        numbers = [model.j for model in models if model.j and model.digest == context.task.model.initial]
         if earlier is not None and numbers:
-            inherit_own_layers(part.task, part.models.read(0), earlier, numbers[-1], part.private)
+            inherit_own_layers(context.task, context.models.read(0), earlier, numbers[-1], context.private)
             return
 
 
-def _selection(part: JobContext) -> Selection | None:
+def _selection(context: JobContext) -> Selection | None:
     """Return the record selection that protects single patients from differencing with earlier masked tasks.
 
     Returns None if it is not needed: analyses have their own guard, noise hides single records, and unmasked updates
     are readable anyway.
     """
-    task = part.task
+    task = context.task
     if task.masking is None or task.privacy is not None or kind_of(task.model.kind).adapter:
         return None
-    return Selection(part.training, part.trainer, part.private)
+    return Selection(context.training, context.trainer, context.private)

@@ -42,7 +42,7 @@ class UpdateFetcher:
         self._free = threading.Semaphore(_MAX_CONCURRENT_FETCHES)
         self.fetching = False
 
-    def await_handing_over(self, updates: Iterable[UpdateInput]) -> None:
+    def await_handover(self, updates: Iterable[UpdateInput]) -> None:
         """Wait briefly for updates that members are moving into local directories, which is faster than fetching."""
         deadline = time.monotonic() + _HANDOVER_WAIT_S
         for update in updates:

@@ -12,42 +12,42 @@ from fabric_fl.jobs.context import JobContext
 logger = logging.getLogger(__name__)
 
 
-def hand_over(part: JobContext, number: int, digest: str) -> bool:
+def hand_over(context: JobContext, number: int, digest: str) -> bool:
     """Move a round's update from the journal to the store, if the ledger names it; return whether it was moved."""
-    path = part.journal.update_path(number)
+    path = context.journal.update_path(number)
     if not path.exists():
         return False
-    entry = part.journal.update(number)
+    entry = context.journal.update(number)
     named = entry is not None and entry.digest == digest
     if named:
-        if part.spending is not None:
-            part.spending.keep()
-        if part.task.masking is not None:
-            part.journal.keep_masked(number)
-        part.store.adopt(path, digest, durable=False)  # the others wait for it, and the journal had it on the disk
-        part.store.sync([digest])
-        part.done("published", number)
-    part.journal.forget_blob(number)  # only the update that the ledger names ever leaves the folder
+        if context.spending is not None:
+            context.spending.save()
+        if context.task.masking is not None:
+            context.journal.keep_masked(number)
+        context.store.adopt(path, digest, durable=False)  # the others wait for it, and the journal had it on the disk
+        context.store.sync([digest])
+        context.done("published", number)
+    context.journal.forget_blob(number)  # only the update that the ledger names ever leaves the folder
     return named
 
 
-def own_update(part: JobContext, number: int, digest: str, size: int, others: Iterable[str]) -> Path | None:
+def own_update(context: JobContext, number: int, digest: str, size: int, others: Iterable[str]) -> Path | None:
     """Return the path of this organisation's update of a round; None if no store has it, so it was never summed.
 
     Args:
-        part: The job's context.
+        context: The job's context.
         number: The round's number.
         digest: The update's digest.
         size: The update's size in bytes.
         others: The MSP IDs of further organisations whose stores may hold it.
     """
-    entry, path = part.journal.update(number), part.journal.masked_path(number)
+    entry, path = context.journal.update(number), context.journal.masked_path(number)
     if entry is not None and entry.digest == digest and path.exists():
         return path
     try:
-        return part.reader.fetch(digest, size, [part.msp_id, *others])
+        return context.reader.fetch(digest, size, [context.msp_id, *others])
     except BlobUnavailableError as error:
         if set(error.reasons.values()) != {BlobMissingError.code}:
             raise
-        logger.warning("%s trains again for round %d, whose update is in no store", part.msp_id, number)
+        logger.warning("%s trains again for round %d, whose update is in no store", context.msp_id, number)
         return None

@@ -25,7 +25,7 @@ from fabric_fl.aggregation.inputs import expected_header
 from fabric_fl.blobs import BlobStore
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.phase_timer import PhaseTimer
-from fabric_fl.jobs.roles.divergence_check import Divergence
+from fabric_fl.jobs.roles.divergence_check import DivergenceCheck
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.scorer import Scorer
 from fabric_fl.jobs.roles.update_fetcher import UpdateFetcher
@@ -74,7 +74,7 @@ class Computation:
         base = [file.digest for file in (self.inputs.model, self.inputs.state) if file is not None]
         return (*base, *self.fetched)
 
-    def of(self, participants: Iterable[str]) -> bool:
+    def is_of(self, participants: Iterable[str]) -> bool:
         """Return whether the result is of exactly these participants' updates, and its model file still exists."""
         made_from = {update.participant for update in self.inputs.updates}
         return made_from == set(participants) and self.result.model.path.exists()
@@ -88,11 +88,11 @@ class ValidatorRole:
         lacking: Trainers whose store is not configured here, and whose update no other store has.
         unpublished: Trainers whose digest is on the ledger, and whose file is in no store yet.
         turn_in_s: In how many seconds this organisation acts without an event: to commit, or to look for files again.
-        leaves_s: For how many seconds it leaves a commit to another, once enough have attested. Until then it need not
+        defer_s: For how many seconds it leaves a commit to another, once enough have attested. Until then it need not
             read the ledger.
 
     Args:
-        participation: The job's context.
+        context: The job's context.
         worker: The aggregation worker, a process without TensorFlow.
         openings: Function that returns the scores of earlier rounds to reveal with an attestation.
         publisher: The publisher that moves committed models into the own store.
@@ -100,33 +100,33 @@ class ValidatorRole:
 
     def __init__(
         self,
-        participation: JobContext,
+        context: JobContext,
         worker: AggregationWorker,
         openings: Callable[[TaskStatus], list[dict[str, Any]]],
         publisher: ModelPublisher,
     ) -> None:
-        self._part = participation
-        self._intake = UpdateFetcher(participation.reader, worker)
-        self._scorer = Scorer(participation, worker)
+        self._context = context
+        self._fetcher = UpdateFetcher(context.reader, worker)
+        self._scorer = Scorer(context, worker)
         self._openings = openings
-        self._patience = PhaseTimer(participation.task.patience_s, participation.outage_ended)
+        self._patience = PhaseTimer(context.task.patience_s, context.outage_ended)
         self._looked = time.monotonic()  # the last check of whether awaited organisations are active
         self._round = 0
         self._computed: dict[tuple[int, int], Computation] = {}
         self._invalid: Mapping[str, str] = {}  # the codes of a round in which no update is valid
         self._publisher = publisher
-        self._divergence = Divergence(participation)
+        self._divergence = DivergenceCheck(context)
         self._quorum_since: dict[tuple[int, int], float] = {}
         self.refusals: tuple[Refusal, ...] = ()
         self.lacking: tuple[str, ...] = ()
         self.unpublished: tuple[str, ...] = ()
         self.turn_in_s = math.inf
-        self.leaves_s = 0.0
+        self.defer_s = 0.0
 
     def act(self, status: TaskStatus) -> bool:
         """Take the next step that the round waits for from this organisation; return whether there was one."""
-        me, round_ = self._part.msp_id, status.round
-        self.turn_in_s, self.leaves_s = math.inf, 0.0
+        me, round_ = self._context.msp_id, status.round
+        self.turn_in_s, self.defer_s = math.inf, 0.0
         self.lacking = self.unpublished = ()
         unsettled = (
             committed.round for committed in status.unsettled
@@ -135,7 +135,7 @@ class ValidatorRole:
             self._publisher.publish(status.head.j)
         if round_.number != self._round:
             self._round = round_.number
-            self._patience.forget()
+            self._patience.reset()
             self._quorum_since.clear()
         if round_.final or me not in round_.validators:
             return False
@@ -153,20 +153,20 @@ class ValidatorRole:
         Returns False when an update can no longer be read.
         """
         self._publisher.publish(round_.j - 1)  # what this round started from, perhaps in no other store any more
-        self._part.models.layout(status.head.j)  # past the horizon there are no models to learn it from
-        submitted = self._part.ledger.updates(self._part.task.id, round_.number)
+        self._context.models.layout(status.head.j)  # past the horizon there are no models to learn it from
+        submitted = self._context.ledger.updates(self._context.task.id, round_.number)
         reveals = {
             update.participant: Revealed(reveal.digest, reveal.size, reveal.num_examples)
             for update, reveal in submitted
             if reveal is not None
         }
-        record = self._part.models.record(round_.j)
+        record = self._context.models.record(round_.j)
         candidates = (*record.included, *record.refused)
         updates = self._gather(round_, candidates, reveals, copying=False)
         if len(updates) < len(candidates):
             return False
         known = self._computed.get((round_.number, round_.attempt))
-        if known is None or not known.of(candidates):  # a sum without what has arrived since would be a dissent
+        if known is None or not known.is_of(candidates):  # a sum without what has arrived since would be a dissent
             known = self._compute(round_, updates)
         self._attest(round_, known, None, status)
         self._publisher.publish_model(record)
@@ -177,37 +177,37 @@ class ValidatorRole:
     def _while_open(self, status: TaskStatus) -> bool:
         round_ = status.round
         missing = frozenset(round_.selected) - frozenset(status.submitted)
-        if not self._waited(missing, round_.number, OPEN) or self._in_vain(round_):
+        if not self._has_waited_enough(missing, round_.number, OPEN) or self._is_vote_futile(round_):
             return False
         if self._vote(status, CLOSE):
             return True
         if len(_voters(status, CLOSE)) < round_.q:
             return False
         if len(round_.usable(status.submitted)) >= round_.min_updates:
-            self._part.ledger.seal(status.task.id, round_.number)
-            self._part.done("sealed", round_.number)
+            self._context.ledger.seal(status.task.id, round_.number)
+            self._context.done("sealed", round_.number)
             return True
         return self._abort(status)
 
-    def _waited(self, missing: frozenset[str], *phase: object) -> bool:
+    def _has_waited_enough(self, missing: frozenset[str], *phase: object) -> bool:
         """Return whether a phase has timed out, or all missing organisations are suspended or have withdrawn."""
-        if self._patience.over(*phase):
+        if self._patience.has_timed_out(*phase):
             return True
         if not missing or time.monotonic() - self._looked < _SUSPENDED_S:
             return False
         self._looked = time.monotonic()
-        active = {known.msp_id for known in self._part.ledger.participants() if known.status == ACTIVE}
+        active = {known.msp_id for known in self._context.ledger.participants() if known.status == ACTIVE}
         return not missing & active
 
-    def _in_vain(self, round_: Round) -> bool:
+    def _is_vote_futile(self, round_: Round) -> bool:
         """Return whether a repeated round would need the same absent trainers, so that voting would not help."""
-        return bool(self._part.ledger.awaited(round_.task, round_.number))
+        return bool(self._context.ledger.awaited(round_.task, round_.number))
 
     # ---------------------------------------------------------------- once no more updates come in
 
     def _while_sealed(self, status: TaskStatus) -> bool:
         round_ = status.round
-        mine = status.attestations.get(self._part.msp_id)
+        mine = status.attestations.get(self._context.msp_id)
         if mine is not None and mine.attempt != round_.attempt:
             mine = None
         computation = self._computed.get((round_.number, round_.attempt)) or self._recompute(status)
@@ -219,22 +219,22 @@ class ValidatorRole:
             self.refusals = refusals(round_.number, refused)
             # A rejected trainer that was moved back before and is still selected cannot be replaced, so wait.
             fresh = bool(refused) and not any(participant in round_.moved for participant in refused)
-            waited = fresh or self._patience.over(round_.number, round_.attempt, "hopeless")
-            if not waited or (not round_.selected and self._in_vain(round_)):
+            waited = fresh or self._patience.has_timed_out(round_.number, round_.attempt, "hopeless")
+            if not waited or (not round_.selected and self._is_vote_futile(round_)):
                 return False
             return self._abort(status, refused)
-        if mine is None and self._divergence.found(round_, computation.inputs.model, computation.result.model):
+        if mine is None and self._divergence.has_diverged(round_, computation.inputs.model, computation.result.model):
             return self._abort(status)
         if round_.status != DISPUTED and self._rank(sorted(round_.validators), round_.number) > 0:
-            self.leaves_s = _GRACE_S + _TURN_S
+            self.defer_s = _GRACE_S + _TURN_S
         if mine is None or (round_.status == DISPUTED and mine.result != computation.result.result):
-            self._attest(round_, computation, status.attestations.get(self._part.msp_id), status)
+            self._attest(round_, computation, status.attestations.get(self._context.msp_id), status)
             return True
         return self._decide(status, computation)
 
     def _too_few(self, round_: Round, result: AggregationResult) -> bool:
         """Return whether the result includes too few updates for the contract to accept its attestation."""
-        weighed = self._part.task.aggregation.weighed(result.included, result.refused)
+        weighed = self._context.task.aggregation.weighed(result.included, result.refused)
         return not result.included or weighed < round_.min_updates
 
     def _recompute(self, status: TaskStatus) -> Computation | None:
@@ -252,13 +252,15 @@ class ValidatorRole:
             here = {update.participant for update in updates}
             sent = [participant for participant in candidates if participant in status.reveals]
             absent = tuple(participant for participant in sent if participant not in here)
-            self.lacking = self._part.reader.unknown(absent)
+            self.lacking = self._context.reader.unknown(absent)
             if round_.publishes:  # No event says when a file arrives, so look again: soon at first, then less often.
                 self.unpublished = absent
                 self.turn_in_s = _FIRST_RETRY_S + self._patience.elapsed(round_.number, "unpublished") / 2
             # Once the ledger has fixed what is included, a sum of anything else cannot be attested.
             fixed = round_.included is not None
-            if fixed or not self._waited(frozenset(candidates) - here, round_.number, round_.attempt, "missing"):
+            if fixed or not self._has_waited_enough(
+                frozenset(candidates) - here, round_.number, round_.attempt, "missing"
+            ):
                 return None
             if len(round_.usable([update.participant for update in updates])) < round_.min_updates:
                 return None
@@ -282,64 +284,64 @@ class ValidatorRole:
         wait_s: float | None = None,
     ) -> tuple[UpdateInput, ...]:
         """Locate the revealed updates. With `copying`, the aggregation reads and copies local files in one pass."""
-        part = self._part
+        context = self._context
         refused: list[UpdateInput] = []
         wanted: list[UpdateInput] = []
-        layout, pieces = part.models.layout(round_.j - 1), pieces_of(part.task, round_)
+        layout, pieces = context.models.layout(round_.j - 1), pieces_of(context.task, round_)
         for participant in sorted(candidates):
             reveal = reveals.get(participant)
             if reveal is None:
                 continue
-            header = expected_header(part.task, round_, participant, reveal.num_examples)
+            header = expected_header(context.task, round_, participant, reveal.num_examples)
             update = UpdateInput(participant, None, reveal.digest, reveal.size, reveal.num_examples)
-            expected = header_of(header, layout, part.task.quantisation.bound, part.weights.of(round_), pieces)
+            expected = header_of(header, layout, context.task.quantisation.bound, context.weights.of(round_), pieces)
             (wanted if expected and reveal.size == expected.file_size else refused).append(update)
 
         def sources(participant: str) -> Iterable[str]:
-            return part.models.sources([participant, *round_.validators])
+            return context.models.sources([participant, *round_.validators])
 
-        directory = part.journal.folder(round_.number) if copying else None
+        directory = context.journal.folder(round_.number) if copying else None
         if directory is not None and round_.publishes:
-            self._intake.await_handing_over(wanted)
-        return (*refused, *self._intake.gather(wanted, sources, directory, wait_s))
+            self._fetcher.await_handover(wanted)
+        return (*refused, *self._fetcher.gather(wanted, sources, directory, wait_s))
 
     def _awaits_stores(self, round_: Round) -> bool:
         """Return whether downloads are still in progress and the task's `patience_s` has not elapsed."""
-        return self._intake.fetching and not self._patience.over(round_.number, round_.attempt, "fetching")
+        return self._fetcher.fetching and not self._patience.has_timed_out(round_.number, round_.attempt, "fetching")
 
     def _compute(self, round_: Round, updates: tuple[UpdateInput, ...]) -> Computation:
-        part = self._part
+        context = self._context
         self._release(round_.number)
-        base = part.models.files(round_.j - 1)
+        base = context.models.files(round_.j - 1)
         inputs = RoundInputs(
-            task=part.task.id,
+            task=context.task.id,
             round=round_.number,
             attempt=round_.attempt,
             base=round_.base,
             model=base.model,
             state=base.state,
             updates=updates,
-            f=part.task.quantisation.f,
-            bound=part.task.quantisation.bound,
-            max_examples=part.task.max_examples,
-            server=part.task.server.to_json(),
-            rule=part.task.aggregation.to_json(),
-            groups=part.weights.of(round_),
-            pieces=pieces_of(part.task, round_),
+            f=context.task.quantisation.f,
+            bound=context.task.quantisation.bound,
+            max_examples=context.task.max_examples,
+            server=context.task.server.to_json(),
+            rule=context.task.aggregation.to_json(),
+            groups=context.weights.of(round_),
+            pieces=pieces_of(context.task, round_),
             is_salted=round_.sending is not None,
         )
-        computation = Computation(*self._intake.aggregate(inputs, part.journal.folder(round_.number)))
+        computation = Computation(*self._fetcher.aggregate(inputs, context.journal.folder(round_.number)))
         self._computed[round_.number, round_.attempt] = computation
-        self._publisher.wrote(round_.number, computation.result.model.digest, computation.result.state.digest)
-        part.done("aggregated", round_.number)
+        self._publisher.note_written(round_.number, computation.result.model.digest, computation.result.state.digest)
+        context.done("aggregated", round_.number)
         return computation
 
     def _attest(self, round_: Round, computation: Computation, stored: Attestation | None, status: TaskStatus) -> None:
-        part, result = self._part, computation.result
+        context, result = self._context, computation.result
         scores = self._scorer.score(round_, computation.inputs, result)
         self._publisher.sync()
-        part.ledger.attest(
-            part.task.id,
+        context.ledger.attest(
+            context.task.id,
             round_.number,
             {
                 "attempt": round_.attempt,
@@ -350,21 +352,27 @@ class ValidatorRole:
                 "model": result.model.digest,
                 "state": result.state.digest,
                 "fetched": list(computation.fetched),
-                "proof": self._proof(round_, result, part.msp_id),
+                "proof": self._proof(round_, result, context.msp_id),
                 "score_commitment": None
                 if scores is None
                 else hashes.score_commitment(
-                    part.task.id, round_.number, part.msp_id, scores.nonce, scores.scores, scores.metrics, scores.new
+                    context.task.id,
+                    round_.number,
+                    context.msp_id,
+                    scores.nonce,
+                    scores.scores,
+                    scores.metrics,
+                    scores.new,
                 ),
                 "openings": self._openings(status),
             },
         )
-        part.done("attested", round_.number)
+        context.done("attested", round_.number)
 
     # ---------------------------------------------------------------- decisions
 
     def _decide(self, status: TaskStatus, computation: Computation) -> bool:
-        round_, ledger, task = status.round, self._part.ledger, status.task.id
+        round_, ledger, task = status.round, self._context.ledger, status.task.id
         proven = [
             organisation
             for organisation, attestation in status.attestations.items()
@@ -377,12 +385,12 @@ class ValidatorRole:
             if self.turn_in_s > 0:
                 return False
             ledger.commit(task, round_.number, computation.result.aggregate)
-            self._part.done("committed", round_.number)
+            self._context.done("committed", round_.number)
             return True
         if round_.status != DISPUTED and status.stuck:
             ledger.commit(task, round_.number)  # fixes what is included, or records the dispute
             return True
-        if not self._patience.over(round_.number, round_.attempt, round_.status, "undecided"):
+        if not self._patience.has_timed_out(round_.number, round_.attempt, round_.status, "undecided"):
             return False
         return self._abort(status) if round_.status == DISPUTED else self._vote(status, CLOSE)
 
@@ -403,15 +411,15 @@ class ValidatorRole:
 
     def _rank(self, organisations: list[str], number: int) -> int:
         """Return this organisation's position in the commit rotation of round `number`, starting at 0."""
-        me, count = self._part.msp_id, len(organisations)
+        me, count = self._context.msp_id, len(organisations)
         return (organisations.index(me) - number) % count if me in organisations else count
 
     def _vote(self, status: TaskStatus, kind: str, refused: Mapping[str, str] | None = None) -> bool:
         round_ = status.round
-        if self._part.msp_id in _voters(status, kind):
+        if self._context.msp_id in _voters(status, kind):
             return False
-        self._part.ledger.vote(status.task.id, round_.number, kind, round_.attempt, refused)
-        self._part.done(f"voted to {kind}", round_.number)
+        self._context.ledger.vote(status.task.id, round_.number, kind, round_.attempt, refused)
+        self._context.done(f"voted to {kind}", round_.number)
         return True
 
     def _abort(self, status: TaskStatus, refused: Mapping[str, str] | None = None) -> bool:
@@ -421,12 +429,12 @@ class ValidatorRole:
         return len(_voters(status, ABORT)) >= status.round.q and self._end(status.round)
 
     def _end(self, round_: Round) -> bool:
-        self._part.ledger.abort(round_.task, round_.number)
-        self._part.done("aborted", round_.number)
+        self._context.ledger.abort(round_.task, round_.number)
+        self._context.done("aborted", round_.number)
         return True
 
     def _proof(self, round_: Round, result: AggregationResult, organisation: str) -> str:
-        return hashes.proof(self._part.task.id, round_.number, round_.attempt, organisation, result.aggregate)
+        return hashes.proof(self._context.task.id, round_.number, round_.attempt, organisation, result.aggregate)
 
     def _release(self, number: int) -> None:
         """Evict the input files of rounds before `number` from the page cache, in a background thread.
@@ -438,8 +446,8 @@ class ValidatorRole:
         first = number - 1 if self._scorer.is_cumulative else number
         over = [computed for (earlier, _), computed in self._computed.items() if earlier < first]
         digests = [digest for computed in over for digest in computed.read]
-        if digests and self._part.task.model.size >= _LARGE_MODEL_BYTES:
-            threading.Thread(target=_release, args=(self._part.store, digests), daemon=True).start()
+        if digests and self._context.task.model.size >= _LARGE_MODEL_BYTES:
+            threading.Thread(target=_release, args=(self._context.store, digests), daemon=True).start()
         self._computed = {key: value for key, value in self._computed.items() if key[0] >= number - 1}
 
 

@@ -45,7 +45,7 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
     """
     from fabric_fl._command_text import command_line
     from fabric_fl.jobs.exit_status import read_exit_status
-    from fabric_fl.jobs.lock import runs
+    from fabric_fl.jobs.lock import is_job_running
     from fabric_fl.ledger.waiting import declined, stopped, who_left
     from fabric_fl.tasks.taskgroup import follows_result, name_of
     from fl_chaincode.records import RUNNING, Head
@@ -61,7 +61,7 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
             continue
         if (stop := stopped(ledger, status)) is not None:
             yield Finding(f"{name} {stop}", f"{todo} shows how its creator can continue or cancel it.")
-        elif runs(private, task.id) is False and msp_id not in declined(ledger, status):
+        elif is_job_running(private, task.id) is False and msp_id not in declined(ledger, status):
             problem = f"the job of {msp_id} has ended, but {name} is still running"
             last = read_exit_status(private, task.id)
             if last is not None and last.code:

@@ -29,7 +29,7 @@ from fabric_fl.aggregation import (
 from fabric_fl.aggregation.masking import self_test
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import BLOCK, pair_mask
-from fabric_fl.aggregation.masking.weighting import exchange_mask, masked_blob
+from fabric_fl.aggregation.masking.weighting import masked_blob, replace_mask
 from fl_chaincode.canonical import H
 
 ELEMENTS = 6
@@ -204,7 +204,7 @@ def test_mask_keystream_continues_across_tensor_boundaries(monkeypatch, rule):
     delta = Tensors.in_order([(f"t{size}", generator.standard_normal(size).astype(np.float32)) for size in sizes])
     weighing, mask = round_.weighing(people[1]), round_.mask(people[1])
     alone = np.zeros(delta.size, np.int32)
-    mask.put_on(alone)
+    mask.apply(alone)
     expected = delta.layout.split(weighing.weigh(delta).flat() + alone)
     for threads in (1, 2, 3):
         monkeypatch.setattr(pipeline, "cores", lambda threads=threads: threads)
@@ -220,19 +220,19 @@ def test_exchange_mask_equals_masking_the_update_for_the_new_round():
         masked_blob(header, first.weighing(people[0]), delta, round_.mask(people[0]))
         for header, round_ in zip(headers, (first, second), strict=True)
     )
-    again = exchange_mask(before, headers[1], first.mask(people[0]), second.mask(people[0]))
+    again = replace_mask(before, headers[1], first.mask(people[0]), second.mask(people[0]))
     assert (again.header, again.shift, again.tensors) == (after.header, after.shift, after.tensors)
     assert before.tensors != after.tensors
 
 
 def test_masking_self_test_detects_a_wrong_mask(monkeypatch):
-    self_test.require_masks.cache_clear()
-    self_test.require_masks()
-    self_test.require_masks.cache_clear()
+    self_test.require_reference_masks.cache_clear()
+    self_test.require_reference_masks()
+    self_test.require_reference_masks.cache_clear()
     monkeypatch.setattr(self_test, "pair_mask", lambda me, secrets, size: 2 * pair_mask(me, secrets, size))
     with pytest.raises(MaskingError, match="FL-MASK-SELFTEST"):
-        self_test.require_masks()
-    self_test.require_masks.cache_clear()
+        self_test.require_reference_masks()
+    self_test.require_reference_masks.cache_clear()
 
 
 def test_key_agreement_rejects_a_low_order_point():

@@ -44,6 +44,6 @@ def test_removing_the_sketches_of_the_masks_leaves_the_sketch_of_the_update():
     projection, secrets = Projection(SEED, 64), {"A": b"a" * 32, "C": b"c" * 32, "D": b"d" * 32}
     update = np.random.default_rng(1).integers(-(2**16), 2**16, 2**17 + 5, np.int32)
     masked = update.copy()
-    PairMask.of("B", secrets).put_on(masked)
+    PairMask.of("B", secrets).apply(masked)
     of_masked, of_update = projection.integers(masked, update)
     assert unmasked("B", of_masked, projection.masks(secrets, update.size)).tolist() == of_update.tolist()

@@ -17,7 +17,7 @@ from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader
 from fabric_fl.coordinator import TaskFileError, read_task_file
 from fabric_fl.learning.registry import CROSSED, KINDS, STUDIES, Kind, kind_of, part_of
-from fabric_fl.plugins import AddedKindError, added_kind
+from fabric_fl.plugins import AddedKindError, load_plugin
 
 PAGE = (Path(__file__).parents[3] / "docs" / "own-studies.md").read_text()
 EXAMPLE = Path(__file__).parents[3] / "examples" / "fl-welch"
@@ -70,7 +70,7 @@ class Installed:
     def look_again(self):
         """Forget what was installed, as a new process does."""
         MetadataPathFinder().invalidate_caches()
-        added_kind.cache_clear()
+        load_plugin.cache_clear()
 
 
 @pytest.fixture
@@ -80,7 +80,7 @@ def installed(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(folder)
     yield Installed(folder)
     sys.modules.pop("fl_welch", None)
-    added_kind.cache_clear()
+    load_plugin.cache_clear()
 
 
 def test_example_plugin_agrees_with_scipy_and_an_audit_needs_its_package(installed, wheel, tmp_path, worker):

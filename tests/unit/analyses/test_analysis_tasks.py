@@ -19,7 +19,7 @@ from fabric_fl.data import DataSpec, read_table
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import DataError, ModelError, TrainingTask
 from fabric_fl.tabular.counts_task import counting_spec, describe_counts
-from fabric_fl.tasks.site_column_check import NamedError, require_unnamed
+from fabric_fl.tasks.site_column_check import SiteColumnError, require_no_site_column
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 
@@ -206,11 +206,11 @@ def test_column_that_names_the_organisations_is_rejected(study):
     ledgers["Org1MSP"].init_consortium()
     for msp_id, name in zip(ORGANISATIONS, ("Easton Gaol", "Weston Gaol", "Norton Gaol"), strict=True):
         ledgers[msp_id].register(name)
-    with pytest.raises(NamedError, match="prison distinguishes Easton Gaol, Weston Gaol") as refused:
-        require_unnamed(ledgers["Org1MSP"], read_task_file(release.task_file).spec)
+    with pytest.raises(SiteColumnError, match="prison distinguishes Easton Gaol, Weston Gaol") as refused:
+        require_no_site_column(ledgers["Org1MSP"], read_task_file(release.task_file).spec)
     assert "--accept" in refused.value.remedy
     release.task_file.write_text(release.task_file.read_text().replace("age, prison", "age"))
-    require_unnamed(ledgers["Org1MSP"], read_task_file(release.task_file).spec)  # nothing is added up by it
+    require_no_site_column(ledgers["Org1MSP"], read_task_file(release.task_file).spec)  # nothing is added up by it
 
 
 def test_initial_counts_of_an_earlier_version_are_reused(study):

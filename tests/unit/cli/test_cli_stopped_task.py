@@ -70,7 +70,7 @@ def test_the_job_task_show_and_doctor_say_that_it_has_stopped(ledger, call, tmp_
     told = []
     job = Announcer(ledger, "Org1MSP", told.append)
     for _ in range(3):
-        job.look(ledger.status("heart"))
+        job.observe(ledger.status("heart"))
 
     assert [sentence.partition(". ")[0] for sentence in told] == [f"heart {STOPPED}"]
     assert call("task", "show", "heart").stdout.splitlines()[1] == f"It {STOPPED}."

@@ -118,8 +118,8 @@ def test_validator_awaiting_anothers_commit_wakes_on_the_commit_and_not_on_attes
     ledger, woken = Heard(), threading.Event()
     with Wakeups(cast(FLLedger, ledger), TASK) as wakeups:
 
-        def wait(leaves_s: float) -> None:
-            wakeups.wait(LONG, {"attestations:Submit": 2}, leaves_s)
+        def wait(defer_s: float) -> None:
+            wakeups.wait(LONG, {"attestations:Submit": 2}, defer_s)
             woken.set()
 
         waiting = threading.Thread(target=wait, args=(LONG,))
@@ -130,7 +130,7 @@ def test_validator_awaiting_anothers_commit_wakes_on_the_commit_and_not_on_attes
         ledger.calls.put("rounds:Commit")
         assert woken.wait(60)
         waiting.join()
-        wakeups.forget()
+        wakeups.reset()
         ledger.calls.put("attestations:Submit")
         ledger.calls.put("attestations:Submit")
         wait(0.0)  # whose turn it is does not wait for anything else

@@ -60,11 +60,11 @@ def told(status, first, *calls):
     with Wakeups(ledger, TASK) as wakeups:
         ledger.put(first)
         wait_for(lambda: wakeups._counts.total() == 1, 60)
-        wakeups.forget()
+        wakeups.reset()
         for call in calls:
             ledger.put(call)
         wait_for(lambda: wakeups._counts.total() == len(calls), 60)
-        return wakeups.tell(status, ME)
+        return wakeups.predicted_status(status, ME)
 
 
 def test_a_stream_that_opens_after_the_job_has_ended_leaves_no_thread(monkeypatch):

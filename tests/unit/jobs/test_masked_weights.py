@@ -12,7 +12,7 @@ from test_masked_participation import MASKED, AwayError, gone_after_joining
 from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.ledger.differencing import ShownError
 from fabric_fl.ledger.masked_weights import MaskedTasks
-from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fl_chaincode.records import Masking
 
 ONCE = {**MASKED, "rounds": 1}
@@ -61,9 +61,9 @@ def test_a_task_that_would_lower_a_weight_is_refused(members: Consortium) -> Non
     spec = {**create(members, "after"), "id": "lower", "max_examples": 4}
     ledger = members.ledgers["Org1MSP"]
     with pytest.raises(ShownError, match="which counted Org3MSP with 5 examples") as refused:
-        require_hidden(ledger, spec)
+        require_no_exposed_update(ledger, spec)
     assert "Write `max_examples: 5` or more" in refused.value.remedy
-    assert require_hidden(ledger, {**spec, "max_examples": 5}) == ()
+    assert require_no_exposed_update(ledger, {**spec, "max_examples": 5}) == ()
 
 
 def test_member_sends_nothing_if_the_others_weights_would_expose_an_update(members: Consortium) -> None:
@@ -89,12 +89,12 @@ def test_exposure_is_a_warning_from_another_initial_model_and_an_error_from_the_
     larger = create(members, "unused")
     larger |= {"id": "larger", "trainers": [*ORGANISATIONS, "Org4MSP"], "k": 4, "min_updates": 4}
     elsewhere = {**larger, "model": {**larger["model"], "initial": "12" * 32}}
-    assert [note.partition(" from ")[0] for note in require_hidden(ledger, elsewhere)] == [
+    assert [note.partition(" from ")[0] for note in require_no_exposed_update(ledger, elsewhere)] == [
         "everybody could work out an approximation of the update of Org4MSP"
     ]
     newest = {**larger, "model": {**larger["model"], "initial": ledger.latest_model(TASK).digest}}
     with pytest.raises(ShownError, match="everybody could work out the update of Org4MSP"):
-        require_hidden(ledger, newest)
+        require_no_exposed_update(ledger, newest)
 
 
 def test_differencing_check_compares_analyses_whatever_their_models(members: Consortium) -> None:

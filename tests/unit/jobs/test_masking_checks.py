@@ -18,12 +18,12 @@ from fabric_fl.coordinator import progress
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.journal import Journal
 from fabric_fl.jobs.roles import mask_check
-from fabric_fl.jobs.roles.mask_check import Rehearsed, rehearse
+from fabric_fl.jobs.roles.mask_check import RehearsalResult, rehearse_masks
 from fabric_fl.ledger.differencing import ShownError, masked_tasks
 from fabric_fl.ledger.weights import outweighed
 from fabric_fl.reporting.masking_notice import awaited, difference, privacy, readers
 from fabric_fl.tasks.continuation import next_task
-from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fl_chaincode.records import Masking
 
 
@@ -37,14 +37,14 @@ def joined(consortium: Consortium) -> Consortium:
     return consortium
 
 
-def rehearse_together(consortium: Consortium, *who: str) -> dict[str, Rehearsed | BaseException]:
-    answers: dict[str, Rehearsed | BaseException] = {}
+def rehearse_together(consortium: Consortium, *who: str) -> dict[str, RehearsalResult | BaseException]:
+    answers: dict[str, RehearsalResult | BaseException] = {}
 
     def take_part(name: str) -> None:
         journal = Journal(consortium.folder / name / "private", TASK)
         deadline = time.monotonic() + (20 if len(who) == 3 else 0)
         try:
-            answers[name] = rehearse(
+            answers[name] = rehearse_masks(
                 consortium.ledgers[name], journal, TASK, name, lambda _: time.sleep(0.01) or time.monotonic() < deadline
             )
         except BaseException as error:
@@ -59,7 +59,9 @@ def rehearse_together(consortium: Consortium, *who: str) -> dict[str, Rehearsed 
 
 
 def test_mask_rehearsal_passes_when_all_members_mask_correctly(joined: Consortium) -> None:
-    assert rehearse_together(joined, *ORGANISATIONS) == dict.fromkeys(ORGANISATIONS, Rehearsed(1, ORGANISATIONS, {}))
+    assert rehearse_together(joined, *ORGANISATIONS) == dict.fromkeys(
+        ORGANISATIONS, RehearsalResult(1, ORGANISATIONS, {})
+    )
     assert {rehearsed.number for rehearsed in rehearse_together(joined, *ORGANISATIONS).values()} == {2}  # type: ignore[union-attr]
 
 
@@ -69,8 +71,8 @@ def test_mask_rehearsal_names_absent_members_and_continues_when_they_arrive(join
     assert (answer.code, "Org2MSP, Org3MSP" in str(answer)) == ("FL-MASK-AWAITED", True)
     late = rehearse_together(joined, "Org2MSP", "Org3MSP")
     assert sorted(type(answer).__name__ for answer in late.values()) in (
-        ["MaskingError", "Rehearsed"],
-        ["Rehearsed"] * 2,
+        ["MaskingError", "RehearsalResult"],
+        ["RehearsalResult"] * 2,
     )
 
 
@@ -85,7 +87,8 @@ def test_mask_rehearsal_names_the_member_that_masks_incorrectly(joined: Consorti
     monkeypatch.setattr(mask_check, "_masked", wrong)
     answers = rehearse_together(joined, *ORGANISATIONS)
     assert all(
-        isinstance(rehearsed, Rehearsed) and list(rehearsed.wrong) == ["Org2MSP"] for rehearsed in answers.values()
+        isinstance(rehearsed, RehearsalResult) and list(rehearsed.wrong) == ["Org2MSP"]
+        for rehearsed in answers.values()
     ), answers
 
 
@@ -96,7 +99,8 @@ def test_mask_rehearsal_names_the_member_that_uses_another_key(joined: Consortiu
     journal.record_masking(dataclasses.replace(entry, private=MaskingKey.generate().private.hex()))
     answers = rehearse_together(joined, *ORGANISATIONS)
     assert all(
-        isinstance(rehearsed, Rehearsed) and list(rehearsed.wrong) == ["Org3MSP"] for rehearsed in answers.values()
+        isinstance(rehearsed, RehearsalResult) and list(rehearsed.wrong) == ["Org3MSP"]
+        for rehearsed in answers.values()
     ), answers
 
 
@@ -156,11 +160,11 @@ def test_require_hidden_names_the_exposed_member_and_a_safe_set_of_trainers(join
     joined.chain.client("Org4MSP").register("Org4MSP")
     spec = with_a_fourth_one(joined)
     with pytest.raises(ShownError, match="everybody could work out the update of Org4MSP from") as refused:
-        require_hidden(ledger, spec)
+        require_no_exposed_update(ledger, spec)
     assert "the trainers of task-1 (Org1MSP, Org2MSP and Org3MSP) again" in refused.value.remedy
-    require_hidden(ledger, spec | {"id": "again", "trainers": list(ORGANISATIONS), "k": 3, "min_updates": 3})
-    require_hidden(ledger, {name: value for name, value in spec.items() if name != "masking"})
-    require_hidden(
+    require_no_exposed_update(ledger, spec | {"id": "again", "trainers": list(ORGANISATIONS), "k": 3, "min_updates": 3})
+    require_no_exposed_update(ledger, {name: value for name, value in spec.items() if name != "masking"})
+    require_no_exposed_update(
         ledger, spec | {"purpose": "sepsis"} | {"masking": {"groups": "x"}}
     )  # the contract says what is wrong
 

@@ -59,7 +59,7 @@ def test_training_version_is_rejected_without_scaffold(consortium):
 
 def test_deleting_models_past_the_horizon_does_not_change_the_corrections(tmp_path, worker, monkeypatch):
     """With two of three selected, a member's last round is sometimes past the horizon when its next turn comes."""
-    monkeypatch.setattr("fabric_fl.jobs.retention._TOGETHER", 1)
+    monkeypatch.setattr("fabric_fl.jobs.retention._ROUNDS_PER_BATCH", 1)
     digests, told = [], []
     for keep in ("all", "horizon"):
         consortium = Consortium(tmp_path / keep, worker=worker)
@@ -82,7 +82,7 @@ def test_a_model_that_is_briefly_unavailable_does_not_change_the_corrections(tmp
         with pytest.MonkeyPatch.context() as patch:
             if model.j == 1 and scaffold not in failed:
                 failed.add(scaffold)
-                patch.setattr(scaffold._part.models, "read", unavailable)
+                patch.setattr(scaffold._context.models, "read", unavailable)
             return mean_update(scaffold, model)
 
     for name, function in (("steady", mean_update), ("interrupted", failing_once)):

@@ -4,7 +4,7 @@ import pytest
 
 from fabric_fl.blobs import BlobUnavailableError, StoreWaitError
 from fabric_fl.jobs import retry
-from fabric_fl.jobs.retry import Outage
+from fabric_fl.jobs.retry import StoreOutage
 
 MISSING = BlobUnavailableError("0" * 64, {"own": "FL-BLOB-MISSING"})
 AWAY = BlobUnavailableError("0" * 64, {"Org2MSP": "FL-BLOB-UNREACHABLE"}, away=True)
@@ -21,7 +21,7 @@ def clock(monkeypatch):
 
 def test_missing_blob_is_waited_for_as_long_as_the_tasks_patience(clock):
     told = []
-    waiting = Outage(300, told.append)
+    waiting = StoreOutage(300, told.append)
     waiting.raise_unless_transient(MISSING)
     clock[0] = 299
     waiting.raise_unless_transient(MISSING)
@@ -34,7 +34,7 @@ def test_missing_blob_is_waited_for_as_long_as_the_tasks_patience(clock):
 @pytest.mark.parametrize("error", [AWAY, FULL], ids=["read", "write"])
 def test_call_is_retried_until_the_store_is_back_after_an_hour(clock, error):
     told = []
-    waiting = Outage(300, told.append)
+    waiting = StoreOutage(300, told.append)
 
     def call():
         if clock[0] < 3600:
@@ -47,7 +47,7 @@ def test_call_is_retried_until_the_store_is_back_after_an_hour(clock, error):
 
 
 def test_each_store_outage_gets_the_full_waiting_time(clock):
-    waiting = Outage(300, print)
+    waiting = StoreOutage(300, print)
     for _ in range(3):
         waiting.raise_unless_transient(FULL)
         clock[0] += 80_000

@@ -6,7 +6,7 @@ import pytest
 from organisations import ORGANISATIONS, TASK
 
 from fabric_fl.blobs import StoreUnknownError
-from fabric_fl.jobs.unknown_stores import Newcomers
+from fabric_fl.jobs.unknown_stores import UnknownStores
 
 NEWCOMER = "Org3MSP"
 
@@ -43,9 +43,9 @@ def test_unknown_store_is_reported_at_once_and_used_as_soon_as_it_is_configured(
 def watch(missing, tell=lambda _: None, models=()):
     """Look once a second, at a clock that begins at 1; return when everything was looked at."""
     now = itertools.count()
-    newcomers = Newcomers(tell, clock=lambda: float(next(now)))
+    newcomers = UnknownStores(tell, clock=lambda: float(next(now)))
     for is_missing, model in zip(missing, models or itertools.repeat(1), strict=False):
-        newcomers.look([NEWCOMER] if is_missing else [], model)
+        newcomers.observe([NEWCOMER] if is_missing else [], model)
 
 
 def test_job_fails_after_an_update_has_been_unreadable_for_a_minute():

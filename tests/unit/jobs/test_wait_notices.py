@@ -17,7 +17,7 @@ def said(clients):
 
 
 def look(clients, announcers, task="t1"):
-    announcers.look(clients["Org1MSP"].status(task))
+    announcers.observe(clients["Org1MSP"].status(task))
 
 
 def test_announcer_names_members_that_have_not_joined_and_reports_changes(clients, said):
@@ -56,12 +56,12 @@ def test_announcer_reports_a_rejected_update_instead_of_awaited_validators(clien
         client.reveal_update("t1", 1, **opened)
     status = clients["Org1MSP"].status("t1")
     mine = Announcer(clients["Org1MSP"], "Org1MSP", said.append)
-    mine.look(status)
+    mine.observe(status)
     assert said == ["t1 waits for Hospital 2 (Org2MSP) and Hospital 3 (Org3MSP) to recompute the round"]
 
     mine = Announcer(clients["Org1MSP"], "Org1MSP", said.append)
     for _ in range(2):
-        mine.look(status, refusals(1, {"Org2MSP": "FL-RULE-NORM"}))
+        mine.observe(status, refusals(1, {"Org2MSP": "FL-RULE-NORM"}))
     assert said[1:] == [
         "t1, round 1: the update of Hospital 2 (Org2MSP) is refused, because it is longer than the norm that the task "
         "allows"

@@ -16,7 +16,7 @@ from specifications import specification
 
 from fabric_fl.cli import main
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.lock import only_job
+from fabric_fl.jobs.lock import job_lock
 from fabric_fl.network import Address, Consortium, Plan
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor import certificates, disk, jobs, ledger, policy, programs, stores
@@ -211,7 +211,7 @@ def test_a_job_is_reported_when_it_has_ended_before_its_task(clients, tmp_path):
         return list(jobs.problems_of(ledger_, "Org1MSP", tmp_path, tmp_path))
 
     assert found() == [], "it may run on another machine"
-    with suppress(FabricFLError), only_job(tmp_path, "heart"):
+    with suppress(FabricFLError), job_lock(tmp_path, "heart"):
         assert found() == []
         raise FabricFLError("the disk is full", code="FL-JOURNAL", remedy="Make room.")
 

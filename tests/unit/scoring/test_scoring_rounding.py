@@ -2,7 +2,7 @@
 
 import pytest
 
-from fabric_fl.scoring.rounding import rounded
+from fabric_fl.scoring.rounding import rounded_metrics
 
 EXACT = {"loss": 693_147, "accuracy": 925_000, "recall.1": 800_000, "num_examples": 40_000_000}
 
@@ -20,26 +20,26 @@ EXACT = {"loss": 693_147, "accuracy": 925_000, "recall.1": 800_000, "num_example
     ],
 )
 def test_proportions_are_rounded_to_their_sampling_precision(examples, accuracy, recall):
-    assert rounded(EXACT, examples) == {"accuracy": accuracy, "loss": 693_000, "recall.1": recall}
+    assert rounded_metrics(EXACT, examples) == {"accuracy": accuracy, "loss": 693_000, "recall.1": recall}
 
 
 def test_proportions_of_fewer_than_ten_examples_are_withheld():
-    assert rounded(EXACT, 9) == {"loss": 693_000}
+    assert rounded_metrics(EXACT, 9) == {"loss": 693_000}
 
 
 def test_metric_of_the_stop_rule_is_not_rounded():
-    assert rounded(EXACT, 40, "accuracy")["accuracy"] == 925_000
-    assert rounded(EXACT, 9, "recall.1") == {"loss": 693_000, "recall.1": 800_000}
+    assert rounded_metrics(EXACT, 40, "accuracy")["accuracy"] == 925_000
+    assert rounded_metrics(EXACT, 9, "recall.1") == {"loss": 693_000, "recall.1": 800_000}
 
 
 def test_losses_are_rounded_to_three_significant_digits():
-    assert rounded({"loss": 999, "mae": 1_234_567, "rmse": 10**12}, 100) == {
+    assert rounded_metrics({"loss": 999, "mae": 1_234_567, "rmse": 10**12}, 100) == {
         "loss": 999,
         "mae": 1_230_000,
         "rmse": 10**12,
     }
-    assert rounded({"loss": -693_147}, 100) == {"loss": -693_000}
+    assert rounded_metrics({"loss": -693_147}, 100) == {"loss": -693_000}
 
 
 def test_rounded_proportion_never_exceeds_one():
-    assert rounded({"accuracy": 999_999}, 30) == {"accuracy": 1_000_000}
+    assert rounded_metrics({"accuracy": 999_999}, 30) == {"accuracy": 1_000_000}

@@ -12,7 +12,7 @@ from fabric_fl.aggregation.millionths import is_capped, metric_values, opened_me
 from fabric_fl.coordinator import watch
 from fabric_fl.learning import ModelDescription, TrainResult, describe_mlp
 from fabric_fl.reporting.history import MEDIAN, round_metrics
-from fabric_fl.scoring.rounding import rounded
+from fabric_fl.scoring.rounding import rounded_metrics
 from fl_chaincode.records import Opening, Settlement
 
 
@@ -109,7 +109,7 @@ def test_digits_that_contradict_the_median_do_not_count(honest):
 
 
 def test_a_masked_task_rounds_the_digits_too():
-    opened = rounded(opened_metrics({"loss": 2.812345e10, "mae": 3.14159e-8, "accuracy": 0.0004}), 10**4)
+    opened = rounded_metrics(opened_metrics({"loss": 2.812345e10, "mae": 3.14159e-8, "accuracy": 0.0004}), 10**4)
 
     assert metric_values(opened) == {"accuracy": 0.0, "loss": 2.81e10, "mae": 3.14e-8}
 

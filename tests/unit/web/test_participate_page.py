@@ -15,8 +15,8 @@ from scenes import consortium
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.cli.support.saved_data_args import reading_in
-from fabric_fl.jobs.exit_status import last_word
-from fabric_fl.jobs.lock import only_job
+from fabric_fl.jobs.exit_status import recording_exit_status
+from fabric_fl.jobs.lock import job_lock
 from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.reporting.withdrawal_text import REFUSED, TAKEN_BACK
 from fabric_fl.workspace.approvals import ON_PAPER, ApprovalMissing
@@ -241,7 +241,7 @@ def test_where_somebody_approves_the_page_asks_before_anything_runs(tmp_path):
         text = visitor.read()  # before any process has said so
         assert "Waiting for approval" in text
         assert "joining now" not in text
-        with pytest.raises(ApprovalMissing), only_job(private, "stroke"), last_word(private, "stroke"):
+        with pytest.raises(ApprovalMissing), job_lock(private, "stroke"), recording_exit_status(private, "stroke"):
             raise ApprovalMissing("nobody has approved it")  # as `participant run` says
         assert "Waiting for approval" in visitor.read()
         assert parts.state("stroke").name == NEEDS

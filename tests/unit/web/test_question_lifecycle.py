@@ -17,8 +17,8 @@ from waiting import wait_for
 
 from fabric_fl.cli.support.saved_data_args import reading_in
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.exit_status import last_word
-from fabric_fl.jobs.lock import only_job
+from fabric_fl.jobs.exit_status import recording_exit_status
+from fabric_fl.jobs.lock import job_lock
 from fabric_fl.tabular.plan_check import PlanError
 from fabric_fl.tasks.taskgroup import require_not_ended
 from fabric_fl.workspace.folder import Desk
@@ -131,7 +131,7 @@ def test_an_ended_question_says_so_and_keeps_no_table(pages, doctor, has_failed)
     if has_failed:
         take_part(doctor, task)
         private = taking.settings.private
-        with pytest.raises(PlanError), only_job(private, task), last_word(private, task):
+        with pytest.raises(PlanError), job_lock(private, task), recording_exit_status(private, task):
             raise PlanError("it is not what was planned")
     taking.forget_ended(pages.service.has_ended)
     assert len(taking.files.all()) == 1

@@ -12,8 +12,8 @@ import time
 import pytest
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.exit_status import last_word, read_exit_status
-from fabric_fl.jobs.lock import only_job
+from fabric_fl.jobs.exit_status import read_exit_status, recording_exit_status
+from fabric_fl.jobs.lock import job_lock
 from fabric_fl.workspace.folder import Desk
 from fabric_fl.workspace.job_supervisor import DONE, NEEDS, RUNS, WAITS, JobSupervisor, PartError, Parts, _outliving
 from fabric_fl.workspace.table_store import Files
@@ -22,10 +22,10 @@ from fabric_fl.workspace.table_store import Files
 PARTICIPANT = """
 import pathlib, sys, time
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.lock import only_job
-from fabric_fl.jobs.exit_status import last_word
+from fabric_fl.jobs.lock import job_lock
+from fabric_fl.jobs.exit_status import recording_exit_status
 private, task = pathlib.Path(sys.argv[1]), sys.argv[2]
-with only_job(private, task), last_word(private, task):
+with job_lock(private, task), recording_exit_status(private, task):
     with (private / "starts").open("a") as file:
         print(*sys.argv[3:], file=file)
     while not (private / "end").exists():
@@ -101,13 +101,13 @@ def test_a_table_stays_as_long_as_another_question_reads_it(house):
         coming.write(b"a,b\n")
     for task in ("t1", "t2"):
         house.parts.begin(task, [], file=coming.file.id)
-    with only_job(house.private, "t1"), last_word(house.private, "t1"):
+    with job_lock(house.private, "t1"), recording_exit_status(house.private, "t1"):
         pass
 
-    with only_job(house.private, "t2"):
+    with job_lock(house.private, "t2"):
         house.keeper.look()
         assert coming.file.path.exists()
-        with last_word(house.private, "t2"):
+        with recording_exit_status(house.private, "t2"):
             pass
     house.keeper.look()
 
@@ -166,7 +166,7 @@ def test_two_pages_that_look_at_once_start_one_participation(house):
 
 
 def test_somebody_at_the_command_line_is_not_disturbed(house):
-    with only_job(house.private, "t1"):
+    with job_lock(house.private, "t1"):
         with pytest.raises(PartError, match="already"):
             house.parts.begin("t1", [])
         assert (house.parts.state("t1").name, house.parts.state("t1").wish) == (RUNS, None)
@@ -229,7 +229,7 @@ def test_a_task_is_no_path(house, task):
 
 def test_wishes_and_what_was_said_are_for_their_owner_alone(house):
     house.parts.begin("t1", ["--data", "x"])
-    with pytest.raises(FabricFLError), only_job(house.private, "t1"), last_word(house.private, "t1"):
+    with pytest.raises(FabricFLError), job_lock(house.private, "t1"), recording_exit_status(house.private, "t1"):
         raise FabricFLError("no", code="FL-DATA-X")
 
     files = [house.desk.parts / "t1.json", house.private / "t1" / "said.json"]

@@ -1,4 +1,4 @@
-"""The copy of the ledger equals the ledger, however it came about."""
+"""The ledger's SQLite mirror equals the ledger, however it was built."""
 
 import contextlib
 import sqlite3
@@ -39,7 +39,7 @@ def played():
     return scenario
 
 
-def test_the_copy_holds_every_record_and_answers_as_the_contract_does(played, tmp_path):
+def test_mirror_holds_every_record_and_answers_as_the_contract_does(played, tmp_path):
     mirror = copy(played.ledger, tmp_path / "copy.sqlite")
 
     with mirror.reading() as reading:
@@ -49,7 +49,7 @@ def test_the_copy_holds_every_record_and_answers_as_the_contract_does(played, tm
     assert [action.function for action in ledger.todo()] == ["updates:Submit", "rounds:Vote"]
 
 
-def test_the_copy_judges_a_call_as_the_contract_would_and_writes_nothing(played, tmp_path):
+def test_mirror_evaluates_a_call_like_the_contract_and_writes_nothing(played, tmp_path):
     mirror = copy(played.ledger, tmp_path / "copy.sqlite")
     ledger = mirrored_ledger(mirror, caller(ORG1))
 
@@ -61,7 +61,7 @@ def test_the_copy_judges_a_call_as_the_contract_would_and_writes_nothing(played,
     assert mirror.path.read_bytes() == before
 
 
-def test_one_moment_of_the_copy_answers_as_the_contract_does(played, tmp_path):
+def test_mirror_snapshot_answers_as_the_contract_does(played, tmp_path):
     mirror = copy(played.ledger, tmp_path / "copy.sqlite")
     contract = mirrored_ledger(mirror, caller(ORG1))
 
@@ -88,7 +88,7 @@ def test_the_report_of_a_round_says_why_an_update_was_refused(tmp_path):
     )
 
 
-def test_a_block_is_applied_once_whoever_brings_it(played, tmp_path):
+def test_concurrent_followers_apply_each_block_once(played, tmp_path):
     path = tmp_path / "copy.sqlite"
     Mirror(path).prepare()
     applied = []
@@ -112,7 +112,7 @@ def test_a_block_is_applied_once_whoever_brings_it(played, tmp_path):
         assert reading.rows("SELECT count(*) FROM call") == [(sum(len(block.calls) for block in played.ledger.blocks),)]
 
 
-def test_a_file_of_another_schema_or_of_no_database_is_made_again(played, tmp_path):
+def test_mirror_of_another_schema_or_a_corrupt_file_is_rebuilt(played, tmp_path):
     path = tmp_path / "copy.sqlite"
     copy(played.ledger, path)
     with sqlite3.connect(path) as connection:
@@ -214,7 +214,7 @@ class SilentPeer(Peer):
         return Stream()
 
 
-def test_a_ledger_that_falls_silent_is_noticed_though_its_stream_waits(tmp_path, monkeypatch):
+def test_follower_notices_a_silent_peer_although_its_stream_stays_open(tmp_path, monkeypatch):
     monkeypatch.setattr("fabric_fl.ledger.mirror.follower._LOOK_S", 0.02)
     told = followed(SilentPeer(), tmp_path / "copy.sqlite", lambda copy: copy.height == 1 and copy.problem)
     assert told.problem == "connection refused"

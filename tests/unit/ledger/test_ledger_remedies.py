@@ -1,4 +1,4 @@
-"""What the contract refuses is explained with commands, where people have one."""
+"""Remedies for the contract's errors name commands, if there is one."""
 
 import re
 
@@ -19,11 +19,11 @@ ONLY_PROGRAMS_CALL = {
 }
 
 
-def test_a_task_that_is_unknown_leads_to_the_list_of_tasks():
+def test_remedy_for_an_unknown_task_names_task_list():
     assert remedy_of("FL-TASK-UNKNOWN") == "Check the task's id; `fabric-fl task list` shows what there is."
 
 
-def test_a_remedy_follows_what_happened_where_the_code_has_several_causes(clients):
+def test_remedy_depends_on_the_cause_if_a_code_has_several(clients):
     clients["Org1MSP"].create_task(specification(id="heart", start="joined", masking={"groups": 1}, **UNSCORED))
     with pytest.raises(LedgerRefused, match="cannot start without") as refused:
         clients["Org1MSP"].start_task("heart")

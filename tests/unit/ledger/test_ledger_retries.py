@@ -1,4 +1,4 @@
-"""What the ledger tries again, and what it never does twice."""
+"""Which failed ledger calls are retried, and which are not."""
 
 from collections import deque
 
@@ -63,7 +63,7 @@ def vote(*errors, patience=5.0):
         "gateway restarts",
     ],
 )
-def test_what_changed_nothing_is_done_again_from_fresh_reads(error):
+def test_transaction_that_changed_nothing_is_retried(error):
     contract, call = vote(error, error)
     assert call().organisation == "Org1MSP"
     assert len(contract.calls) == 3
@@ -77,7 +77,7 @@ def test_a_refusal_of_the_contract_is_final():
     assert len(contract.calls) == 1
 
 
-def test_peers_that_go_on_refusing_make_it_a_refusal():
+def test_persistent_rejection_by_peers_becomes_a_contract_error():
     contract, call = vote(*[endorse_error(REFUSED, text=COLLECT)] * 100, patience=0.3)
     with pytest.raises(LedgerRefused):
         call()
@@ -85,7 +85,7 @@ def test_peers_that_go_on_refusing_make_it_a_refusal():
 
 
 @pytest.mark.parametrize("error", [CommitError(Status("x", 4, 7)), endorse_error("access denied")], ids=str)
-def test_what_would_fail_again_is_raised_at_once(error):
+def test_permanent_error_is_raised_without_a_retry(error):
     contract, call = vote(error)
     with pytest.raises(GatewayError) as caught:
         call()

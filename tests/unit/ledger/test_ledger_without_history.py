@@ -24,7 +24,7 @@ class WithoutHistory:
 
 
 @pytest.mark.parametrize("cause", ANSWERS)
-def test_the_cause_is_named_and_times_are_unknown(consortium, cause):
+def test_missing_history_is_named_as_the_cause_and_times_are_unknown(consortium, cause):
     consortium.create_task()
     whole = consortium.ledgers["Org1MSP"]
     ledger = FLLedger(WithoutHistory(whole._contract, ANSWERS[cause]))

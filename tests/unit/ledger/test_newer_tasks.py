@@ -67,7 +67,7 @@ def test_a_job_that_cannot_follow_its_task_fails_before_it_joins(consortium, cha
 
 
 @pytest.mark.parametrize("is_masked", [False, True])
-def test_the_check_of_masked_sums_refuses_only_if_it_needs_the_newer_task(consortium, is_masked):
+def test_differencing_check_fails_only_if_it_needs_the_newer_task(consortium, is_masked):
     unscored = {"scoring": {"rule": "none"}}
     consortium.create_task(**MASKED, **unscored, budget=0)
     fields = MASKED | unscored if is_masked else {}
@@ -84,7 +84,7 @@ def test_the_check_of_masked_sums_refuses_only_if_it_needs_the_newer_task(consor
 
 
 @pytest.mark.parametrize("change", [{"sketch": 64}, {"schema": 2}])
-def test_the_check_needs_a_newer_task_that_only_a_third_one_connects_with_this_one(consortium, change):
+def test_differencing_check_needs_a_newer_task_connected_through_a_third_one(consortium, change):
     """The sums of ABC and DEFG, less that of ABCDEF, are the update of G."""
     consortium.create_task(**MASKED, scoring={"rule": "none"}, budget=0)
     ledger = consortium.ledgers["Org1MSP"]

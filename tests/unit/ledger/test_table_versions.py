@@ -1,4 +1,4 @@
-"""What sums over different tables of the same organisations still show, held to a slow search."""
+"""Which updates stay exposed when sums cover different versions of the members' tables, compared with a slow search."""
 
 import random
 from dataclasses import replace
@@ -40,7 +40,7 @@ def test_a_new_organisation_is_hidden_among_the_new_patients_of_others(second, s
     assert [(found.member, found.to) for found in left] == [("Org4MSP", to) for to in shown_to]
 
 
-def test_a_study_that_waits_for_new_patients_shows_nobody_yet_and_another_one_brings_the_newest_table():
+def test_waiting_series_exposes_nobody_and_other_tasks_assume_the_newest_table():
     case, first = ExposedUpdate("Org4MSP", None, ("second", "first")), task("first", THREE)
     known = numbered(first="111")
     assert known.still([case], [task("second", FOUR), first]) == (case,)
@@ -49,7 +49,7 @@ def test_a_study_that_waits_for_new_patients_shows_nobody_yet_and_another_one_br
     assert later.still([case], [task("second", FOUR), first, task("other", THREE)]) == (case,)
 
 
-def test_what_can_be_read_is_what_a_slow_search_finds():
+def test_readability_of_an_update_matches_the_linear_algebra_oracle():
     answers = set()
     for seed in range(300):
         chance = random.Random(seed)

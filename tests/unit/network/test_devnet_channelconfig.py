@@ -1,3 +1,5 @@
+"""The channel configuration in devnet's genesis block: its policies, and its equality with configtxgen's."""
+
 import json
 import os
 import subprocess
@@ -82,7 +84,7 @@ def test_its_msps_know_the_members_of_all_organisations():
         ("/Channel/Application/Nonsense", "admin", False),
     ],
 )
-def test_one_member_of_one_organisation_at_the_entrances(path, role, allowed):
+def test_channel_policies_admit_only_the_right_roles(path, role, allowed):
     assert CONFIG.evaluate(path, [getattr(ORGS[0], role).identity]) is allowed
 
 
@@ -128,7 +130,7 @@ def test_timeouts_are_go_durations(text, seconds):
     assert ChannelConfig.from_config("fl", config).batch.timeout == pytest.approx(seconds)
 
 
-def test_what_is_no_configuration_is_refused():
+def test_block_that_is_not_a_configuration_is_rejected():
     def block(header_type, data):
         envelope = common_pb2.Envelope(
             payload=common_pb2.Payload(

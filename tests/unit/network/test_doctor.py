@@ -86,7 +86,7 @@ def test_certificates_that_ended_or_end_within_a_month_are_found(tmp_path):
         "OutOf(2, 'Org1MSP.peer', 'Org2MSP.peer', 'Org9MSP.peer')",
     ],
 )
-def test_policies_that_the_organisations_peers_can_meet_are_well(rule):
+def test_satisfiable_endorsement_policies_have_no_findings(rule):
     assert policy.unmeetable(replace(Consortium.default(2), endorsement=rule)) == []
 
 
@@ -99,13 +99,13 @@ def test_policies_that_the_organisations_peers_can_meet_are_well(rule):
         "AND('Org1MSP.peer', 'Org1MSP.peer')",
     ],
 )
-def test_policies_that_nobody_can_meet_are_found(rule):
+def test_unsatisfiable_endorsement_policies_are_found(rule):
     missing = policy.unmeetable(replace(Consortium.default(2), endorsement=rule))
 
     assert problems(missing) == [f"no set of peers can meet the endorsement policy {rule}"]
 
 
-def test_a_policy_that_takes_two_peers_of_an_organisation_is_well_where_it_has_two():
+def test_policy_with_two_peers_of_one_organisation_is_satisfiable_if_it_has_two():
     consortium = Consortium.default(1)
     organisation = replace(consortium.organisations[0], peers=(Address("localhost", 1), Address("localhost", 2)))
     rule = "AND('Org1MSP.peer', 'Org1MSP.peer')"
@@ -113,7 +113,7 @@ def test_a_policy_that_takes_two_peers_of_an_organisation_is_well_where_it_has_t
     assert policy.unmeetable(replace(consortium, organisations=(organisation,), endorsement=rule)) == []
 
 
-def test_a_policy_that_is_none_is_found():
+def test_unparsable_endorsement_policy_is_found():
     (problem,) = policy.unmeetable(replace(Consortium.default(1), endorsement="AND('Org1MSP')"))
 
     assert problem.problem.startswith("the endorsement policy cannot be read: ")
@@ -133,7 +133,7 @@ def test_an_organisation_that_has_not_approved_is_found():
     ]
 
 
-def test_a_clock_apart_by_more_than_a_minute_is_found():
+def test_clock_skew_of_more_than_a_minute_is_found():
     clocks = {
         "org1's CA": NOW + datetime.timedelta(seconds=59),
         "org2's CA": NOW - datetime.timedelta(seconds=61),
@@ -223,7 +223,7 @@ def test_a_job_is_reported_when_it_has_ended_before_its_task(clients, tmp_path):
     assert found() == []
 
 
-def test_a_disk_is_found_from_nine_tenths_on_and_named_once(tmp_path):
+def test_disk_that_is_90_percent_full_is_reported_once(tmp_path):
     places = [tmp_path, tmp_path / "org1", tmp_path / "not there"]
     places[1].mkdir()
 
@@ -233,7 +233,7 @@ def test_a_disk_is_found_from_nine_tenths_on_and_named_once(tmp_path):
     ]
 
 
-def test_a_store_that_keeps_everything_is_found_from_four_fifths_on_with_the_line_that_helps(tmp_path):
+def test_store_without_cleanup_is_reported_from_80_percent_with_a_remedy(tmp_path):
     stores = {tmp_path / "participant.json": tmp_path, tmp_path / "other.json": tmp_path / "not there"}
 
     assert disk.never_cleared(stores, lambda _: (1000, 700, 201)) == []
@@ -242,7 +242,7 @@ def test_a_store_that_keeps_everything_is_found_from_four_fifths_on_with_the_lin
     assert f'`"keep": "horizon",` into {tmp_path / "participant.json"}' in finding.remedy
 
 
-def test_stores_that_nobody_named_and_those_that_do_not_answer_are_found(tmp_path):
+def test_unconfigured_and_unreachable_stores_are_found(tmp_path):
     """Nothing was published in org2's, whose folder the network makes; org3's share is not mounted; org4 is new."""
     home, folder = Home.at(tmp_path / ".network"), tmp_path / ".network" / "org1"
     folder.mkdir(parents=True)
@@ -274,7 +274,7 @@ def test_a_port_that_somebody_took_while_the_network_was_down_is_found(tmp_path)
         ]
 
 
-def test_the_command_says_in_lines_or_json_what_is_the_matter_and_fails(tmp_path, monkeypatch):
+def test_doctor_prints_findings_as_lines_or_json_and_exits_with_1(tmp_path, monkeypatch):
     monkeypatch.setattr(disk, "_FULL", 101)  # whatever this machine has
     home = Home.at(tmp_path)
     asked = Plan("devnet", Consortium.default(1).on_free_ports())

@@ -1,4 +1,4 @@
-"""Configuration updates as peers apply them, held to a second implementation."""
+"""Configuration updates as peers apply them, compared with an independent implementation."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_an_update_of_another_configuration_is_refused_or_changes_only_what_it_r
 
 
 @given(TREES, TREES)
-def test_every_element_that_was_there_and_changes_asks_for_its_own_policy(before: Group, after: Group) -> None:
+def test_each_changed_element_is_checked_against_its_mod_policy(before: Group, after: Group) -> None:
     wanted, asked = delta(before, after), Asked(before)
     _updated(asked, wanted, [])
     changed = changed_elements(before, applied(before, wanted.read_set, wanted.write_set), "/Channel")
@@ -92,7 +92,7 @@ def test_versions_that_do_not_follow_are_refused(versions: tuple[int, int]) -> N
 
 
 @pytest.mark.parametrize("kind", ["values", "policies", "groups"])
-def test_a_member_without_a_policy_of_its_own_can_never_come_in(kind: str) -> None:
+def test_new_element_without_a_mod_policy_is_rejected(kind: str) -> None:
     written = Group(version=1, mod_policy="Admins")
     getattr(written, kind)["new"].version = 0
     with pytest.raises(ConfigUpdateRefused, match="nobody may ever change"):

@@ -1,4 +1,4 @@
-"""Who belongs to a channel is decided by its own policy: no vote and no file of ours stands for a signature."""
+"""A channel's own policy decides its membership: no vote or file replaces an administrator's signature."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_a_majority_of_administrators_completes_a_change(now: ChannelConfig) -> 
     assert (signed.config_update, len(signed.signatures)) == (change, 2)
 
 
-def test_nobody_else_counts(now: ChannelConfig) -> None:
+def test_only_another_administrators_signature_of_the_same_change_counts(now: ChannelConfig) -> None:
     change = admission(now, GUESTS[0])
     own = {"Org1MSP": sign(change, MEMBERS[0].admin)}
     others = {
@@ -66,7 +66,7 @@ def test_nobody_else_counts(now: ChannelConfig) -> None:
     )
 
 
-def test_a_signature_from_before_another_change_is_known_to_be_late(now: ChannelConfig) -> None:
+def test_signature_made_before_another_change_is_stale(now: ChannelConfig) -> None:
     early = sign(admission(now, GUESTS[0]), MEMBERS[0].admin)
     now_four = channel([*MEMBERS, GUESTS[1]])
 

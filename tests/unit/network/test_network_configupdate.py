@@ -73,7 +73,7 @@ def msp(group):
     return msp_config_pb2.FabricMSPConfig.FromString(outer.config)
 
 
-def test_a_revocation_list_takes_the_place_of_the_one_before_wherever_the_organisation_stands(config):
+def test_revocation_list_replaces_the_old_one_in_every_group_of_the_organisation(config):
     after = configupdate.changed(config, configupdate.revoke("Org1MSP", b"new"))
 
     for kind in ("Application", "Orderer"):
@@ -83,7 +83,7 @@ def test_a_revocation_list_takes_the_place_of_the_one_before_wherever_the_organi
     assert list(msp(members(config)["Org1MSP"]).revocation_list) == [b"old"], "what was given stays as it is"
 
 
-def test_a_member_comes_and_goes(config):
+def test_admit_adds_a_member_and_dismiss_removes_it(config):
     described = configtx_pb2.Config()
     described.channel_group.groups["Application"].groups["Org3MSP"].mod_policy = "Admins"
 
@@ -94,14 +94,14 @@ def test_a_member_comes_and_goes(config):
     assert fewer == config
 
 
-def test_who_orders_neither_comes_nor_goes_in_one_step(config):
+def test_organisation_with_orderers_cannot_be_admitted_or_dismissed_in_one_step(config):
     with pytest.raises(NetworkError, match="Org1MSP runs orderers"):
         configupdate.changed(config, configupdate.dismiss("Org1MSP"))
     with pytest.raises(NetworkError, match="Org1MSP has orderers"):
         configupdate.changed(configtx_pb2.Config(), configupdate.admit("Org1MSP", config))
 
 
-def test_an_orderers_new_certificate_stands_where_the_old_one_stood(config):
+def test_renew_orderer_replaces_the_consenters_certificate(config):
     after = configupdate.changed(config, configupdate.renew_orderer("b", 7050, b"2"))
 
     consensus = orderer_pb2.ConsensusType.FromString(
@@ -122,7 +122,7 @@ def test_an_orderers_new_certificate_stands_where_the_old_one_stood(config):
         configupdate.renew_orderer("b", 1, b""),
     ],
 )
-def test_who_is_not_there_cannot_be_changed(config, change):
+def test_change_of_an_unknown_member_or_orderer_is_rejected(config, change):
     with pytest.raises(NetworkError, match=r"Org9MSP is not a member|no orderer of the channel listens on b:1"):
         configupdate.changed(config, change)
 

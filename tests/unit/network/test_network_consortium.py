@@ -40,7 +40,7 @@ def test_the_file_in_the_repository_is_the_default_of_three_organisations():
     assert read == Consortium.default(3)
 
 
-def test_who_has_written_no_other_ports_than_the_customary_ones_has_decided_for_none(load):
+def test_has_customary_ports_is_true_only_for_default_addresses(load):
     renamed = GOOD.replace("name: org1", "name: city-hospital")
 
     assert load(renamed).has_customary_ports
@@ -49,7 +49,7 @@ def test_who_has_written_no_other_ports_than_the_customary_ones_has_decided_for_
     assert not load(renamed.replace("localhost:7051", "node.org1.example:7051")).has_customary_ports
 
 
-def test_what_is_left_out_has_a_default(load):
+def test_omitted_consortium_fields_get_their_defaults(load):
     consortium = load(GOOD)
 
     assert consortium == Consortium.default(1)
@@ -154,7 +154,7 @@ NONSENSE = (
 
 @settings(deadline=None)
 @given(st.lists(st.tuples(st.integers(0, 40), st.sampled_from(NONSENSE), st.booleans()), min_size=1, max_size=3))
-def test_whatever_is_wrong_is_refused_with_the_file_and_never_otherwise(tmp_path_factory, changes):
+def test_any_corrupted_consortium_file_loads_or_raises_consortium_error(tmp_path_factory, changes):
     lines = (ROOT / "network" / "consortium.yaml").read_text().splitlines()
     for at, text, keeps_the_name in changes:
         name = lines[at % len(lines)].partition(":")[0]
@@ -201,7 +201,7 @@ def test_two_organisations_cannot_share_a_name_or_an_msp_id(load):
         load(GOOD + second.replace("org1", "org2"))
 
 
-def test_lists_in_lists_without_an_end_are_refused(load):
+def test_deeply_nested_yaml_is_rejected(load):
     with pytest.raises(ConsortiumError, match="nested too deeply"):
         load("[" * 600 + "]" * 600)
 

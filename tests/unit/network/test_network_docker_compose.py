@@ -1,4 +1,4 @@
-"""What Docker is asked, in which order, and what is made of its answers; a stand-in answers, no container runs."""
+"""The Docker commands of a network, their order, and how answers are read. A stand-in answers; no container runs."""
 
 import json
 import os
@@ -94,7 +94,7 @@ def test_every_image_of_the_contract_has_the_libraries_of_the_lock_file():
     assert shipped.partition("\n")[2] == locked, f"uv {' '.join(command)}"
 
 
-def test_no_container_is_roots_or_may_become_it_and_each_writes_to_its_own_directories_alone(home, programs):
+def test_containers_run_unprivileged_and_write_only_to_their_own_directories(home, programs):
     writes = {}
     for name, service in services(home, programs).items():
         assert service["user"] == f"{os.getuid()}:{os.getgid()}"
@@ -127,7 +127,7 @@ def test_no_container_sees_a_key_of_another(home, programs):
     assert not any("chaincode/org1/server" in folders for folders in own)
 
 
-def test_no_secret_stands_in_compose_yaml(home, programs):
+def test_compose_yaml_contains_no_secret(home, programs):
     text = render(home, programs)
 
     secrets = [path.read_text() for path in home.root.glob("fabric/*/secrets/*")]
@@ -190,7 +190,7 @@ def test_a_contract_without_a_dockerfile_beside_it_is_refused_with_the_command_t
     assert f"docker build --file chaincode/Dockerfile --tag {chaincode_image()} ." in refused.value.remedy
 
 
-def test_up_a_second_up_restart_and_down_are_composes_own(home, programs, docker):
+def test_run_restart_and_shutdown_call_docker_compose(home, programs, docker):
     lay_what_enrolment_lays(home)
     runner = Compose(home)
     runner.prepare(programs, print)
@@ -216,7 +216,7 @@ def test_up_a_second_up_restart_and_down_are_composes_own(home, programs, docker
     assert not runner.is_running()
 
 
-def test_what_runs_is_shown_in_the_same_words_as_without_docker(home, programs, docker):
+def test_container_states_are_shown_like_native_process_states(home, programs, docker):
     lay_what_enrolment_lays(home)
     runner = Compose(home)
     runner.prepare(programs, print)
@@ -236,7 +236,7 @@ def test_what_runs_is_shown_in_the_same_words_as_without_docker(home, programs, 
     assert runner.what_cannot_start() == "orderer1 ended as soon as it was started: panic: no such directory"
 
 
-def test_logs_are_composes_and_an_unknown_name_is_refused(home, programs, docker):
+def test_logs_use_docker_compose_and_reject_an_unknown_name(home, programs, docker):
     lay_what_enrolment_lays(home)
     runner = Compose(home)
     runner.prepare(programs, print)
@@ -260,7 +260,7 @@ def clients(folder):
     return {"FABRIC_BIN": str(folder), "PATH": os.environ["PATH"], "FABRIC_RUNTIME": "docker"}
 
 
-def test_docker_is_taken_where_it_is_asked_for_and_answers(docker, tmp_path):
+def test_docker_runtime_is_chosen_if_requested_and_available(docker, tmp_path):
     engine, notice = choose_engine(None, clients(tmp_path / "fabric"))
 
     assert (engine.name, engine.runtime) == ("fabric", "docker")
@@ -282,7 +282,7 @@ def test_a_docker_without_compose_is_named(docker, tmp_path):
         choose_engine(None, clients(tmp_path / "fabric"))
 
 
-def test_a_machine_without_docker_is_told_so(tmp_path):
+def test_missing_docker_is_reported(tmp_path):
     with pytest.raises(DockerError, match="there is no docker on the PATH"):
         choose_engine("fabric", {"FABRIC_RUNTIME": "docker", "PATH": str(tmp_path)})
 
@@ -314,7 +314,7 @@ def test_a_docker_that_hangs_is_given_up_in_time(tmp_path, monkeypatch):
         Docker(program).run("info", seconds=0.2)
 
 
-def test_what_runs_a_network_is_what_its_last_up_took(home, programs, docker):
+def test_runner_is_the_one_that_the_last_up_used(home, programs, docker):
     assert isinstance(runner_of(home), Supervisor)
     lay_what_enrolment_lays(home)
     runner = runner_of(home, "docker")

@@ -188,7 +188,7 @@ def test_a_setting_that_only_one_has_is_in_the_table_with_its_reason(renderings)
     assert only_in_docker == set(ONLY_IN_DOCKER)
 
 
-def test_the_comparison_is_about_everything_that_fabric_is_told(renderings):
+def test_compared_settings_cover_fabrics_whole_configuration(renderings):
     _, native, _ = renderings
 
     first_orderer = next(name for name in native if re.match(r"orderer\d", name))
@@ -199,7 +199,7 @@ def test_the_comparison_is_about_everything_that_fabric_is_told(renderings):
     assert [len(settings) > least for settings, least in ((peer, 90), (orderer, 40), (authority, 30))] == [True] * 3
 
 
-def test_every_path_that_a_setting_names_is_mounted_and_what_is_written_may_be(renderings):
+def test_every_configured_path_is_mounted_and_writable_only_if_written(renderings):
     home, _, contained = renderings
 
     written = re.compile(r"filesystempath|rootdir|location|waldir|snapdir")

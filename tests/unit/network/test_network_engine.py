@@ -1,4 +1,4 @@
-"""Where Fabric's programs are found, also in a shell that was not told."""
+"""Finding Fabric's programs, also in a shell without FABRIC_BIN."""
 
 import subprocess
 
@@ -20,7 +20,7 @@ def installed(tmp_path):
     return tmp_path
 
 
-def test_a_network_remembers_where_its_programs_lie(installed):
+def test_network_remembers_the_folder_of_its_programs(installed):
     home = Home.at(installed)
     assert choose_engine(None, {}, home)[0].name == "devnet"
     remember_programs(home, {"FABRIC_BIN": str(installed / "old")})
@@ -28,7 +28,7 @@ def test_a_network_remembers_where_its_programs_lie(installed):
     assert choose_engine(None, {}, home)[0].name == "fabric"
 
 
-def test_the_environment_goes_before_what_a_network_remembers(installed):
+def test_environment_overrides_the_remembered_folder(installed):
     home = Home.at(installed)
     remember_programs(home, {"PATH": str(installed / "old")})
     assert find_program("peer", {"FABRIC_BIN": str(installed / "new")}, home) == installed / "new" / "peer"

@@ -172,7 +172,7 @@ def test_an_organisation_that_came_later_approves_what_is_committed(deployment, 
     assert peers.did == [("install", "Org2MSP"), ("approve 1", "Org2MSP")]
 
 
-def test_who_has_lost_what_it_approved_approves_the_next_sequence_with_all_others(deployment, peers):
+def test_organisation_that_lost_its_approval_triggers_the_next_sequence(deployment, peers):
     deployment.deploy(package("fl"))
     peers.lost = {1: {"Org2MSP"}}
     before = len(peers.did)
@@ -198,7 +198,7 @@ def test_an_approval_whose_answer_was_lost_counts(deployment, peers):
     assert deployment.deploy(package("fl")) == 1
 
 
-def test_a_peer_that_cannot_be_reached_for_a_while_is_not_one_that_has_approved_nothing(deployment, peers):
+def test_temporarily_unreachable_peer_is_not_taken_for_unapproved(deployment, peers):
     deployment.deploy(package("fl"))
     before = list(peers.did)
     peers.failing = {"queryapproved": 3}
@@ -221,7 +221,7 @@ def test_a_step_that_does_not_succeed_in_time_is_named():
         until_it_works(fail, time.monotonic() + 0.3, lambda: "")
 
 
-def test_nobody_waits_for_a_program_that_cannot_start():
+def test_retry_stops_at_once_if_a_program_cannot_start():
     def fail():
         raise ToolError("connection refused", "")
 
@@ -268,7 +268,7 @@ def test_a_program_that_says_no_version_is_refused(tmp_path):
         ("""case "$*" in *"channel list"*) echo "Status: 404";; *) echo "Status: 201";; esac""", ["list", "join"]),
     ],
 )
-def test_an_orderer_joins_unless_it_has(script, calls, home):
+def test_orderer_joins_the_channel_only_if_it_has_not_joined(script, calls, home):
     tools = program(home.root, "osnadmin", f'echo "$2" >> {home.root}/calls; {script}')
     consortium = Consortium.default(1)
     topology = Topology.of(consortium, dict.fromkeys(local_ports(consortium), 20_000))
@@ -287,7 +287,7 @@ def test_an_orderer_that_refuses_is_a_failure_although_osnadmin_ends_with_code_0
         Admission(tools, "fl", home, time.monotonic() + 0.3, lambda: "").orderer(topology.orderers[0])
 
 
-def test_a_shell_that_acts_as_one_organisation_configures_no_node():
+def test_program_environment_drops_a_shells_fabric_variables():
     environ = {"PATH": "/bin", "CORE_PEER_ADDRESS": "x", "FABRIC_CFG_PATH": "y", "ORDERER_CA": "z", "CHAINCODE_ID": "w"}
 
     assert program_environment(environ) == {"PATH": "/bin"}
@@ -320,7 +320,7 @@ def test_an_organisation_that_comes_later_approves_what_is_committed(home, peers
     assert peers.did[before:] == [("install", "Org3MSP"), ("approve 1", "Org3MSP")]
 
 
-def test_the_others_join_an_organisation_that_has_lost_what_it_approved(home, peers):
+def test_other_machines_approve_the_next_sequence_after_one_lost_its_approval(home, peers):
     alone(home, peers, "org1", "org2").deploy(package("fl"))
     alone(home, peers, "org3").deploy(package("fl"))
     peers.lost = {1: {"Org2MSP"}}

@@ -1,4 +1,4 @@
-"""What Fabric's programs are told, worked out from the consortium: no program of Fabric's is needed here."""
+"""The configuration of Fabric's programs, rendered from the consortium. These tests need no Fabric binaries."""
 
 import json
 import stat
@@ -142,7 +142,7 @@ def test_peers_of_one_organisation_find_each_other(engine, home):
     assert core(home, "peer1-org1")["peer"]["address"] == "localhost:7151"
 
 
-def test_servers_of_this_machine_alone_listen_on_loopback_and_the_others_everywhere(engine, home):
+def test_localhost_nodes_listen_on_loopback_and_others_on_all_interfaces(engine, home):
     consortium = replace(Consortium.default(1), orderers=(Address("orderer.example", 7050),))
     engine.programs(Plan("fabric", consortium), home)
 
@@ -152,7 +152,7 @@ def test_servers_of_this_machine_alone_listen_on_loopback_and_the_others_everywh
     assert core(home, "peer0-org1")["peer"]["listenAddress"] == "127.0.0.1:7051"
 
 
-def test_everything_speaks_tls(engine, home):
+def test_tls_is_enabled_on_peers_and_orderers(engine, home):
     engine.programs(Plan("fabric", Consortium.default(1)), home)
 
     orderer = yaml.safe_load((home.root / "fabric" / "orderer1" / "orderer.yaml").read_text())
@@ -173,7 +173,7 @@ def test_a_chaincode_process_shows_its_certificate_and_asks_for_the_peers(engine
     assert environment["CHAINCODE_CLIENT_CA_CERT"] == "fabric/chaincode/org2/server/ca.crt"
 
 
-def test_a_process_that_somebody_else_runs_is_not_started(engine, home):
+def test_external_chaincode_process_is_not_started(engine, home):
     plan = Plan("fabric", Consortium.default(2), chaincodes=(ExternalChaincode("fl", "org2", "127.0.0.1:9"),))
 
     assert [program.name for program in engine.programs(plan, home)][-2:] == ["peer0-org2", "fl-org1"]
@@ -239,7 +239,7 @@ def of_fabric_2_5_9(tmp_path):
     return engine_of(tmp_path / "bin-2.5", "2.5.9")
 
 
-def test_a_peer_is_told_only_of_the_filters_that_it_knows(engine, of_fabric_2_5_9, home):
+def test_peer_gets_only_the_auth_filters_that_its_version_knows(engine, of_fabric_2_5_9, home):
     def filters(engine: FabricEngine) -> list[str]:
         engine.programs(Plan("fabric", Consortium.default(1)), home)
         return [authfilter["name"] for authfilter in core(home, "peer0-org1")["peer"]["handlers"]["authFilters"]]
@@ -249,7 +249,7 @@ def test_a_peer_is_told_only_of_the_filters_that_it_knows(engine, of_fabric_2_5_
 
 
 @pytest.mark.parametrize("versions", [None, Versions("2.5.0", "1.5.15"), Versions("2.5.12", "1.5.15")])
-def test_programs_of_the_consortiums_minor_version_are_taken(of_fabric_2_5_9, versions):
+def test_programs_of_the_consortiums_minor_version_are_accepted(of_fabric_2_5_9, versions):
     of_fabric_2_5_9.check(Plan("fabric", replace(Consortium.default(1), fabric=versions)))
 
 

@@ -146,7 +146,7 @@ def test_the_official_addresses_are_those_of_fabrics_own_installer(monkeypatch):
         install.archives(Versions())
 
 
-def test_a_folder_may_have_the_publishers_paths_and_the_last_installation_counts(mirror):
+def test_install_from_a_folder_works_and_the_last_installed_version_is_used(mirror):
     older = mirror.folder / "fabric/releases/download/v2.5.16" / FABRIC.replace("3.1.5", "2.5.16")
     older.parent.mkdir(parents=True)
     older.write_bytes(packed(FABRIC_FILES))

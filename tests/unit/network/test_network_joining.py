@@ -1,4 +1,4 @@
-"""The files by which an organisation joins, what a stranger may choose, and how consortium.yaml changes."""
+"""Invitations and requests to join, the addresses that a newcomer may name, and edits to consortium.yaml."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def request_(invitation: Invitation) -> Request:
     return Request(invitation.digest, "St. Lukas", "", ENTRY)
 
 
-def test_an_invitation_is_read_as_it_was_made_also_when_mail_has_broken_its_lines(invitation: Invitation) -> None:
+def test_invitation_round_trips_even_if_mail_reformats_it(invitation: Invitation) -> None:
     spaced = json.dumps(json.loads(invitation.to_bytes()), indent=2).replace("\n", "\r\n").encode()
 
     assert Invitation.from_bytes(invitation.to_bytes()) == Invitation.from_bytes(spaced) == invitation
@@ -79,7 +79,7 @@ def test_an_invitation_is_good_until_its_last_day(invitation: Invitation) -> Non
     assert refused.value.remedy == "Ask St Mary for a new one."
 
 
-def test_the_two_files_are_not_taken_for_each_other(invitation: Invitation, request_: Request) -> None:
+def test_invitation_and_request_are_not_mistaken_for_each_other(invitation: Invitation, request_: Request) -> None:
     assert Request.from_text(request_.text) == request_
     with pytest.raises(InvitationError, match="no request"):
         Request.from_text(invitation.to_bytes())
@@ -87,7 +87,7 @@ def test_the_two_files_are_not_taken_for_each_other(invitation: Invitation, requ
         Invitation.from_bytes(request_.text.encode())
 
 
-def test_six_words_stand_for_both_files(request_: Request) -> None:
+def test_six_words_depend_on_both_invitation_and_request(request_: Request) -> None:
     others = [replace(request_, invitation="0" * 64), replace(request_, entry=replace(ENTRY, blobs=None))]
 
     assert len(request_.words) == 6
@@ -115,13 +115,13 @@ def test_six_words_are_the_first_66_bits_of_a_slow_digest() -> None:
         ("http://blobs.st-lukas.example", "anyone on the way"),
     ],
 )
-def test_a_stranger_names_no_store_that_members_must_not_read(blobs: str, why: str) -> None:
+def test_newcomer_cannot_name_a_store_with_an_unsafe_scheme(blobs: str, why: str) -> None:
     with pytest.raises(InvitationError, match=why):
         called(replace(ENTRY, blobs=blobs), lambda host: WORLD.get(host, []))
 
 
 @pytest.mark.parametrize("inside", ["127.0.0.1", "10.1.2.3", "169.254.1.1", "fe80::1%eth0", "::1", "192.168.0.7"])
-def test_addresses_of_the_own_network_need_somebodys_word(inside: str) -> None:
+def test_private_network_addresses_need_confirmation(inside: str) -> None:
     refuse_inside(ENTRY, lambda host: WORLD.get(host, []))
     with pytest.raises(InvitationError, match="in your own network: peer node") as refused:
         refuse_inside(ENTRY, lambda host: {**WORLD, "node.st-lukas.example": ["8.8.8.8", inside]}.get(host, []))
@@ -137,7 +137,7 @@ def test_a_bucket_and_a_web_server_may_be_named() -> None:
         ]
 
 
-def test_a_member_is_written_into_the_file_that_people_keep_and_taken_out_again() -> None:
+def test_adding_and_removing_a_member_preserves_the_files_comments() -> None:
     grown = with_member(PEOPLES_FILE, ENTRY)
 
     assert [each.name for each in read_consortium(grown).organisations] == ["org1", "st-lukas"]
@@ -176,6 +176,6 @@ def test_a_name_that_is_taken_is_refused() -> None:
         with_member(PEOPLES_FILE, replace(ENTRY, name="org1"))
 
 
-def test_a_name_for_people_gives_one_for_programs() -> None:
+def test_short_name_and_msp_id_are_derived_from_a_display_name() -> None:
     assert [short_name(name) for name in ("St. Lukas", "Clínica Ñ 2", "研究")] == ["st-lukas", "clinica-n-2", ""]
     assert msp_id_of("st-lukas") == "StLukasMSP"

@@ -1,4 +1,4 @@
-"""What members decide about newcomers, on the contract's real rules in memory: each person reads what to do next."""
+"""Members' decisions about newcomers, on the real contract in memory, and the next step that each is shown."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def test_two_of_three_agree_and_the_network_knows_the_newcomer(
     assert clients["Org1MSP"].consortium().organisations == (*MSP_IDS, "StLukasMSP")
 
 
-def test_an_invitation_is_good_for_one(members: list[Members]) -> None:
+def test_invitation_can_be_used_only_once(members: list[Members]) -> None:
     invitation = members[0].invite("St. Lukas")
     members[0].agree(members[0].asked(answer(invitation).text))
 
@@ -84,23 +84,21 @@ def test_an_answer_to_a_changed_or_an_old_invitation_is_refused(
         members[0].asked(answer(invitation).text)
 
 
-def test_who_refuses_is_named_to_the_others(members: list[Members]) -> None:
+def test_member_that_declines_is_named_to_the_others(members: list[Members]) -> None:
     motion = members[0].agree(members[0].asked(answer(members[0].invite("St. Lukas")).text))
     members[1].refuse(members[1].question("StLukasMSP"))
 
     assert members[0].waiting(members[0].again(motion)) == "1 have agreed, 1 more must. Against it: Org2MSP."
 
 
-def test_names_of_members_are_taken(members: list[Members]) -> None:
+def test_request_with_a_members_name_and_an_unknown_motion_are_rejected(members: list[Members]) -> None:
     with pytest.raises(ConsortiumError, match="another organisation already uses it"):
         members[0].asked(answer(members[0].invite("x"), "org2").text)
     with pytest.raises(InvitationError, match="nobody has proposed to admit or to dismiss"):
         members[0].question("St. Lukas")
 
 
-def test_who_leaves_asks_the_others_to_take_it_off_the_channel(
-    members: list[Members], clients: dict[str, FLLedger]
-) -> None:
+def test_leaving_member_proposes_its_own_dismissal(members: list[Members], clients: dict[str, FLLedger]) -> None:
     members[2].leave()
     clients["Org3MSP"].withdraw()
 
@@ -110,9 +108,7 @@ def test_who_leaves_asks_the_others_to_take_it_off_the_channel(
     assert clients["Org1MSP"].consortium().organisations == MSP_IDS[:2]
 
 
-def test_who_is_dismissed_has_no_vote_and_the_pilot_keeps_its_peer(
-    members: list[Members], clients: dict[str, FLLedger]
-) -> None:
+def test_two_of_three_members_dismiss_the_third(members: list[Members], clients: dict[str, FLLedger]) -> None:
     for member in members[:2]:
         motion = member.dismiss("Org3MSP")
 
@@ -120,7 +116,9 @@ def test_who_is_dismissed_has_no_vote_and_the_pilot_keeps_its_peer(
     assert clients["Org1MSP"].consortium().organisations == MSP_IDS[:2]
 
 
-def test_following_ends_with_an_error_or_says_it_once_and_goes_on(members: list[Members], tmp_path: Path) -> None:
+def test_keep_following_raises_an_error_or_reports_it_once_and_continues(
+    members: list[Members], tmp_path: Path
+) -> None:
     plan = tmp_path / ".network" / "network.json"
     plan.rename(tmp_path / "elsewhere")
     told: list[str] = []

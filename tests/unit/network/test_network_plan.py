@@ -84,7 +84,7 @@ def test_another_network_in_the_same_directory_is_refused_and_the_difference_nam
         settle(home, Plan("devnet", Consortium.default(1)))
 
 
-def test_devnet_takes_in_who_is_new_in_a_longer_list_and_the_others_keep_their_ports(home):
+def test_devnet_adds_new_organisations_and_the_others_keep_their_ports(home):
     lay(home, Plan("devnet", on_any_port(2)))
     before = load(home).consortium
 
@@ -106,7 +106,7 @@ def test_a_newcomer_brings_a_process_of_its_own_for_a_chaincode_that_others_run(
 
 
 @pytest.mark.parametrize("network", [Plan("devnet", Consortium.default(2), memory=True), Plan("fabric", CONSORTIUM)])
-def test_a_ledger_in_memory_and_fabric_on_one_machine_take_nobody_in(home, network):
+def test_in_memory_devnet_and_single_machine_fabric_reject_new_organisations(home, network):
     lay(home, network)
 
     with pytest.raises(NetworkChangedError, match=r"another network: org3 \(Org3MSP\) is new\n"):
@@ -260,7 +260,7 @@ def test_devnet_executes_the_contract_unless_somebody_else_runs_a_process_of_it(
     }
 
 
-def test_what_devnet_is_told_is_what_the_consortium_says(home):
+def test_devnet_configuration_follows_the_consortium(home):
     consortium = replace(
         Consortium.default(2),
         channel="trial",
@@ -285,7 +285,7 @@ def test_what_devnet_is_told_is_what_the_consortium_says(home):
     assert config.state.is_relative_to(home.root)
 
 
-def test_a_devnet_that_an_earlier_version_started_is_not_started_anew_for_its_words(home):
+def test_devnet_of_an_earlier_version_is_not_restarted_for_a_renamed_setting(home):
     plan = Plan("devnet", Consortium.default(2), memory=True)
 
     (program,) = DevnetEngine().programs(plan, home)
@@ -296,7 +296,7 @@ def test_a_devnet_that_an_earlier_version_started_is_not_started_anew_for_its_wo
     assert program.environment["DEVNET_CONFIG"] == hashlib.sha256(earlier.encode()).hexdigest()
 
 
-def test_other_rules_are_the_next_sequence_on_devnet_too(home, monkeypatch):
+def test_changed_contract_is_the_next_sequence_on_devnet(home, monkeypatch):
     plan, engine = Plan("devnet", Consortium.default(2)), DevnetEngine()
 
     def up() -> tuple[int, str, str]:
@@ -392,7 +392,7 @@ BY_HAND = """{ "schema": 1, "msp_id": "Org1MSP",
     ids=["none", "one", "lines", "all"],
 )
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_new_members_are_added_to_a_file_and_nothing_else_in_it_is_touched(home, before, after, encoding):
+def test_new_members_stores_are_added_to_participant_json_without_other_changes(home, before, after, encoding):
     third = Consortium.default(3).organisations[2]
     organisations = (*Consortium.default(2).organisations, replace(third, blobs="https://org3.example"))
     plan, told = Plan("fabric", replace(Consortium.default(3), organisations=organisations)), []
@@ -439,7 +439,7 @@ def test_an_organisation_writes_into_its_bucket_and_beside_its_web_server(home, 
     assert (own["store"], other["stores"]["Org1MSP"]) == (store, blobs)
 
 
-def test_a_network_from_no_file_takes_free_ports_where_others_listen(tmp_path):
+def test_default_network_moves_only_the_ports_that_are_taken(tmp_path):
     asked = Consortium.default(2).on_free_ports()
     taken = asked.organisations[0].peers[0].port
 

@@ -36,7 +36,7 @@ def handshake(process, peers, host):
 
 
 @pytest.mark.parametrize("host", ["contract.example", "192.0.2.7"])
-def test_only_the_own_peers_reach_the_process_and_the_package_id_is_everybodys(call, host):
+def test_only_own_peers_can_connect_and_the_package_id_is_the_same_for_all(call, host):
     ids = {call("package", folder, "--address", f"{host}:9999").stdout for folder in ("ours", "theirs")}
 
     assert ids == {call("package", "plain").stdout}

@@ -1,4 +1,4 @@
-"""What organisations on machines of their own give each other, and what of it is refused."""
+"""Bootstrap bundles that organisations on separate machines exchange, and the bundles that are rejected."""
 
 import base64
 import datetime
@@ -128,7 +128,7 @@ def test_parts_hold_certificates_and_no_key_and_complete_each_other(machines):
     assert not (one.layout.node("orderer0-org2") / "tls" / "server.key").exists()
 
 
-def test_the_first_block_is_taken_when_it_founds_what_everybody_renders(founded):
+def test_genesis_block_is_accepted_if_it_matches_the_local_rendering(founded):
     founder, other, _ = founded
 
     other.unpack(founder.pack())
@@ -165,7 +165,7 @@ def test_a_first_block_cannot_be_checked_before_all_parts_are_there(machines, fo
         late.unpack(founded[0].pack())
 
 
-def test_a_second_first_block_is_refused(founded):
+def test_different_second_genesis_block_is_rejected(founded):
     founder, other, _ = founded
     other.unpack(founder.pack())
     founder.layout.genesis.write_bytes(genesis((founder.layout.configtx / "configtx.yaml").read_text(), nonce="again"))
@@ -238,7 +238,7 @@ def a_leaf_as_root(document):
 
 
 @pytest.mark.parametrize("content", [b"", b"[]", b"7", b"{", b"\xff", b"null"])
-def test_what_is_no_such_file_is_refused(machines, content):
+def test_file_that_is_not_a_bundle_is_rejected(machines, content):
     with pytest.raises(ExchangeError, match="`network share` has not written this file"):
         machines[0].unpack(content)
 
@@ -263,14 +263,14 @@ def test_what_is_no_such_file_is_refused(machines, content):
         (a_leaf_as_root, "not the certificate of an authority"),
     ],
 )
-def test_what_does_not_fit_is_refused(machines, act, complaint):
+def test_malformed_or_inconsistent_bundle_is_rejected(machines, act, complaint):
     one, two, _ = machines
 
     with pytest.raises(ExchangeError, match=complaint):
         one.unpack(change(two.pack(), act))
 
 
-def test_another_certificate_than_the_one_that_is_here_is_refused(machines, tmp_path):
+def test_bundle_that_replaces_a_known_certificate_is_rejected(machines, tmp_path):
     one, two, _ = machines
     one.unpack(two.pack())
 
@@ -278,12 +278,12 @@ def test_another_certificate_than_the_one_that_is_here_is_refused(machines, tmp_
         one.unpack(Machine(tmp_path / "impostor", "org2").pack())
 
 
-def test_who_runs_everything_has_nobody_to_share_with(machines):
+def test_share_fails_on_a_machine_that_runs_every_organisation(machines):
     with pytest.raises(ExchangeError, match="runs every organisation here"):
         bootstrap_bundle.pack(Plan("fabric", CONSORTIUM), TOPOLOGY, machines[0].layout)
 
 
-def test_a_part_runs_and_enrols_its_own_organisation_alone(tmp_path):
+def test_machine_runs_and_enrols_only_its_own_organisation(tmp_path):
     part = TOPOLOGY.part(["org2"])
 
     assert [program.name for program in (*part.authorities, *part.peers, *part.orderers)] == [
@@ -300,7 +300,7 @@ def test_a_part_runs_and_enrols_its_own_organisation_alone(tmp_path):
     ]
 
 
-def test_where_each_runs_its_own_others_may_come_and_go(tmp_path):
+def test_other_organisations_may_be_added_or_removed_on_separate_machines(tmp_path):
     home = Home.at(tmp_path)
     asked = Plan("fabric", CONSORTIUM, here=("org1",))
     keep(home, asked, settle(home, asked))
@@ -329,6 +329,6 @@ def test_where_each_runs_its_own_others_may_come_and_go(tmp_path):
         ),
     ],
 )
-def test_a_part_needs_a_name_and_ports_that_the_others_know(tmp_path, consortium, here, complaint):
+def test_up_for_one_organisation_needs_a_known_name_and_fixed_ports(tmp_path, consortium, here, complaint):
     with pytest.raises(ConsortiumError, match=complaint):
         up(consortium, home=tmp_path, engine="devnet", here=here)

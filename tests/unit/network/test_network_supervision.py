@@ -125,7 +125,7 @@ def test_shutdown_ends_programs_whose_supervisord_was_killed(home):
     assert not is_alive(orphan)
 
 
-def test_shutdown_leaves_every_process_alone_that_it_did_not_start(home, tmp_path):
+def test_shutdown_ends_only_the_processes_that_it_started(home, tmp_path):
     other, supervisor = Home.at(tmp_path / "another home"), Supervisor(home)
     other.root.mkdir()
     foreign = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(600)"], cwd=home.root)

@@ -49,7 +49,7 @@ def test_the_unit_runs_as_the_directorys_owner_and_escapes_what_systemd_would_re
     assert re.search(r"^User=\w+$", unit, re.MULTILINE)
 
 
-def test_what_cannot_come_back_by_a_unit_is_said(tmp_path):
+def test_write_unit_rejects_missing_unstarted_in_memory_and_docker_networks(tmp_path):
     with pytest.raises(network.NoNetworkError, match="there is no network"):
         write_unit(tmp_path / "none")
     with pytest.raises(network.NoNetworkError, match="not been started"):

@@ -90,7 +90,7 @@ def test_the_creator_is_warned_if_payments_will_not_follow_contributions():
     assert [*creation_notices(task(budget=10, k=3)), *creation_notices(task(budget=0, **MASKED))] == []
 
 
-def test_the_creator_is_told_who_trains_in_turn_and_who_is_not_paid_for_checking():
+def test_creator_is_warned_of_unselected_trainers_and_of_unpaid_checking():
     ten = [f"Org{number}MSP" for number in range(10)]
     fields = {"trainers": ten, "validators": ten[:7], "q": 4, "k": 8, "budget": 10}
 

@@ -1,4 +1,4 @@
-"""Put what serves the contract into its wheel: it lies in the kit for Hyperledger Fabric, beside this folder."""
+"""Hatch build hook: bundle the chaincode server, `hlf.chaincode`, into the contract's wheel."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 
-class Kit(BuildHookInterface):  # type: ignore[type-arg]  # hatchling's own, without a configuration
-    """Add the files to a wheel that images install."""
+class BundleHlfHook(BuildHookInterface):  # type: ignore[type-arg]  # hatchling's own, without a configuration
+    """Add the required parts of `hlf` to the wheel that container images install."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Add nothing where the checkout itself is read: a copy of a part would hide the whole kit there."""
+        """Add the files, except to an editable install, where a partial copy would shadow the whole of `hlf`."""
         if version != "editable":
-            kit = Path(self.root).parent / "hlf"
+            hlf = Path(self.root).parent / "hlf"
             parts = ("__init__.py", "_moved.py", "import_aliases.py", "chaincode")
-            build_data["force_include"] |= {str(kit / name): f"hlf/{name}" for name in parts}
+            build_data["force_include"] |= {str(hlf / name): f"hlf/{name}" for name in parts}

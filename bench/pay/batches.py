@@ -19,7 +19,7 @@ from fabric_fl.learning import describe_mlp
 from fabric_fl.scoring.gains import Measured, Movements
 from fabric_fl.scoring.updates import Updates
 from fl_chaincode.incentives import settlement
-from fl_chaincode.incentives.standing_rule import AVERAGE, Standings
+from fl_chaincode.incentives.standing_rule import AVERAGE, CumulativeScores
 from fl_chaincode.records import Model, Opening, Settlement, Task
 from fl_chaincode.training import selection, spec_parser
 from fl_chaincode.training.elections import Electorate
@@ -180,7 +180,7 @@ def settlements(
     task: Task, units: np.ndarray, scores: np.ndarray, records: np.ndarray, group_size: int = 1
 ) -> Iterator[tuple[Settlement, list[Opening]]]:
     """Yield each round's settlement by the contract, and its openings. The arrays are one run's of `Scored`."""
-    standings, first = Standings(TASK), selection.waiting_round(task, Electorate(task.validators, task.q, 0))
+    standings, first = CumulativeScores(TASK), selection.waiting_round(task, Electorate(task.validators, task.q, 0))
     for number, (scored, (helped, new)) in enumerate(zip(units.tolist(), scores.tolist(), strict=True), start=1):
         groups = tuple(task.trainers[unit : unit + group_size] for unit in scored)
         names, included = [group[0] for group in groups], tuple(member for group in groups for member in group)
@@ -192,8 +192,8 @@ def settlements(
             openings[scorer] = Opening(TASK, number, scorer, "", *both)
         model = Model(TASK, number, number, 1, None, "", None, included, {}, None, None, task.validators)
         round_ = replace(first, number=number, j=number, groups=groups)
-        evidence = settlement.Evidence(model, openings, (), everybody=True)
-        yield settlement.conclude(task, round_, evidence, standings), list(openings.values())
+        evidence = settlement.Evidence(model, openings, (), all_attested=True)
+        yield settlement.compute_settlement(task, round_, evidence, standings), list(openings.values())
 
 
 def score_round(

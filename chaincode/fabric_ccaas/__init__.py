@@ -9,7 +9,7 @@ from hlf.chaincode import *  # noqa: F403 -- all that it exports, whatever that 
 
 __all__ = chaincode.__all__
 
-# Each by itself: Python would load a module from here a second time, and an error of one is no error of the other.
+# Alias every submodule. Otherwise Python would load it again under this name, with different exception classes.
 for _found in iter_modules(chaincode.__path__):
     _module = import_module(f"{chaincode.__name__}.{_found.name}")
     sys.modules[f"{__name__}.{_found.name}"] = _module

@@ -4,7 +4,7 @@ A certificate revoked at the authority still signs until every peer has the revo
 status on the ledger is checked as well.
 """
 
-from fl_chaincode.args import MSP_ID, shown
+from fl_chaincode.args import MSP_ID, quote_safely
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import ACTIVE, SUSPENDED, Consortium, Participant
@@ -14,7 +14,7 @@ from fl_chaincode.state import KeyReader
 def check_certificate(caller: Caller) -> None:
     """Reject a caller that may never write: a peer or orderer, or an MSP ID that cannot be part of a key."""
     if not MSP_ID.fullmatch(caller.msp_id):
-        raise FLError("FL-CALLER-INVALID", f"the MSP id {shown(caller.msp_id)} cannot be part of a key")
+        raise FLError("FL-CALLER-INVALID", f"the MSP id {quote_safely(caller.msp_id)} cannot be part of a key")
     if caller.role not in ("client", "admin"):
         raise FLError("FL-CALLER-INVALID", "only client and admin certificates write")
 
@@ -25,10 +25,10 @@ def check_role(caller: Caller, role: str) -> None:
 
 
 def check_active(state: KeyReader, organisation: str) -> None:
-    refuse_inactive(organisation, state.get(Participant, organisation))
+    require_active(organisation, state.get(Participant, organisation))
 
 
-def refuse_inactive(organisation: str, participant: Participant | None) -> None:
+def require_active(organisation: str, participant: Participant | None) -> None:
     if participant is None:
         raise FLError("FL-PARTICIPANT-UNKNOWN", f"{organisation} is not registered")
     if participant.status != ACTIVE:
@@ -42,7 +42,7 @@ def check_owner(state: KeyReader, organisation: str) -> None:
     """
     participant = state.get(Participant, organisation)
     if participant is None or participant.status == SUSPENDED:
-        refuse_inactive(organisation, participant)
+        require_active(organisation, participant)
 
 
 def consortium(state: KeyReader) -> Consortium:

@@ -35,7 +35,7 @@ _CURRENCY = re.compile(r"[A-Z]{3}")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 
 
-def shown(text: str) -> str:
+def quote_safely(text: str) -> str:
     """Return a caller's text for an error message: quoted, in ASCII and at most 40 characters long."""
     return ascii(text[:40])
 
@@ -87,10 +87,10 @@ ledger_key = matching(_KEY, "a key of the ledger, as round/t1/00000001", "x/x")
 
 
 def _word(what: str, value: Any) -> str | int:
-    return value if type(value) is int else _part(what, value)
+    return value if type(value) is int else _word_text(what, value)
 
 
-_part = matching(_WORD, "an integer, or text of 1 to 100 letters, digits, . _ and -", "x")
+_word_text = matching(_WORD, "an integer, or text of 1 to 100 letters, digits, . _ and -", "x")
 word: Form[str | int] = Form(_word, {"anyOf": [{"type": "integer"}, {"type": "string", "pattern": _WORD.pattern}]}, "x")
 
 
@@ -180,7 +180,9 @@ class Fields:
         if kind is None and self._probe is not None:
             self._probe.close()
         if kind is None and self._left:
-            raise FLError("FL-JSON-FIELD", f"{self._what} has a field that is not known: {shown(min(self._left))}")
+            raise FLError(
+                "FL-JSON-FIELD", f"{self._what} has a field that is not known: {quote_safely(min(self._left))}"
+            )
 
     def __contains__(self, field: str) -> bool:
         if self._probe is not None:
@@ -201,7 +203,7 @@ class Fields:
     def nested(self, field: str) -> "Fields":
         return self.take(field, Fields)
 
-    def listed(self, field: str, decode: Callable[[str, Any], str], *, low: int = 0) -> tuple[str, ...]:
+    def sorted_unique(self, field: str, decode: Callable[[str, Any], str], *, low: int = 0) -> tuple[str, ...]:
         """Take a list without repetitions, and sort it: its order has no meaning."""
         values = self.take(field, lambda what, value: elements(what, value, decode, low=low, distinct=True))
         if self._probe is None and len(values) < low:
@@ -237,19 +239,19 @@ def two_digits(number: int) -> int:
     return (number + step // 2) // step * step
 
 
-def rounded(least: int) -> Form[int]:
-    """Return a decoder for a count of at least `least` that is rounded to two significant digits."""
-    form = f"a number from {least} in two digits, such as 1200"
+def rounded_count(minimum: int) -> Form[int]:
+    """Return a decoder for a count of at least `minimum` that is rounded to two significant digits."""
+    form = f"a number from {minimum} in two digits, such as 1200"
 
     def decode(what: str, value: Any) -> int:
-        if type(value) is not int or not least <= value <= MAX_INTEGER or value != two_digits(value):
+        if type(value) is not int or not minimum <= value <= MAX_INTEGER or value != two_digits(value):
             raise invalid(what, form)
         return value
 
-    return Form(decode, {"type": "integer", "minimum": least, "maximum": MAX_INTEGER, "description": form}, least)
+    return Form(decode, {"type": "integer", "minimum": minimum, "maximum": MAX_INTEGER, "description": form}, minimum)
 
 
-def of_100(step: int) -> Form[int]:
+def percentage(step: int) -> Form[int]:
     """Return a decoder for a percentage that is a multiple of `step`."""
 
     def decode(what: str, value: Any) -> int:
@@ -261,7 +263,7 @@ def of_100(step: int) -> Form[int]:
 
 
 def line(longest: int, *, shortest: int = 0) -> Form[str]:
-    """Decode one line of text for people, without control characters."""
+    """Return a decoder for one line of human-readable text, without control characters."""
 
     def decode(what: str, value: Any) -> str:
         if not isinstance(value, str) or not shortest <= len(value) <= longest or _CONTROL.search(value):
@@ -273,7 +275,7 @@ def line(longest: int, *, shortest: int = 0) -> Form[str]:
 
 
 def text(longest: int) -> Form[str]:
-    """Decode text for programs."""
+    """Return a decoder for non-empty text that may contain any character, such as JSON."""
 
     def decode(what: str, value: Any) -> str:
         if not isinstance(value, str) or not 1 <= len(value) <= longest:

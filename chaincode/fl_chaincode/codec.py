@@ -12,7 +12,7 @@ from fl_chaincode import canonical
 from fl_chaincode.errors import FLError
 
 SCHEMA = 1
-_AS_IT_IS = (str, int)  # types whose JSON needs no change: most fields of most records
+_SCALAR_TYPES = (str, int)  # types whose JSON needs no change: most fields of most records
 
 
 class Value:
@@ -28,7 +28,9 @@ class Value:
     def to_json(self) -> dict[str, Any]:
         """Return the JSON object: every field, by its name; tuples become lists."""
         return {
-            name: plain(value) for name, value in _items(self).items() if value is not None or name not in self.ABSENT
+            name: to_jsonable(value)
+            for name, value in _items(self).items()
+            if value is not None or name not in self.ABSENT
         }
 
     @classmethod
@@ -53,11 +55,11 @@ class Value:
 
     @classmethod
     def _field(cls, name: str, item: Any) -> Any:
-        if type(item) in _AS_IT_IS and name not in cls.NESTED:
+        if type(item) in _SCALAR_TYPES and name not in cls.NESTED:
             return item
         if item is None and cls.__dataclass_fields__[name].default is None:  # type: ignore[attr-defined]
             return None
-        return cls.NESTED[name].from_json(item) if name in cls.NESTED else _frozen(item)
+        return cls.NESTED[name].from_json(item) if name in cls.NESTED else _lists_to_tuples(item)
 
 
 class Record(Value):
@@ -103,17 +105,17 @@ def is_required(field: "dataclasses.Field[Any]") -> bool:
     return field.default is dataclasses.MISSING and field.default_factory is dataclasses.MISSING
 
 
-def plain(value: Any) -> Any:
+def to_jsonable(value: Any) -> Any:
     if isinstance(value, Value):
         return value.to_json()
     if isinstance(value, list | tuple):
         if hasattr(value, "_asdict"):  # a named tuple is encoded as an object
-            return plain(value._asdict())
-        return [plain(item) for item in value]
+            return to_jsonable(value._asdict())
+        return [to_jsonable(item) for item in value]
     if isinstance(value, dict):
-        return {key: plain(item) for key, item in value.items()}
+        return {key: to_jsonable(item) for key, item in value.items()}
     return value
 
 
-def _frozen(value: Any) -> Any:
-    return tuple(_frozen(item) for item in value) if isinstance(value, list) else value
+def _lists_to_tuples(value: Any) -> Any:
+    return tuple(_lists_to_tuples(item) for item in value) if isinstance(value, list) else value

@@ -38,9 +38,9 @@ def describe(functions: Mapping[str, Query | Write]) -> dict[str, Any]:
     for name, entry in functions.items():
         contract, _, function = name.partition(":")
         described = contracts.setdefault(contract, {"name": contract, "transactions": []})
-        described["transactions"].append({"name": function, **_function(name, entry, schemas)})
+        described["transactions"].append({"name": function, **_describe_function(name, entry, schemas)})
     for kind in KINDS.values():
-        _component(kind, schemas)
+        _add_record_schema(kind, schemas)
     return {
         "$schema": _META,
         "info": {"title": "fl", "version": str(SCHEMA)},
@@ -50,10 +50,14 @@ def describe(functions: Mapping[str, Query | Write]) -> dict[str, Any]:
     }
 
 
-def _function(name: str, entry: Query | Write, components: dict[str, Schema]) -> dict[str, Any]:
-    least = len(entry.arguments) - (entry.optional if isinstance(entry, Write) else 0)
+def _describe_function(name: str, entry: Query | Write, components: dict[str, Schema]) -> dict[str, Any]:
+    required_count = len(entry.arguments) - (entry.optional if isinstance(entry, Write) else 0)
     parameters = [
-        {"name": argument, "schema": _argument(f"{name}.{argument}", decode, components), "required": index < least}
+        {
+            "name": argument,
+            "schema": _argument_schema(f"{name}.{argument}", decode, components),
+            "required": index < required_count,
+        }
         for index, (argument, decode) in enumerate(entry.arguments.items())
     ]
     described = {
@@ -62,16 +66,16 @@ def _function(name: str, entry: Query | Write, components: dict[str, Schema]) ->
         "returns": schema_of(typing.get_type_hints(entry.rule)["return"], components),
     }
     if isinstance(entry, Write):
-        return {**described, "tag": ["submit"], "role": entry.role, "participant": _standing(entry)}
+        return {**described, "tag": ["submit"], "role": entry.role, "participant": _required_status(entry)}
     return {**described, "tag": ["evaluate"]}
 
 
-def _standing(entry: Write) -> str | None:
+def _required_status(entry: Write) -> str | None:
     """Return the participant status that the caller's organisation needs for a function; None if any will do."""
     return "active" if entry.active else "not suspended" if entry.owner else None
 
 
-def _argument(name: str, decode: Callable[[str, str], Any], components: dict[str, Schema]) -> Schema:
+def _argument_schema(name: str, decode: Callable[[str, str], Any], components: dict[str, Schema]) -> Schema:
     """Return the schema of an argument; one that is JSON has its content among the components."""
     schema = schema_probe.describe(name, decode)
     if "contentSchema" in schema:
@@ -80,7 +84,7 @@ def _argument(name: str, decode: Callable[[str, str], Any], components: dict[str
     return schema
 
 
-def _component(kind: type[Value], components: dict[str, Schema]) -> None:
+def _add_record_schema(kind: type[Value], components: dict[str, Schema]) -> None:
     hints = typing.get_type_hints(kind)
     properties = {field.name: schema_of(hints[field.name], components) for field in dataclasses.fields(kind)}  # type: ignore[arg-type]
     described = {"$id": kind.__name__, "type": "object", "description": summary(kind)}
@@ -98,7 +102,7 @@ def _component(kind: type[Value], components: dict[str, Schema]) -> None:
     }
 
 
-def _answer(kind: Any, components: dict[str, Schema]) -> None:
+def _add_response_schema(kind: Any, components: dict[str, Schema]) -> None:
     hints = typing.get_type_hints(kind)
     components[kind.__name__] = {
         "$id": kind.__name__,
@@ -122,7 +126,7 @@ def schema_of(hint: Any, components: dict[str, Schema]) -> Schema:
     if origin in (dict, Mapping):
         return {"type": "object", "additionalProperties": schema_of(inner[1], components)}
     if hint.__name__ not in components:
-        (_component if issubclass(hint, Value) else _answer)(hint, components)
+        (_add_record_schema if issubclass(hint, Value) else _add_response_schema)(hint, components)
     return {"$ref": f"#/components/schemas/{hint.__name__}"}
 
 

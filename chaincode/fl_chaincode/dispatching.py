@@ -6,7 +6,7 @@ from typing import Any
 
 from fl_chaincode import access, args, canonical
 from fl_chaincode.caller import Caller
-from fl_chaincode.codec import plain
+from fl_chaincode.codec import to_jsonable
 from fl_chaincode.errors import FLError
 from fl_chaincode.function_spec import Query, Write
 from fl_chaincode.records import Participant, Task
@@ -41,27 +41,27 @@ def dispatch(
     """
     entry = FUNCTIONS.get(function)
     if entry is None:
-        raise FLError("FL-FUNCTION-UNKNOWN", f"there is no function {args.shown(function)}")
+        raise FLError("FL-FUNCTION-UNKNOWN", f"there is no function {args.quote_safely(function)}")
     decoded = _decode(function, entry, arguments)
     if isinstance(entry, Query):
-        who = (caller,) if entry.caller else ()
-        return Outcome(canonical.encode(plain(entry.rule(Reader(state), *who, *decoded.values()))))
+        caller_argument = (caller,) if entry.caller else ()
+        return Outcome(canonical.encode(to_jsonable(entry.rule(Reader(state), *caller_argument, *decoded.values()))))
     writer = Writer(state)
-    _judge_certificate(caller, entry)
+    _check_certificate(caller, entry)
     if entry.prefetch is not None:
         participant = Participant.key_of(caller.msp_id)
         writer.prefetch((participant, *entry.prefetch(caller, *decoded.values())))
-    _judge_organisation(writer, caller, entry)
+    _check_organisation(writer, caller, entry)
     extra = (tuple(consortium),) if entry.configured else ()
     record = entry.rule(writer, caller, *decoded.values(), *extra)
-    event = (function, canonical.encode(_about(decoded, record))) if writer.written else None
-    return Outcome(canonical.encode(plain(record)), event)
+    event = (function, canonical.encode(_event_payload(decoded, record))) if writer.written else None
+    return Outcome(canonical.encode(to_jsonable(record)), event)
 
 
 def _decode(function: str, entry: Query | Write, arguments: Sequence[str]) -> dict[str, Any]:
-    most = len(entry.arguments)
-    least = most - (entry.optional if isinstance(entry, Write) else 0)
-    if not least <= len(arguments) <= most:
+    max_count = len(entry.arguments)
+    min_count = max_count - (entry.optional if isinstance(entry, Write) else 0)
+    if not min_count <= len(arguments) <= max_count:
         names = ", ".join(entry.arguments) or "no arguments"
         raise FLError("FL-ARGUMENT-COUNT", f"{function} takes {names}; {len(arguments)} were given")
     args.check_sizes(arguments)
@@ -69,20 +69,20 @@ def _decode(function: str, entry: Query | Write, arguments: Sequence[str]) -> di
     return {name: decode(name, argument) for (name, decode), argument in pairs}
 
 
-def _judge_certificate(caller: Caller, entry: Write) -> None:
+def _check_certificate(caller: Caller, entry: Write) -> None:
     access.check_certificate(caller)
     if entry.role is not None:
         access.check_role(caller, entry.role)
 
 
-def _judge_organisation(state: Writer, caller: Caller, entry: Write) -> None:
+def _check_organisation(state: Writer, caller: Caller, entry: Write) -> None:
     if entry.active:
         access.check_active(state, caller.msp_id)
     if entry.owner:
         access.check_owner(state, caller.msp_id)
 
 
-def _about(decoded: Mapping[str, Any], record: Any) -> dict[str, Any]:
+def _event_payload(decoded: Mapping[str, Any], record: Any) -> dict[str, Any]:
     """Return the event's payload: the task and round, if they apply. Listeners read the rest from the ledger."""
     if isinstance(record, Task):
         return {"task": record.id, "round": 1}

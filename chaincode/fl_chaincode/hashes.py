@@ -21,7 +21,7 @@ def trainers_digest(trainers: Sequence[str]) -> str:
     return H("fl/trainers/v1", *trainers)
 
 
-def seat_rank(task: str, round_number: int, trainer: str) -> str:
+def party_rank(task: str, round_number: int, trainer: str) -> str:
     """Return the hash by which the trainers of a linked analysis are assigned their party numbers in a round."""
     return H("fl/cross/seat/v1", task, round_number, trainer)
 

@@ -1,6 +1,6 @@
 """Reads by key of tasks, rounds, votes and models that several contract functions share."""
 
-from fl_chaincode.args import shown
+from fl_chaincode.args import quote_safely
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import (
     OPEN,
@@ -22,14 +22,14 @@ from fl_chaincode.state import KeyReader
 def task(state: KeyReader, task_id: str) -> Task:
     stored = state.get(Task, task_id)
     if stored is None:
-        raise FLError("FL-TASK-UNKNOWN", f"there is no task {shown(task_id)}")
+        raise FLError("FL-TASK-UNKNOWN", f"there is no task {quote_safely(task_id)}")
     return stored
 
 
 def head(state: KeyReader, task_id: str) -> Head:
     stored = state.get(Head, task_id)
     if stored is None:
-        raise FLError("FL-TASK-UNKNOWN", f"there is no task {shown(task_id)}")
+        raise FLError("FL-TASK-UNKNOWN", f"there is no task {quote_safely(task_id)}")
     return stored
 
 
@@ -42,7 +42,7 @@ def round_record(state: KeyReader, task_id: str, number: int) -> Round:
     return stored
 
 
-def started(state: KeyReader, task_id: str, number: int) -> Round:
+def started_round(state: KeyReader, task_id: str, number: int) -> Round:
     """Return a round's record from the ledger. Refuse a round that still waits for the task's trainers."""
     stored = round_record(state, task_id, number)
     if stored.status == WAITING:
@@ -50,7 +50,7 @@ def started(state: KeyReader, task_id: str, number: int) -> Round:
     return stored
 
 
-def joined(state: KeyReader, task: Task) -> tuple[str, ...]:
+def joined_trainers(state: KeyReader, task: Task) -> tuple[str, ...]:
     """Return which of a task's trainers have joined it."""
     kind: type[Join | Masking] = Join if task.masking is None else Masking
     records = state.get_many(kind, [(task.id, trainer) for trainer in task.trainers])
@@ -63,9 +63,9 @@ def maskings(state: KeyReader, task: Task) -> list[Masking]:
     return [record for record in records if record is not None]
 
 
-def effective(state: KeyReader, round_: Round) -> Round:
+def effective_round(state: KeyReader, round_: Round) -> Round:
     """Return a round as the protocol sees it: SEALED as soon as every selected participant has submitted."""
-    return round_.effective(submitted(state, round_)) if round_.status == OPEN else round_
+    return round_.effective(submitters(state, round_)) if round_.status == OPEN else round_
 
 
 def voting_keys(round_: Round, kind: str, attempt: int) -> list[str]:
@@ -86,7 +86,7 @@ def settlement_keys(round_: Round) -> list[str]:
     return [Model.key_of(round_.task, round_.j), *attestation_keys(round_), *openings]
 
 
-def submitted(state: KeyReader, round_: Round) -> tuple[str, ...]:
+def submitters(state: KeyReader, round_: Round) -> tuple[str, ...]:
     """Return which of the selected have submitted, in order of selection."""
     updates = state.get_many(Update, [(round_.task, round_.number, participant) for participant in round_.selected])
     return tuple(update.participant for update in updates if update is not None)

@@ -143,8 +143,8 @@ class Budget(Record):
     @property
     def used(self) -> int:
         """The epsilon of what is spent, in millionths, whatever the budget is."""
-        return privacy_accountant.used(self.delta, self.spent)
+        return privacy_accountant.spent_epsilon(self.delta, self.spent)
 
     def after(self, cost: tuple[int, ...], times: int = 1) -> Self:
         """Return the budget after `times` charges of `cost`."""
-        return replace(self, spent=privacy_accountant.added(self.spent, cost, times))
+        return replace(self, spent=privacy_accountant.compose(self.spent, cost, times))

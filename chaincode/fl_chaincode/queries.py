@@ -17,12 +17,12 @@ from fl_chaincode.codec import Record
 from fl_chaincode.errors import FLError
 from fl_chaincode.record_types import KINDS
 from fl_chaincode.responses import KeyedRecord, RecordHistory, RecordPage, RecordVersion
-from fl_chaincode.state import Reader, span
+from fl_chaincode.state import Reader, key_range
 
 MAX_PAGE = 1000  # records
 MAX_COMPARED = 10_000  # records that one page may look at
-FIRST = "\x01"  # sorts before every character of a key
-_FILTERED = (str, int, str | None, int | None)  # kinds of fields that can be compared
+LOWEST_CHARACTER = "\x01"  # sorts before every character of a key
+_FILTERABLE_TYPES = (str, int, str | None, int | None)  # kinds of fields that can be compared
 
 
 @dataclass(frozen=True)
@@ -84,10 +84,10 @@ def page(state: Reader, request: PageRequest) -> RecordPage:
             [{"key": kind.key_of(), "record": only}] if only and _matches(only, request.where) else []
         )
         return {"kind": request.kind, "records": records, "bookmark": None}
-    parts = _beginning(kind, request.where)
-    start, end = span(kind, *parts)
+    parts = _key_prefix(kind, request.where)
+    start, end = key_range(kind, *parts)
     if len(parts) == len(kind.KEY):
-        start, end = kind.key_of(*parts), kind.key_of(*parts) + FIRST  # one key
+        start, end = kind.key_of(*parts), kind.key_of(*parts) + LOWEST_CHARACTER  # one key
     if request.bookmark is not None:
         if not start <= request.bookmark < end:
             raise FLError("FL-RECORD-BOOKMARK", "the bookmark is not of this query")
@@ -103,11 +103,11 @@ def history(state: Reader, request: HistoryRequest) -> RecordHistory:
     client's, and is not verified.
     """
     page: list[RecordVersion] = []
-    bookmark, waits = None, request.bookmark is not None
+    bookmark, is_skipping = None, request.bookmark is not None
     with closing(state.history(request.key)) as versions:
         for version in versions:
-            if waits:
-                waits = version.transaction != request.bookmark
+            if is_skipping:
+                is_skipping = version.transaction != request.bookmark
             elif len(page) == request.size:
                 bookmark = page[-1]["transaction"]
                 break
@@ -116,7 +116,7 @@ def history(state: Reader, request: HistoryRequest) -> RecordHistory:
                 page.append(
                     {"transaction": version.transaction, "timestamp_ms": version.timestamp_ms, "record": record}
                 )
-    if waits:
+    if is_skipping:
         raise FLError("FL-RECORD-BOOKMARK", f"{request.key} has no version of that transaction")
     if not page and request.bookmark is None:
         raise FLError("FL-RECORD-UNKNOWN", f"there never was a record {request.key}")
@@ -144,13 +144,13 @@ def _matches(record: Record, where: Mapping[str, str | int]) -> bool:
 
 
 def _check_fields(kind: type[Record], where: Mapping[str, str | int]) -> None:
-    types = {field.name: field.type for field in dataclasses.fields(kind) if field.type in _FILTERED}  # type: ignore[arg-type]
+    types = {field.name: field.type for field in dataclasses.fields(kind) if field.type in _FILTERABLE_TYPES}  # type: ignore[arg-type]
     for field, value in where.items():
         if field not in types or not isinstance(value, types[field]):  # type: ignore[arg-type]
             raise FLError("FL-RECORD-FIELD", f"a {kind.PREFIX} record has no such field of this type: {field}")
 
 
-def _beginning(kind: type[Record], where: Mapping[str, str | int]) -> list[str | int]:
+def _key_prefix(kind: type[Record], where: Mapping[str, str | int]) -> list[str | int]:
     """Return the first parts of the key that are given; numbers that no key can hold are left to the comparison."""
     parts: list[str | int] = []
     for field in kind.KEY:

@@ -63,7 +63,7 @@ from fl_chaincode.task_records import (
     Validation,
 )
 from fl_chaincode.token_records import Allowance, Approval, Entry, Escrow, Issue, Lock, Spending, Supply, Transfer
-from fl_chaincode.training.mask_groups import Groups, whole
+from fl_chaincode.training.mask_groups import Groups, complete_group_members
 
 __all__ = [
     "ABORT",
@@ -213,7 +213,7 @@ class Round(Record):
 
     def usable(self, present: Sequence[str]) -> tuple[str, ...]:
         """Return those of `present` whose updates can be summed: in a masked round, only members of complete groups."""
-        return tuple(present) if self.groups is None else whole(self.groups, present)
+        return tuple(present) if self.groups is None else complete_group_members(self.groups, present)
 
     def effective(self, submitted: tuple[str, ...]) -> Self:
         """Return the round as the protocol sees it: SEALED as soon as every selected participant has submitted."""

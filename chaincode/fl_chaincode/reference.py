@@ -79,19 +79,23 @@ def _function(contract: str, function: dict[str, Any], components: dict[str, Any
         for parameter in parameters
         for row in _rows(parameter["name"], parameter["schema"], parameter["required"], components)
     ]
-    lines = [f"\n### {contract}:{function['name']}({names})\n", f"{function['description']}\n", f"{_who(function)}\n"]
+    lines = [
+        f"\n### {contract}:{function['name']}({names})\n",
+        f"{function['description']}\n",
+        f"{_access_line(function)}\n",
+    ]
     if rows:
         lines += ["| argument | form |\n|---|---|", *(f"| `{path}` | {_cell(form)} |" for path, form in rows), ""]
     return "\n".join(lines)
 
 
-def _who(function: dict[str, Any]) -> str:
+def _access_line(function: dict[str, Any]) -> str:
     answer = _form(function["returns"])
     if "submit" not in function["tag"]:
         return f"Reads. Answers {answer}."
     role = f"role `{function['role']}`" if function["role"] else "any role"
-    standing = f", organisation {function['participant']}" if function["participant"] else ""
-    return f"Writes; {role}{standing}. Answers {answer}."
+    status = f", organisation {function['participant']}" if function["participant"] else ""
+    return f"Writes; {role}{status}. Answers {answer}."
 
 
 def _rows(path: str, schema: dict[str, Any], required: bool, components: dict[str, Any]) -> Iterator[tuple[str, str]]:
@@ -99,22 +103,22 @@ def _rows(path: str, schema: dict[str, Any], required: bool, components: dict[st
     note = "" if required else " (may be left out)"
     if "contentSchema" in schema:
         yield path, f"a JSON object{note}"
-        yield from _inside(".", components[schema["contentSchema"]["$ref"].rpartition("/")[2]], components)
+        yield from _nested_rows(".", components[schema["contentSchema"]["$ref"].rpartition("/")[2]], components)
     else:
         yield path, f"{_form(schema)}{note}"
-        yield from _inside(f"{path}.", schema, components)
+        yield from _nested_rows(f"{path}.", schema, components)
 
 
-def _inside(prefix: str, schema: dict[str, Any], components: dict[str, Any]) -> Iterator[tuple[str, str]]:
+def _nested_rows(prefix: str, schema: dict[str, Any], components: dict[str, Any]) -> Iterator[tuple[str, str]]:
     for name, inner, needed in _fields(schema):
         yield from _rows(f"{prefix}{name}", inner, needed, components)
     for variant in schema.get("oneOf", ()):
         shown = ", ".join(f"{name}: {_form(inner)}" for name, inner, _ in _fields(variant))
         yield prefix.rstrip(".") or ".", f"either {{{shown}}}"
     for part in schema.get("anyOf", ()):
-        yield from _inside(prefix, part, components)
+        yield from _nested_rows(prefix, part, components)
     if "items" in schema:
-        yield from _inside(f"{prefix[:-1]}[].", schema["items"], components)
+        yield from _nested_rows(f"{prefix[:-1]}[].", schema["items"], components)
 
 
 def _fields(schema: dict[str, Any]) -> list[tuple[str, dict[str, Any], bool]]:
@@ -138,8 +142,8 @@ def _form(schema: dict[str, Any]) -> str:
     if kind == "string":
         return _text(schema)
     if kind == "array":
-        least, most = schema.get("minItems", 0), schema.get("maxItems")
-        size = f"{least} to {most} " if most else ""
+        min_items, max_items = schema.get("minItems", 0), schema.get("maxItems")
+        size = f"{min_items} to {max_items} " if max_items else ""
         return f"a list of {size}{'different ' if schema.get('uniqueItems') else ''}({_form(schema['items'])})"
     if kind == "object" and schema.get("additionalProperties"):
         return f"an object whose values are {_form(schema['additionalProperties'])}"

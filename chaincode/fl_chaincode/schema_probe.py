@@ -25,27 +25,27 @@ class Probe:
         schema: the schema collected so far; empty until a form is applied.
     """
 
-    def __init__(self, asked: "_Asked", path: Path = ()) -> None:
+    def __init__(self, run: "_ProbeRun", path: Path = ()) -> None:
         self.schema: Schema = {}
-        self._asked = asked
+        self._run = run
         self._path = path
 
     def part(self, *path: str) -> "Probe":
         """Return the probe for a part of this value, whose schema is at `path` within this one's."""
-        return Probe(self._asked, (*self._path, *path))
+        return Probe(self._run, (*self._path, *path))
 
     def choose(self, choices: Sequence[str]) -> str:
         """Record this value's choices, and return the one for this run; by default the first."""
-        self._asked.choices[self._path] = choices
-        return self._asked.chosen.get(self._path, choices[0])
+        self._run.choices[self._path] = choices
+        return self._run.chosen.get(self._path, choices[0])
 
     def close(self) -> None:
         """Record that all fields of this object were taken."""
-        self._asked.closed.append(self._path)
+        self._run.closed.append(self._path)
 
 
 @dataclass
-class _Asked:
+class _ProbeRun:
     """The state of one run of a decoder: the choices to make, the choices seen, and the objects completed."""
 
     chosen: Mapping[Path, str]
@@ -55,27 +55,27 @@ class _Asked:
 
 def describe(what: str, decode: Callable[[str, Any], Any]) -> Schema:
     """Return the JSON Schema of what a decoder takes."""
-    schema, asked = _ask(what, decode, {})
-    fields = {path: choices for path, choices in asked.choices.items() if path[-2:-1] == ("properties",)}
+    schema, run = _run_decoder(what, decode, {})
+    fields = {path: choices for path, choices in run.choices.items() if path[-2:-1] == ("properties",)}
     for path, choices in sorted(fields.items(), key=lambda item: -len(item[0])):  # the innermost first
-        variants = [_at(_ask(what, decode, {path: choice})[0], path[:-2]) for choice in choices]
+        variants = [_at(_run_decoder(what, decode, {path: choice})[0], path[:-2]) for choice in choices]
         if any(variant != variants[0] for variant in variants):
-            _replace(schema, path[:-2], {"oneOf": _distinct(variants, path[-1], choices)})
+            _replace(schema, path[:-2], {"oneOf": _distinct_variants(variants, path[-1], choices)})
     return schema
 
 
-def _ask(what: str, decode: Callable[[str, Any], Any], chosen: Mapping[Path, str]) -> tuple[Schema, _Asked]:
-    asked = _Asked(chosen)
-    probe = Probe(asked)
+def _run_decoder(what: str, decode: Callable[[str, Any], Any], chosen: Mapping[Path, str]) -> tuple[Schema, _ProbeRun]:
+    run = _ProbeRun(chosen)
+    probe = Probe(run)
     try:
         decode(what, probe)
     except FLError:  # examples need not go together, once every field has been taken
-        if not any(len(path) <= 1 for path in asked.closed):
+        if not any(len(path) <= 1 for path in run.closed):
             raise
-    return probe.schema, asked
+    return probe.schema, run
 
 
-def _distinct(variants: Sequence[Schema], field: str, choices: Sequence[str]) -> list[Schema]:
+def _distinct_variants(variants: Sequence[Schema], field: str, choices: Sequence[str]) -> list[Schema]:
     """Return the variants that differ, each with the choices that lead to it."""
     distinct: list[Schema] = []
     taken: list[list[str]] = []

@@ -13,9 +13,9 @@ from hlf.chaincode import InvalidArgumentError, Response, Stub
 
 # A peer silently truncates a range after ledger.state.totalQueryLimit entries (100,000 by default). So a range with at
 # least this many entries is queried again, from after its last key.
-SUSPICIOUS = 100
-USUAL_KEYS, USUAL_LETTERS = 500, 500  # of a query whose keys are remembered
-NEXT = "\x01"  # sorts before every character of a key
+REQUERY_THRESHOLD = 100
+MAX_CACHED_KEYS, MAX_CACHED_CALL_LENGTH = 500, 500  # of a query whose keys are remembered
+LOWEST_CHARACTER = "\x01"  # sorts before every character of a key
 
 _caller = lru_cache(1024)(Caller.from_creator)  # cached, because parsing a certificate is slow
 
@@ -41,13 +41,13 @@ class StubState:
         self._stub.del_state(key)
 
     def scan(self, start: str, end: str) -> Entries:
-        count = SUSPICIOUS
-        while count >= SUSPICIOUS:
+        count = REQUERY_THRESHOLD
+        while count >= REQUERY_THRESHOLD:
             count = 0
             with self._stub.get_state_by_range(start, end) as results:
                 for entry in results:
                     yield entry.key, entry.value
-                    start = entry.key + NEXT
+                    start = entry.key + LOWEST_CHARACTER
                     count += 1
 
     def history(self, key: str) -> Modifications:
@@ -69,35 +69,35 @@ class QueryState(StubState):
 
     Args:
         stub: the transaction.
-        usual: the keys that the call read last time, which are replaced by those that it reads now.
+        last_keys: the keys that the call read last time, which are replaced by those that it reads now.
     """
 
-    def __init__(self, stub: Stub, usual: dict[str, None]) -> None:
+    def __init__(self, stub: Stub, last_keys: dict[str, None]) -> None:
         super().__init__(stub)
-        self._usual = usual
-        self._expected = tuple(usual)
+        self._last_keys = last_keys
+        self._expected = tuple(last_keys)
         self._values: dict[str, bytes | None] = {}
-        usual.clear()
+        last_keys.clear()
 
     def get(self, key: str) -> bytes | None:
         return self.get_many([key])[0]
 
     def get_many(self, keys: Sequence[str]) -> list[bytes | None]:
         if any(key not in self._values for key in keys):
-            asked = [key for key in dict.fromkeys((*keys, *self._expected)) if key not in self._values]
-            self._values |= zip(asked, super().get_many(asked), strict=True)
+            missing = [key for key in dict.fromkeys((*keys, *self._expected)) if key not in self._values]
+            self._values |= zip(missing, super().get_many(missing), strict=True)
             self._expected = ()
-        if len(self._usual) < USUAL_KEYS:
-            self._usual.update(dict.fromkeys(keys))
+        if len(self._last_keys) < MAX_CACHED_KEYS:
+            self._last_keys.update(dict.fromkeys(keys))
         return [self._values[key] for key in keys]
 
 
-def _usual_keys(call: tuple[str, ...]) -> dict[str, None]:
-    return _remembered(call) if sum(map(len, call)) <= USUAL_LETTERS else {}
+def _last_keys_of(call: tuple[str, ...]) -> dict[str, None]:
+    return _cached_keys(call) if sum(map(len, call)) <= MAX_CACHED_CALL_LENGTH else {}
 
 
 @lru_cache(64)  # calls that are repeated; most others name a round, and are never made again
-def _remembered(_call: tuple[str, ...]) -> dict[str, None]:
+def _cached_keys(_call: tuple[str, ...]) -> dict[str, None]:
     return {}
 
 
@@ -130,6 +130,6 @@ class FLChaincode:
             caller = _caller(stub.creator)
         except ValueError as error:
             raise FLError("FL-CALLER-INVALID", "the creator's certificate cannot be read") from error
-        asks = stub.asks and stub.reads_at_once and isinstance(FUNCTIONS.get(function), Query)
-        state = QueryState(stub, _usual_keys(stub.parameters)) if asks else StubState(stub)
+        can_prefetch = stub.asks and stub.reads_at_once and isinstance(FUNCTIONS.get(function), Query)
+        state = QueryState(stub, _last_keys_of(stub.parameters)) if can_prefetch else StubState(stub)
         return dispatch(state, caller, function, arguments, self._consortium)

@@ -11,7 +11,7 @@ from typing import Annotated, Any
 
 from fl_chaincode.codec import Record, Value
 from fl_chaincode.governance import privacy_accountant
-from fl_chaincode.training.mask_groups import Groups, deal, deal_alike
+from fl_chaincode.training.mask_groups import Groups, assign_groups, assign_stable_groups
 
 Decimal = Annotated[str, "a decimal"]
 """The type of fields that hold a decimal as text."""
@@ -26,32 +26,32 @@ def fields_of(part: type[Value], *types: Any) -> tuple[str, ...]:
     return tuple(name for name, hint in known.items() if hint in types or any(hint == known | None for known in types))
 
 
-DISTANT = "FL-RULE-DISTANCE"
+KRUM_EXCLUDED = "FL-RULE-DISTANCE"
 """Krum or Multi-Krum left out an update, because others are closer to each other.
 
 Nothing needs correcting: these rules leave out honest updates too.
 """
 
-TOO_LONG = "FL-RULE-NORM"
+NORM_EXCEEDED = "FL-RULE-NORM"
 """An update was left out because its norm exceeds the task's bound.
 
 Its sender should check its data and its trainer. If honest updates are this large, create a task with a larger
 `aggregation.norm` or a lower learning rate.
 """
 
-INCOMPLETE = "FL-MASK-GROUP"
+GROUP_INCOMPLETE = "FL-MASK-GROUP"
 """A masked update was left out because the update of another member of its group is missing or invalid.
 
 The update itself needs no correction. Ask that member to check its job.
 """
 
-MISMASKED = "FL-MASK-SUM"
+MASK_SUM_INVALID = "FL-MASK-SUM"
 """A group's masked updates were left out because honest members cannot produce their sum.
 
 Run `fabric-fl masks rehearse TASK`, which checks each member's masks.
 """
 
-BLAMELESS = (DISTANT, INCOMPLETE)
+BLAMELESS = (KRUM_EXCLUDED, GROUP_INCOMPLETE)
 """The codes of refusals that are not the fault of the update's sender."""
 
 
@@ -160,7 +160,7 @@ class AggregationSpec(Options):
 
     def weighed(self, included: Sequence[str], refused: Mapping[str, str]) -> int:
         """Return how many updates the rule has compared: a choice among enough of them may include just one."""
-        outvoted = [code for code in refused.values() if code == DISTANT]
+        outvoted = [code for code in refused.values() if code == KRUM_EXCLUDED]
         return len(included) + (len(outvoted) if ROBUST[self.rule].chooses else 0)
 
     @property
@@ -175,7 +175,7 @@ class RobustRule:
 
     Attributes:
         options: the fields that it has besides `rule`.
-        chooses: whether it leaves out updates that are no worse than others, as DISTANT.
+        chooses: whether it leaves out updates that are no worse than others, as KRUM_EXCLUDED.
         groups: how many updates, or groups of masked ones, it needs at least.
         weighted: whether the number of examples counts.
     """
@@ -393,5 +393,5 @@ class Task(Record):
         if self.masking is None:
             return ()
         if self.masking.v is None:
-            return deal(self.id, self.trainers, self.masking.groups)
-        return deal_alike(self.trainers, self.masking.groups)
+            return assign_groups(self.id, self.trainers, self.masking.groups)
+        return assign_stable_groups(self.trainers, self.masking.groups)

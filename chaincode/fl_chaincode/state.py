@@ -86,9 +86,9 @@ class KeyReader:
 class Reader(KeyReader):
     """The read-only state of a query: records by key, range scans and key histories."""
 
-    def scan(self, kind: type[R], *beginning: str | int) -> Iterator[R]:
+    def scan(self, kind: type[R], *key_prefix: str | int) -> Iterator[R]:
         """Yield the records whose keys begin with these parts, in the order of their keys."""
-        for _, data in self._state.scan(*span(kind, *beginning)):
+        for _, data in self._state.scan(*key_range(kind, *key_prefix)):
             yield kind.decode(data)
 
     def scan_from(self, start: str, end: str) -> Entries:
@@ -104,9 +104,9 @@ class Reader(KeyReader):
         return self._state.history(key)
 
 
-def span(kind: type[Record], *beginning: str | int) -> tuple[str, str]:
+def key_range(kind: type[Record], *key_prefix: str | int) -> tuple[str, str]:
     """Return the range of the keys that begin with these parts."""
-    prefix = kind.key_of(*beginning)
+    prefix = kind.key_of(*key_prefix)
     return prefix + "/", prefix + "0"  # "0" is the character after "/"
 
 

@@ -159,7 +159,7 @@ class Exchange(Record):
     """``exchange/<task>/<round>/<number>/<msp>``: what an organisation has sent to the others while a round is open.
 
     ``{"task","round","number","organisation","digests":{name:hash},"sizes":{name:int}}``: by the names of the messages,
-    which end with the seats that write them.
+    which end with the numbers of the parties that write them.
     """
 
     PREFIX = "exchange"

@@ -31,7 +31,7 @@ from fabric_fl.aggregation.robust import Rule, Selection, robust_rule
 from fabric_fl.aggregation.secret_shares import aggregate_pieces
 from fabric_fl.aggregation.server_optimizers import State
 from fl_chaincode import hashes
-from fl_chaincode.specification import INCOMPLETE
+from fl_chaincode.specification import GROUP_INCOMPLETE
 
 
 @dataclass(frozen=True)
@@ -226,7 +226,7 @@ def _without(updates: Sequence[UpdateInput], refused: Mapping[str, str]) -> list
 def _incomplete_group_members(inputs: RoundInputs, updates: Sequence[UpdateInput]) -> dict[str, str]:
     """Return INCOMPLETE for each participant whose masking group lacks an update, so that its masks cannot cancel."""
     in_complete_group = {update.participant for row in inputs.rows(updates) for update in row}
-    return {update.participant: INCOMPLETE for update in updates if update.participant not in in_complete_group}
+    return {update.participant: GROUP_INCOMPLETE for update in updates if update.participant not in in_complete_group}
 
 
 def _require_enough_updates(

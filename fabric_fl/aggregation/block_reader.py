@@ -20,7 +20,7 @@ from fabric_fl.aggregation.robust import Rule
 from fabric_fl.aggregation.server_optimizers import server_step
 from fabric_fl.aggregation.streams import StartStream, UpdateStream
 from fabric_fl.aggregation.weighted_sum import Adder
-from fl_chaincode.specification import INCOMPLETE, MISMASKED
+from fl_chaincode.specification import GROUP_INCOMPLETE, MASK_SUM_INVALID
 
 BLOCK = 1 << 17
 """Maximum block length, in elements, tuned by measurements with 2 to 20 updates.
@@ -159,9 +159,9 @@ class Pass:
         if self._groups:
             for index, row in enumerate(self.rows):
                 if any(participant in refused for participant in row):
-                    refused = dict.fromkeys(row, INCOMPLETE) | refused
+                    refused = dict.fromkeys(row, GROUP_INCOMPLETE) | refused
                 elif index in self._mismasked:
-                    refused |= dict.fromkeys(row, MISMASKED)
+                    refused |= dict.fromkeys(row, MASK_SUM_INVALID)
         return refused
 
     def _reader(self, index: int, stream: UpdateStream) -> Step:

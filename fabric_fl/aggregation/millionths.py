@@ -37,7 +37,7 @@ def opened_metrics(values: Mapping[str, float]) -> dict[str, int]:
         key = name + metric_digits.SUFFIX
         if is_writable and not metric_digits.FINE <= abs(encoded[name]) < CAP // 10 and len(key) <= _LONGEST_NAME:
             digits, _, exponent = f"{value:.{metric_digits.DIGITS - 1}e}".partition("e")
-            encoded[key] = metric_digits.packed(int(digits.replace(".", "")), int(exponent))
+            encoded[key] = metric_digits.encode_digits(int(digits.replace(".", "")), int(exponent))
     return dict(sorted(encoded.items()))
 
 

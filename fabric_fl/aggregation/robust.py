@@ -26,7 +26,7 @@ from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.inner_products import Products
 from fabric_fl.aggregation.quantisation import Int32, Int64
 from fabric_fl.aggregation.tensors import Tensors
-from fl_chaincode.specification import DISTANT, TOO_LONG
+from fl_chaincode.specification import KRUM_EXCLUDED, NORM_EXCEEDED
 
 _MAX_ROWS_TO_SWAP = 16  # up to this many rows, `_sort_columns` swaps whole rows
 
@@ -52,7 +52,7 @@ class NormBound:
 
     def left_out(self, products: Products, f: int) -> dict[int, str]:
         limit = (self.norm * 2**f) ** 2
-        return {index: TOO_LONG for index, square in enumerate(products.squares()) if square > limit}
+        return {index: NORM_EXCEEDED for index, square in enumerate(products.squares()) if square > limit}
 
     def shorten(self, q: Tensors, f: int) -> Tensors:
         """Clip an update's L2 norm to the bound. Its author does this before publishing it."""
@@ -94,7 +94,7 @@ class Krum:
             others = sorted(row[:index] + row[index + 1 :])
             scores.append((sum(others[:neighbours]), index))
         kept = len(distances) - self.byzantine if self.multi else 1
-        return {index: DISTANT for _, index in sorted(scores)[kept:]}
+        return {index: KRUM_EXCLUDED for _, index in sorted(scores)[kept:]}
 
 
 @dataclass(frozen=True)

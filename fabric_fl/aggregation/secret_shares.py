@@ -19,7 +19,7 @@ from fabric_fl.aggregation.files import BlobFile, read_verified, write
 from fabric_fl.aggregation.inputs import AggregationResult, RoundInputs, UpdateInput
 from fabric_fl.aggregation.tensors import Tensors
 from fl_chaincode import hashes
-from fl_chaincode.specification import INCOMPLETE
+from fl_chaincode.specification import GROUP_INCOMPLETE
 
 DIFFERENT = "FL-EXCHANGE-DIFFERS"
 """Rejection code for the updates of two authors whose copies of a share differ."""
@@ -47,7 +47,7 @@ def aggregate_pieces(inputs: RoundInputs, directory: Path) -> AggregationResult:
     missing = [participant for participant in inputs.pieces if participant not in shares_by_author]
     if refused or missing:
         details = ", ".join(f"{who} {why}" for who, why in refused.items()) or f"{', '.join(missing)} missing"
-        others = {participant: INCOMPLETE for participant in shares_by_author if participant not in refused}
+        others = {participant: GROUP_INCOMPLETE for participant in shares_by_author if participant not in refused}
         raise AggregationError(
             f"the pieces of this round do not add up to a result ({details})",
             code="FL-AGGREGATE-EMPTY",

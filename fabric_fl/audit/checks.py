@@ -13,10 +13,10 @@ from fabric_fl.audit.round_context import Circumstances
 from fabric_fl.ledger.status import Attested, ScoredRound, SubmittedUpdate
 from fl_chaincode import hashes
 from fl_chaincode.incentives import settlement
-from fl_chaincode.incentives.standing_rule import Standings
+from fl_chaincode.incentives.standing_rule import CumulativeScores
 from fl_chaincode.records import ABORTED, RUNNING, Head, Merit, Model, Opening, Round, Settlement, Standing, Task
 from fl_chaincode.training import abort, selection
-from fl_chaincode.training.quorum import current_attestations, fetched_by_quorum, proven
+from fl_chaincode.training.quorum import current_attestations, fetched_by_quorum, is_proven
 
 
 @dataclass(frozen=True)
@@ -38,7 +38,7 @@ class RoundRecords:
     updates: tuple[SubmittedUpdate, ...]
     attested: tuple[Attested, ...]
     scored: ScoredRound | None
-    standings: Standings
+    standings: CumulativeScores
 
 
 def check(records: RoundRecords, about: Circumstances) -> Iterator[Finding]:
@@ -74,7 +74,7 @@ def escrow(task: Task, head: Head, settlements: Sequence[Settlement], held: int)
         yield Finding("payments", task.sponsor, message)
 
 
-def check_standings(held: Iterable[Standing | Merit], computed: Standings) -> Iterator[Finding]:
+def check_standings(held: Iterable[Standing | Merit], computed: CumulativeScores) -> Iterator[Finding]:
     """Yield a finding for each organisation whose recorded contribution does not follow from the settlements."""
     recorded = {standing.participant: standing for standing in held}
     for organisation in sorted({*recorded, *computed.changed}):
@@ -159,8 +159,8 @@ def _moved_to_end(before: Round | None, refused: Mapping[str, str]) -> tuple[str
     if before is None:
         return ()
     if before.status != ABORTED:
-        return selection.invalid(refused)
-    return selection.move(before.moved, (*before.missed, *selection.invalid(before.refused)))
+        return selection.invalid_senders(refused)
+    return selection.move_to_end(before.moved, (*before.missed, *selection.invalid_senders(before.refused)))
 
 
 def _check_commitments(records: RoundRecords) -> Iterator[Finding]:
@@ -191,7 +191,7 @@ def _check_proofs(records: RoundRecords) -> Iterator[Finding]:
             yield Finding("quorum", organisation, "is counted in the quorum and is not a validator of the round")
         elif attestation is None or attestation.result != record.result:
             yield Finding("quorum", organisation, "is counted in the quorum and has not attested this result")
-        elif not proven(attestation, record.aggregate):
+        elif not is_proven(attestation, record.aggregate):
             yield Finding("proof", organisation, "is counted in the quorum and has not proven the sum")
     if len(counted) < round_.q:
         yield Finding("quorum", None, f"{len(counted)} organisations attested, and {round_.q} are a quorum")
@@ -249,8 +249,8 @@ def _check_settlement(records: RoundRecords, held: Settlement, openings: Mapping
             yield Finding("scores", organisation, "is counted as a scorer and has not attested this result")
     # scores that were opened after the settlement did not count
     counted = {organisation: openings[organisation] for organisation in held.scorers if organisation in openings}
-    evidence = settlement.Evidence(records.model, counted, unopened=(), everybody=True)
-    conclusion = settlement.conclude(records.task, records.round, evidence, records.standings)
+    evidence = settlement.Evidence(records.model, counted, unopened=(), all_attested=True)
+    conclusion = settlement.compute_settlement(records.task, records.round, evidence, records.standings)
     for organisation, was, expected in _differing(held.scores, conclusion.scores):
         yield Finding("medians", organisation, f"its score is {was}; the median of the opened ones is {expected}")
     for organisation, was, expected in _differing(held.grades or {}, conclusion.grades or {}):
@@ -310,7 +310,7 @@ def check_missed(
                 else "failed, but is not recorded as missed"
             )
             yield Finding("missed", participant, f"its update {problem}")
-    blamed = abort.blamed(round_, about.abort_votes(round_)) if round_.refused else {}
+    blamed = abort.blamed_by_quorum(round_, about.abort_votes(round_)) if round_.refused else {}
     for participant, code in round_.refused.items():
         if blamed.get(participant) != code:
             yield Finding("missed", participant, f"its update is recorded as {code}, but fewer than q votes say so")

@@ -15,7 +15,7 @@ from fabric_fl.audit.round_context import Circumstances
 from fabric_fl.ledger.status import Attested
 from fl_chaincode import hashes
 from fl_chaincode.records import Attestation, Model, Round
-from fl_chaincode.training.quorum import proven
+from fl_chaincode.training.quorum import is_proven
 
 
 def dissents(
@@ -94,7 +94,7 @@ def _differing_fields(round_: Round, attestation: Attestation, given: Aggregatio
     )
     if attestation.result != result:
         yield "result"
-    if not proven(attestation, given.aggregate):
+    if not is_proven(attestation, given.aggregate):
         yield "proof"
 
 

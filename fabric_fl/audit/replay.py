@@ -26,8 +26,8 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.status import ScoredRound, SubmittedUpdate
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModels
-from fl_chaincode.incentives.settlement import standing_kind
-from fl_chaincode.incentives.standing_rule import Standings
+from fl_chaincode.incentives.settlement import cumulative_record_type
+from fl_chaincode.incentives.standing_rule import CumulativeScores
 from fl_chaincode.records import ABORTED, COMMITTED, RUNNING, Escrow, Head, Merit, Model, Round, Standing, Task
 
 __all__ = ["RoundReplay", "replay", "replay_task"]
@@ -103,7 +103,7 @@ class Replay:
         self._means = Means(task, models, reader, layout, Weights(ledger, task_id))
         self._about = Circumstances(ledger, task, is_executed=is_executed)
         scores, self._head, self._held, self._recorded = _accounts(ledger, task)
-        self._standings = Standings(task_id)
+        self._standings = CumulativeScores(task_id)
         self._settled = {scored.round: scored for scored in scores}
         self._settlements = [scored.settlement for scored in scores if scored.settlement is not None]
         self.left: list[Finding] = []
@@ -212,7 +212,9 @@ def _accounts(ledger: FLLedger, task: Task) -> tuple[tuple[ScoredRound, ...], He
     while True:
         head, held = ledger.status(task.id).head, ledger.record(Escrow.key_of(task.id))
         scores = ledger.scores(task.id).rounds
-        standings = tuple(ledger.records(standing_kind(task), {"task": task.id}) if task.scoring.is_cumulative else ())
+        standings = tuple(
+            ledger.records(cumulative_record_type(task), {"task": task.id}) if task.scoring.is_cumulative else ()
+        )
         if (ledger.status(task.id).head, ledger.record(Escrow.key_of(task.id))) == (head, held):
             return scores, head, held["amount"], standings
 

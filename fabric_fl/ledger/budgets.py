@@ -23,7 +23,7 @@ def as_told(budget: Budget, epsilon: float) -> tuple[int, ...]:
     low, high = 0, privacy_accountant.UNIT * 100
     while high - low > 1:
         middle = (low + high) // 2
-        enough = privacy_accountant.used(budget.delta, _gaussian_divergences(middle)) >= wanted
+        enough = privacy_accountant.spent_epsilon(budget.delta, _gaussian_divergences(middle)) >= wanted
         low, high = (low, middle) if enough else (middle, high)
     return tuple(map(max, budget.spent, _gaussian_divergences(high)))
 

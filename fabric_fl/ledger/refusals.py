@@ -9,16 +9,16 @@ from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import all_of
 from fabric_fl.ledger.status import TaskStatus
 from fl_chaincode.records import ABORTED, Model
-from fl_chaincode.specification import BLAMELESS, MISMASKED, TOO_LONG
+from fl_chaincode.specification import BLAMELESS, MASK_SUM_INVALID, NORM_EXCEEDED
 
 _ARRAYS = "its arrays are not those of the model: a trainer returns one for each, of the same shape"
 _WHY = {
     "FL-BLOB-SIZE": _ARRAYS,
     "FL-BLOB-HEADER": f"it is not an update for this round, or {_ARRAYS}",
     "FL-BLOB-BOUND": "it holds larger values than the task's quantisation.bound allows",
-    TOO_LONG: "it is longer than the norm that the task allows",
+    NORM_EXCEEDED: "it is longer than the norm that the task allows",
     "FL-EXCHANGE-DIFFERS": "two parties have different copies of one sum",
-    MISMASKED: "honest members of its group cannot have this sum",
+    MASK_SUM_INVALID: "honest members of its group cannot have this sum",
 }
 
 

@@ -12,9 +12,9 @@ from fabric_fl.ledger.records import RecordCalls
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.transport import LedgerRefused
 from fl_chaincode.records import ACTIVE, DISMISS, OPEN, WAITING, WITHDRAWN, Decline, Motion
-from fl_chaincode.training.mask_groups import whole
+from fl_chaincode.training.mask_groups import complete_group_members
 from fl_chaincode.training.quorum import current_attestations
-from fl_chaincode.training.repeated_analyses import RENEWED
+from fl_chaincode.training.repeated_analyses import MIN_RENEWED
 
 _DEFAULT_MINIMUM_COUNT = 10
 """The minimum count of a schema that has no `least`."""
@@ -90,7 +90,7 @@ class NewPatients(Standstill):
         patients = f"{in_words(self.least)} new patients"
         have = "has" if len(self.renewed) == 1 else "have"
         known = all_of(self.renewed) + f" {have} {patients}" if self.renewed else f"nobody has {patients} yet"
-        left = _STILL_NEEDED[RENEWED - len(self.renewed)]
+        left = _STILL_NEEDED[MIN_RENEWED - len(self.renewed)]
         return joined("", ("waits: ", known, f", and {left} needed. Until then {self.last} is the newest table"))
 
 
@@ -124,7 +124,7 @@ def stopped(ledger: FLLedger, status: TaskStatus) -> Stopped | None:
     if len(set(round_.validators) - left) < round_.q:
         return Stopped("result", tuple(each for each in round_.validators if each in left))
     remaining = [each for each in task.trainers if each not in left]
-    usable = whole(task.groups, remaining) if task.groups else remaining
+    usable = complete_group_members(task.groups, remaining) if task.groups else remaining
     expected = [each for each in round_.selected if each in status.submitted or each in remaining]
     can_finish_round = len(round_.usable(expected)) >= round_.min_updates
     if len(remaining) < len(task.trainers) and len(usable) < task.min_updates and not can_finish_round:

@@ -12,9 +12,9 @@ from fabric_fl.ledger.display_names import all_of, in_words
 from fabric_fl.reporting.masking_notice import graded_together
 from fabric_fl.reporting.round_scores import worth
 from fabric_fl.reporting.validators import DRAWN
-from fl_chaincode.incentives.standing_rule import AVERAGE, SCORERS
+from fl_chaincode.incentives.standing_rule import AVERAGE, MIN_SCORERS
 from fl_chaincode.records import Settlement, Task
-from fl_chaincode.training.mask_groups import LEAST
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 if TYPE_CHECKING:
     from fabric_fl.ledger import FLLedger
@@ -172,12 +172,12 @@ def _rule_notices(task: Task, in_form: bool) -> Iterator[str]:
         elif in_form:
             remedy = (
                 "For contribution scores, choose “Pay by contribution”. "
-                f"With {2 * LEAST} or more trainers, you can also choose “Hide the updates, and score groups”."
+                f"With {2 * MIN_GROUP_SIZE} or more trainers, you can also choose “Hide the updates, and score groups”."
             )
         else:
             remedy = (
                 "For contribution scores, remove `masking`; validators can then read each update. "
-                f"With {2 * LEAST} or more trainers, `masking: {{groups: 2}}` scores each group instead."
+                f"With {2 * MIN_GROUP_SIZE} or more trainers, `masking: {{groups: 2}}` scores each group instead."
             )
         yield f"All trainers will be paid equally: updates are masked in one group, so none can be scored. {remedy}"
 
@@ -218,7 +218,7 @@ def _why_unscored(task: Task, *, has_settled: bool) -> str:
     groups = graded_together(task)
     if not groups:
         return "There are no contribution scores: updates are masked in one group, so all trainers are paid equally."
-    if task.scoring.is_cumulative and all(len(set(task.validators) - set(group)) < SCORERS for group in groups):
+    if task.scoring.is_cumulative and all(len(set(task.validators) - set(group)) < MIN_SCORERS for group in groups):
         return "There are no contribution scores: an update needs two other validators, and this task has too few."
     if not has_settled:
         return "There are no contribution scores yet, because no round has been settled."

@@ -8,7 +8,7 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import called, joined, organisations
 from fabric_fl.ledger.weights import outweighed
 from fl_chaincode.records import OPEN, Round, Task
-from fl_chaincode.training.mask_groups import LEAST
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 
 def privacy(task: Task) -> str:
@@ -32,7 +32,7 @@ def privacy(task: Task) -> str:
 
 
 def _has_group_of_three(task: Task) -> bool:
-    return any(len(group) == LEAST for group in task.groups)
+    return any(len(group) == MIN_GROUP_SIZE for group in task.groups)
 
 
 def readers(task: Task, member: str) -> str:
@@ -51,7 +51,7 @@ def readers_apart(task: Task, member: str) -> tuple[str, str]:
         clause = "the validators " + organisations(task.validators) + " read each of your updates; your data stays here"
         return clause, ""
     notice = "your updates are masked: members read only the sum of those of " + organisations(group)
-    return notice, "any two of these together can read what the third one sends" if len(group) == LEAST else ""
+    return notice, "any two of these together can read what the third one sends" if len(group) == MIN_GROUP_SIZE else ""
 
 
 def opened_exactly(task: Task) -> str:

@@ -52,7 +52,7 @@ from fl_chaincode.records import (
     Task,
     Update,
 )
-from fl_chaincode.training.mask_groups import LEAST
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 _TASKS = 20
 """In how many running tasks to look for others that the task waits for."""
@@ -270,7 +270,7 @@ def _continue_without(ledger: FLLedger, task: Task, left: tuple[str, ...], why: 
     if command is not None:
         what = f"continue {name} without " + all_of(left)
         why += " " + disclosed if disclosed else ""
-    elif task.masking is not None and len(set(task.trainers) - set(left)) < LEAST:
+    elif task.masking is not None and len(set(task.trainers) - set(left)) < MIN_GROUP_SIZE:
         what = f"end {name}, and ask again with another organisation in place of " + all_of(left)
         why += " A masked task needs at least three organisations."
     else:

@@ -9,7 +9,7 @@ from typing import Any
 from fabric_fl.ledger import FLLedger
 from fl_chaincode.incentives import merit_rule, rewards
 from fl_chaincode.incentives.settlement import checking_share, complete_openings, member_grades, scored_units
-from fl_chaincode.incentives.standing_rule import Standings, Units, assess, grade
+from fl_chaincode.incentives.standing_rule import CumulativeScores, Units, assess, grade
 from fl_chaincode.records import Merit, Model, Opening, Round, Settlement, Standing, Task
 
 
@@ -80,7 +80,7 @@ class RoundPay:
 
 def pay_rounds(ledger: FLLedger, task: Task, msp_id: str) -> Iterator[RoundPay]:
     """Calculate an organisation's payment in each settled round of a task."""
-    standings = Standings(task.id)
+    standings = CumulativeScores(task.id)
     for scored in ledger.scores(task.id).rounds:
         if scored.settlement is None:
             continue
@@ -100,7 +100,7 @@ def _round(
     round_: Round,
     model: Model,
     openings: Mapping[str, Opening],
-    standings: Standings,
+    standings: CumulativeScores,
 ) -> RoundPay:
     units = scored_units(model.included, round_.groups)
     own = next((unit for unit, members in units.items() if msp_id in members), None)
@@ -139,10 +139,10 @@ def _scores_from_others(units: Units, own: str | None, given: Mapping[str, Mappi
 
 
 def _by_merit(
-    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], standings: Standings
+    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], standings: CumulativeScores
 ) -> RoundPay:
     assessed = merit_rule.assess(units, openings, standings.of(Merit, tuple(units)))
-    standings.keep(assessed.merits)
+    standings.update(assessed.merits)
     if own is None:
         return replace(pay, grades=assessed.grades)
     accounts = MeritRound(
@@ -150,18 +150,20 @@ def _by_merit(
         helped=assessed.helped.get(own),
         new=assessed.new.get(own),
         accounts=assessed.merits[own],
-        results=member_grades(units, {unit: merit_rule.result(kept) for unit, kept in assessed.merits.items()}, ()),
+        results=member_grades(
+            units, {unit: merit_rule.unscaled_contribution(kept) for unit, kept in assessed.merits.items()}, ()
+        ),
     )
     return replace(pay, mark=assessed.scores[own], grades=assessed.grades, merit=accounts)
 
 
 def _by_standing(
-    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], standings: Standings
+    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], standings: CumulativeScores
 ) -> RoundPay:
     marks = {scorer: opening.scores for scorer, opening in openings.items()}
     before = standings.of(Standing, tuple(units))
     assessed = assess(units, marks, before)
-    standings.keep(assessed.standings)
+    standings.update(assessed.standings)
     grades = {unit: grade(standing) for unit, standing in assessed.standings.items()}
     pay = replace(pay, average=assessed.gain // max(1, len(units)), grades=grades)
     if own is None:
@@ -172,7 +174,7 @@ def _by_standing(
 
 
 def _by_medians(
-    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], _standings: Standings
+    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], _standings: CumulativeScores
 ) -> RoundPay:
     given = {scorer: opening.scores for scorer, opening in openings.items()}
     scores = {unit: rewards.lower_median(list(_scores_from_others(units, unit, given).values())) for unit in units}

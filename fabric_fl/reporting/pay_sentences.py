@@ -11,7 +11,7 @@ from fabric_fl.reporting.contributions import relative
 from fabric_fl.reporting.masking_notice import graded_together
 from fabric_fl.reporting.pay import MeritRound, RoundPay
 from fl_chaincode.incentives import merit_rule
-from fl_chaincode.incentives.standing_rule import SCORERS
+from fl_chaincode.incentives.standing_rule import MIN_SCORERS
 from fl_chaincode.records import Account, Settlement, Standing, Task
 
 _POINT = 1000  # a point is a thousandth of the loss, a score is in millionths
@@ -130,7 +130,7 @@ def _merit(marks: Mapping[str, int], round_: MeritRound) -> Iterator[str]:
         doubt = f"Scorers typically disagree by {usual}. Its own disagree by {own}, which is added to its doubt."
         yield from _account("How much of that was new", round_.new_marks, round_.new, doubt, accounts.new)
     helped, new = grade(merit_rule.ratio(accounts.helped)), grade(merit_rule.ratio(accounts.new))
-    result = grade(merit_rule.result(accounts))
+    result = grade(merit_rule.unscaled_contribution(accounts))
     yield f"Result: the lower of {helped} for helping and {merit_rule.NEW_WEIGHT} x {new} for new work is {result}."
 
 
@@ -141,12 +141,14 @@ def _account(
     yield f"  The {_middle(marks)} score counts: {points(tally.score)}. The typical update has {points(tally.typical)}."
     if tally.counted != tally.score:
         yield f"  The typical update did harm too, and only harm beyond that counts: {points(tally.counted)}."
-    own, typical, neutral = points(account.own), points(account.typical), points(merit_rule.neutral(account))
+    own, typical, neutral = points(account.own), points(account.typical), points(merit_rule.neutral_points(account))
     scale = f"{typical} + {points(account.disagreement)} / {merit_rule.DISAGREEMENT_DIVISOR}"
     yield f"  {doubt}"
     yield f"  So far it has {own} points, and a typical member {typical}."
     yield f"  Its doubt so far adds neutral points to both: {points(account.doubt)}² / ({scale}) = {neutral}."
-    yield "  Ratio: " + _ratio(account.own, account.typical, merit_rule.neutral(account), merit_rule.ratio(account))
+    yield "  Ratio: " + _ratio(
+        account.own, account.typical, merit_rule.neutral_points(account), merit_rule.ratio(account)
+    )
 
 
 def _ratio(own: int, typical: int, neutral: int, result: int) -> str:
@@ -166,7 +168,7 @@ def _standing(round_: RoundPay, after: Standing, result: int) -> Iterator[str]:
 
 
 def _marks(round_: RoundPay) -> Iterator[str]:
-    if len(round_.marks) < SCORERS:
+    if len(round_.marks) < MIN_SCORERS:
         yield _TOO_FEW
         return
     gain, counting = round_.settlement.gain or 0, sorted(round_.marks.values())[len(round_.marks) // 2]

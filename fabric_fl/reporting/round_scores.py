@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fabric_fl.reporting.masking_notice import graded_together
-from fl_chaincode.incentives.standing_rule import SCORERS
+from fl_chaincode.incentives.standing_rule import MIN_SCORERS
 from fl_chaincode.records import Settlement, Task
 
 
@@ -25,7 +25,7 @@ def worth(task: Task, settlement: Settlement) -> dict[str, RoundScore]:
     for group in graded_together(task):
         first = group[0]  # the ledger names a group's mark and grade after it
         if first in settlement.scores:
-            heard = len(set(settlement.scorers) - set(group)) >= SCORERS
+            heard = len(set(settlement.scorers) - set(group)) >= MIN_SCORERS
             earned = RoundScore(settlement.scores[first] if heard else None, settlement.grades.get(first))
             scores |= dict.fromkeys(group, earned)
     return scores

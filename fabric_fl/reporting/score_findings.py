@@ -17,7 +17,7 @@ from fabric_fl.ledger.display_names import all_of, listed
 from fabric_fl.reporting.masking_notice import graded_together
 from fl_chaincode.incentives import merit_rule
 from fl_chaincode.incentives.settlement import complete_openings
-from fl_chaincode.incentives.standing_rule import AVERAGE, SCORERS, Units
+from fl_chaincode.incentives.standing_rule import AVERAGE, MIN_SCORERS, Units
 from fl_chaincode.records import Merit, Opening, Settlement, Task
 
 if TYPE_CHECKING:
@@ -173,7 +173,7 @@ def _is_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
 def _is_copy(scores: Sequence[tuple[int, int]], negligible: int) -> bool:
     """Return whether the scorers that an update helped found nothing new in it."""
     found_nothing = [abs(new) <= negligible for helped, new in scores if helped > 10 * negligible]
-    return len(found_nothing) >= SCORERS and _is_majority(found_nothing)
+    return len(found_nothing) >= MIN_SCORERS and _is_majority(found_nothing)
 
 
 def _is_majority(votes: Sequence[bool]) -> bool:
@@ -195,6 +195,6 @@ def _idle_note(members: Sequence[str], rounds: IdleRounds) -> str:
 
 def _indistinct(accounts: Sequence[Merit]) -> str | None:
     """Return a sentence if all results are near average, and would be so even for a member that did not help."""
-    is_doubtful = all(merit_rule.neutral(each.helped) >= _DOUBTFUL * each.helped.typical for each in accounts)
-    is_level = all(abs(merit_rule.result(each) - AVERAGE) <= _NEAR_AVERAGE for each in accounts)
+    is_doubtful = all(merit_rule.neutral_points(each.helped) >= _DOUBTFUL * each.helped.typical for each in accounts)
+    is_level = all(abs(merit_rule.unscaled_contribution(each) - AVERAGE) <= _NEAR_AVERAGE for each in accounts)
     return INDISTINCT if is_doubtful and is_level else None

@@ -15,7 +15,7 @@ from fabric_fl.ledger.display_names import all_of
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.reporting.actions import Button
 from fl_chaincode.records import MASKING, Task
-from fl_chaincode.training.mask_groups import LEAST
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 
 def newest_of(ledger: FLLedger, name: str) -> Task | None:
@@ -52,7 +52,7 @@ def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str])
     if task.masking is None or not _can_continue(task, absent) or _becomes_plain(task, absent):
         return ""
     trainers = tuple(trainer for trainer in task.trainers if trainer not in absent)
-    masking = replace(task.masking, groups=min(task.masking.groups, len(trainers) // LEAST), v=MASKING)
+    masking = replace(task.masking, groups=min(task.masking.groups, len(trainers) // MIN_GROUP_SIZE), v=MASKING)
     try:
         shown = MaskedTasks(ledger).shown(replace(task, id=name, trainers=trainers, masking=masking))
     except LedgerFormatError:  # No waiver is recommended, so creating the continuation refuses and names the cause.
@@ -95,4 +95,4 @@ def _can_continue(task: Task, absent: Collection[str]) -> bool:
 
 
 def _becomes_plain(task: Task, absent: Collection[str]) -> bool:
-    return task.masking is not None and len(set(task.trainers).difference(absent)) < LEAST
+    return task.masking is not None and len(set(task.trainers).difference(absent)) < MIN_GROUP_SIZE

@@ -10,7 +10,7 @@ from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.reporting.actions import learns_from_logs
 from fabric_fl.reporting.validators import together
 from fl_chaincode.specification import SETTINGS
-from fl_chaincode.training.mask_groups import LEAST
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 
 def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
@@ -86,7 +86,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
             lines += ["Members read only the combined totals.", *(f"{capitalised(it)}." for it in analysis.reveals())]
         else:
             lines.append(f"Updates are masked in {groups}: no single organisation can read another's update.")
-        if trainers // task["masking"]["groups"] == LEAST:
+        if trainers // task["masking"]["groups"] == MIN_GROUP_SIZE:
             lines.append("In a group of three, any two together can read what the third one sends.")
     elif readers:
         lines.append("Validators can read each update, but not the records.")

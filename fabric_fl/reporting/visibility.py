@@ -12,7 +12,7 @@ from fabric_fl.reporting.masking_notice import privacy, readers_apart
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.tasks.taskgroup import COUNTS
 from fl_chaincode.records import Task
-from fl_chaincode.training.mask_groups import LEAST
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 ALONE, TWO, SEVERAL = "alone", "two", "several"
 """Who can learn what a clause describes: a single member, two colluding members, or one that compares tasks."""
@@ -47,7 +47,7 @@ def _clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Itera
         what = "counts" if counts and analysis is None else "totals"
         yield ALONE, f"members read only the combined {what} of " + organisations(task.trainers)
         yield from ((ALONE, clause) for clause in (analysis.reveals() if analysis else ()))
-        if any(len(group) == LEAST for group in task.groups):
+        if any(len(group) == MIN_GROUP_SIZE for group in task.groups):
             yield TWO, "any two of these together can read what the third one sends"
     if task.masking is None or known is None:
         return

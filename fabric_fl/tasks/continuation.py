@@ -9,7 +9,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.registry import imported, kind_of
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Head, Task
-from fl_chaincode.training.mask_groups import LEAST
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 
 def next_task(  # noqa: D417 - the rest says itself
@@ -65,14 +65,14 @@ def next_task(  # noqa: D417 - the rest says itself
     if task.masking is not None and plain:
         del spec["masking"]
     elif task.masking is not None:
-        if len(trainers) < LEAST:
+        if len(trainers) < MIN_GROUP_SIZE:
             raise FabricFLError(
                 f"{len(trainers)} trainers are too few for masks: with two, each can work out the other's update from "
                 "their sum",
                 code="FL-TASK-FEW",
                 remedy="Name another trainer (--with ORG), or let updates be plain from now on (--plain).",
             )
-        groups = min(task.masking.groups, len(trainers) // LEAST)
+        groups = min(task.masking.groups, len(trainers) // MIN_GROUP_SIZE)
         least = len(trainers) // groups
         spec |= {"masking": {"groups": groups}, "k": len(trainers), "min_updates": max(spec["min_updates"], least)}
     return TaskDraft(spec, newest)
@@ -82,9 +82,9 @@ def _repeat_analysis(task: Task, name: str, without: Collection[str], including:
     """Return a draft that repeats an analysis for new patients, with a fresh model and the first one's counts."""
     trainers = sorted({*task.trainers, *including} - set(without))
     validators = [validator for validator in task.validators if validator not in without]
-    if len(trainers) < LEAST or not validators:
+    if len(trainers) < MIN_GROUP_SIZE or not validators:
         raise FabricFLError(
-            f"an analysis needs {LEAST} organisations, and one that checks it",
+            f"an analysis needs {MIN_GROUP_SIZE} organisations, and one that checks it",
             code="FL-TASK-FEW",
             remedy="Name others: --with ORG.",
         )

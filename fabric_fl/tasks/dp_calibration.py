@@ -41,7 +41,7 @@ def read_privacy(given: Field, spec: Mapping[str, Any], earlier: PrivacySpec | N
     epochs, rounds = spec["training"]["epochs"], spec["rounds"]
     if not isinstance(epochs, int) or not isinstance(rounds, int):
         raise given.error("noise follows from `rounds` and `training.epochs`, which are whole numbers")
-    if not privacy_accountant.sensible(epsilon, delta):
+    if not privacy_accountant.is_valid_budget(epsilon, delta):
         raise given.error("0 < epsilon <= 100 with six decimals, 0 < delta <= 0.001, and some noise must fit them")
     return privacy | {"noise": least_noise(epsilon, delta, privacy["batches"], epochs, rounds)}
 
@@ -55,7 +55,7 @@ def least_noise(epsilon: str, delta: str, batches: int, epochs: int, rounds: int
 
     def fits(thousandths: int) -> bool:
         cost = privacy_accountant.cost(_decimal(thousandths), batches, epochs * batches)
-        return privacy_accountant.fits(epsilon, delta, privacy_accountant.added([0] * len(cost), cost, rounds))
+        return privacy_accountant.fits(epsilon, delta, privacy_accountant.compose([0] * len(cost), cost, rounds))
 
     low, high = 10, 10_000  # 0.01, below which the contract takes none
     while not fits(high):

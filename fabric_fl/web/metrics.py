@@ -16,7 +16,7 @@ from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.web.rendering import AsyncLRUCache
 from fabric_fl.web.state import Service
 from fl_chaincode.records import Head, Round
-from fl_chaincode.state import span
+from fl_chaincode.state import key_range
 
 
 class LedgerCollector(Collector):
@@ -58,7 +58,7 @@ def _gauge(name: str, about: str, value: float) -> Metric:
 def _rounds(reading: Snapshot) -> Iterator[Metric]:
     models = GaugeMetricFamily("fabric_fl_models", "Models that a task has committed.", labels=["task"])
     query = "SELECT json_extract(value, '$.task'), json_extract(value, '$.j') FROM record WHERE key >= ? AND key < ?"
-    for task, count in reading.rows(query, *span(Head)):
+    for task, count in reading.rows(query, *key_range(Head)):
         models.add_metric([task], count)
     yield models
     about = "Rounds of a task, by status."
@@ -70,7 +70,7 @@ def _rounds(reading: Snapshot) -> Iterator[Metric]:
         "SELECT json_extract(value, '$.task'), json_extract(value, '$.status'), count(*) FROM record"
         " WHERE key >= ? AND key < ? GROUP BY 1, 2"
     )
-    for task, status, count in reading.rows(query, *span(Round)):
+    for task, status, count in reading.rows(query, *key_range(Round)):
         rounds.add_metric([task, status], count)
         former.add_metric([task, status], count)
     yield rounds

@@ -29,7 +29,7 @@ from fabric_fl.tasks.taskgroup import COUNTS, has_rounded_counts, name_of
 from fabric_fl.workspace.disclosure_preview import Leaving
 from fabric_fl.workspace.dry_run import planned_kind
 from fl_chaincode.records import Task
-from fl_chaincode.training.mask_groups import LEAST
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 _ENDS = {"since": "from", "until": "until"}
 _MAX_GROUPS = 5
@@ -195,7 +195,7 @@ def statement(
 def _pair_clause(task: Task, member: str) -> str:
     """Return which two members could together read this organisation's update; "" unless its group has three."""
     others = [other for group in task.groups if member in group for other in group if other != member]
-    return all_of(others) + " together can read what you send" if len(others) == LEAST - 1 else ""
+    return all_of(others) + " together can read what you send" if len(others) == MIN_GROUP_SIZE - 1 else ""
 
 
 def _title(task: Task) -> str:

@@ -65,7 +65,12 @@ MARKET = (
         "    _check_status(offer, OPEN)\n    access.check_owner",
         "    access.check_owner",
     ),
-    Mutant("one party alone cancels", "economy.offers", "if len(asked.cancelled_by) == 2:", "if asked.cancelled_by:"),
+    Mutant(
+        "one party alone cancels",
+        "economy.offers",
+        "if len(requested.cancelled_by) == 2:",
+        "if requested.cancelled_by:",
+    ),
     Mutant("what is released stays locked", "economy.locks", "    state.delete(held)\n", ""),
     Mutant(
         "a dispute is decided by one vote less",
@@ -86,7 +91,7 @@ MEMBERS = (
         '    if stored.suspended_by == CONSORTIUM:\n        raise FLError("FL-PARTICIPANT-STATUS"',
         '    if False:\n        raise FLError("FL-PARTICIPANT-STATUS"',
     ),
-    Mutant("whom to call is never written", "governance.participants", "return said or None", "return None"),
+    Mutant("whom to call is never written", "governance.participants", "return contact or None", "return None"),
     Mutant("a vote that is taken back stays", "governance.motions", "if voter != organisation)", "if voter)"),
 )
 DECLARATIONS = (
@@ -121,14 +126,14 @@ DECLARATIONS = (
         "if (participant, number) in revoked:",
         "if (number, participant) in revoked:",
     ),
-    dropped("declarations may leave numbers out", "governance.declarations", "claim.number != following"),
+    dropped("declarations may leave numbers out", "governance.declarations", "claim.number != next_number"),
     Mutant(
         "the selected may be without a declaration",
         "training.selection",
         "eligible = [participant for participant in eligible if participant in declared]",
         "pass",
     ),
-    dropped("an update may weigh more than was declared", "training.updates", "weight > most"),
+    dropped("an update may weigh more than was declared", "training.updates", "weight > max_weight"),
 )
 ROUNDS = (
     Mutant(
@@ -147,7 +152,7 @@ ROUNDS = (
     Mutant(
         "nobody has to prove the sum",
         "training.quorum",
-        "candidate.result == leader.result and proven(candidate, aggregate)\n",
+        "candidate.result == leader.result and is_proven(candidate, aggregate)\n",
         "candidate.result == leader.result\n",
     ),
     Mutant(
@@ -235,13 +240,17 @@ STANDINGS = (
     Mutant(
         "the lower of the middle marks counts",
         "incentives.standing_rule",
-        "mark = marks[half]",
-        "mark = marks[half - 1]",
+        "median = scores[half]",
+        "median = scores[half - 1]",
     ),
     Mutant("one marks oneself", "incentives.standing_rule", " if scorer not in members)", ")"),
-    Mutant("one voice decides", "incentives.standing_rule", "if len(marks) < SCORERS:", "if not marks:"),
-    Mutant("a mark may exceed what the round gained", "incentives.standing_rule", "mark = limited(mark, gain)", "pass"),
-    Mutant("a round without gain is no reason to doubt", "incentives.standing_rule", "apart += abs(mark)", "pass"),
+    Mutant("one voice decides", "incentives.standing_rule", "if len(scores) < MIN_SCORERS:", "if not scores:"),
+    Mutant(
+        "a mark may exceed what the round gained", "incentives.standing_rule", "median = clamp(median, gain)", "pass"
+    ),
+    Mutant(
+        "a round without gain is no reason to doubt", "incentives.standing_rule", "disagreement += abs(median)", "pass"
+    ),
     dropped(
         "a later round is settled first",
         "incentives.settlement",
@@ -260,7 +269,10 @@ STANDINGS = (
         "for checker in openings:",
     ),
     Mutant(
-        "those who trained most come first", "training.selection", "(often.get(trainer, 0),", "(-often.get(trainer, 0),"
+        "those who trained most come first",
+        "training.selection",
+        "(counts.get(trainer, 0),",
+        "(-counts.get(trainer, 0),",
     ),
     Mutant(
         "an aborted round counts for everybody",
@@ -320,8 +332,8 @@ PRIVACY = (
     Mutant(
         "a larger budget forgets what is spent",
         "governance.privacy_budgets",
-        "stored.spent if stored else _NOTHING",
-        "_NOTHING",
+        "stored.spent if stored else _NOTHING_SPENT",
+        "_NOTHING_SPENT",
     ),
     Mutant(
         "a ledger forgets what it was told",
@@ -329,7 +341,9 @@ PRIVACY = (
         "recalled=stored.recalled if stored else None",
         "recalled=None",
     ),
-    Mutant("what a ledger is told is spent twice", "governance.privacy_budgets", "max(0, told - known)", "told"),
+    Mutant(
+        "what a ledger is told is spent twice", "governance.privacy_budgets", "max(0, reported - known)", "reported"
+    ),
     Mutant("who pays again pays twice", "governance.privacy_budgets", "paid.again >= number", "paid.again > number"),
     Mutant(
         "who cannot pay is selected",
@@ -351,7 +365,7 @@ CROSSING = (
         "    if missing:\n",
         "    if len(missing) > 1:\n",
     ),
-    dropped("after a lie everybody goes on", "training.mpc_messages", "any(other != told[0] for other in told)"),
+    dropped("after a lie everybody goes on", "training.mpc_messages", "any(other != claims[0] for other in claims)"),
 )
 MUTANTS = (
     *CROSSING,

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from fl_chaincode.records import Head, StopSpec
 from fl_chaincode.training.early_stopping import judge
-from fl_chaincode.training.metric_digits import CAP, packed
+from fl_chaincode.training.metric_digits import CAP, encode_digits
 
 TARGET = {"metric": "loss", "direction": "min", "target": 50}
 PATIENCE = {"metric": "loss", "direction": "min", "patience": 2, "min_delta": 5}
@@ -57,7 +57,7 @@ def test_a_target_that_model_2_reaches_ends_the_task_in_the_transaction_that_com
 @pytest.mark.parametrize(("version", "best"), [({}, 1), ({"v": 2}, 2)])
 def test_only_a_rule_with_a_version_reads_digits(version, best, monkeypatch):
     scenario = Scenario()
-    falling = {number: {"loss": CAP, "loss.digits": packed((9 - number) * 10**6, 10)} for number in range(4)}
+    falling = {number: {"loss": CAP, "loss.digits": encode_digits((9 - number) * 10**6, 10)} for number in range(4)}
     monkeypatch.setattr(scenario, "metrics_of", lambda _who, number: falling[number])
     scenario.create(rounds=9, stop=PATIENCE | version)
     for number in (1, 2, 3):

@@ -8,7 +8,7 @@ from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, Scenario, spec
 
 from fl_chaincode.canonical import H
 from fl_chaincode.hashes import update_commitment
-from fl_chaincode.training.mask_groups import deal, deal_alike
+from fl_chaincode.training.mask_groups import assign_groups, assign_stable_groups
 
 THREE = [ORG1, ORG2, ORG3]
 SIX = [f"Org{number}MSP" for number in range(1, 7)]
@@ -133,7 +133,7 @@ def test_publishing_reads_neither_the_task_nor_what_others_write():
 
 def test_only_whole_groups_count_and_are_selected():
     scenario = Masked(SIX, 2, rounds=3)
-    groups = [list(group) for group in deal(TASK, SIX, 2)]
+    groups = [list(group) for group in assign_groups(TASK, SIX, 2)]
     assert scenario.round(1)["groups"] == groups
     first, second = groups
     for organisation in (*first[:2], *second[:2]):
@@ -164,10 +164,10 @@ def test_groups_are_dealt_evenly_and_by_the_task():
     for count in range(3, 17):
         people = [f"Org{number}MSP" for number in range(count)]
         for groups in range(1, count // 3 + 1):
-            dealt = deal("t", people, groups)
+            dealt = assign_groups("t", people, groups)
             assert sorted(trainer for group in dealt for trainer in group) == sorted(people)
             assert {len(group) for group in dealt} <= {count // groups, -(-count // groups)}
-    assert len({deal(f"t{number}", SIX, 2) for number in range(20)}) > 5
+    assert len({assign_groups(f"t{number}", SIX, 2) for number in range(20)}) > 5
 
 
 def settled(scenario: Masked, scores: dict[str, dict[str, int]]) -> dict[str, Any]:
@@ -184,7 +184,7 @@ def settled(scenario: Masked, scores: dict[str, dict[str, int]]) -> dict[str, An
 def test_groups_are_scored_by_others_and_their_members_are_paid_alike():
     scoring = {"rule": "standing", "checking_percent": 0}
     nine = [*SIX, "Org7MSP", "Org8MSP", "Org9MSP"]
-    groups = deal(TASK, nine, 3)
+    groups = assign_groups(TASK, nine, 3)
     names = [group[0] for group in groups]
     scenario = Masked(nine, 3, joining=9, scoring=scoring, budget=900, rounds=1)
     scores = {who: {name: 500 if name == names[0] else 100 for name in names} for who in THREE}
@@ -253,10 +253,12 @@ def test_the_same_trainers_have_the_same_groups_in_every_task_of_the_newest_vers
         for member in SIX:
             scenario.call(member, "masks:Join", name, key_of(member))
         dealt[name] = scenario.read("rounds:Read", name, 1)["groups"]
-    assert list(dealt.values()) == [[list(group) for group in deal_alike(SIX, 2)]] * 3
-    assert deal_alike(SIX, 2) == deal_alike(reversed(SIX), 2)
+    assert list(dealt.values()) == [[list(group) for group in assign_stable_groups(SIX, 2)]] * 3
+    assert assign_stable_groups(SIX, 2) == assign_stable_groups(reversed(SIX), 2)
     nine = [f"Org{number}MSP" for number in range(1, 10)]
-    assert len({deal_alike([*nine, f"Org{number}MSP"], 3)[0] for number in range(10, 30)}) > 5, "nobody has a place"
+    assert len({assign_stable_groups([*nine, f"Org{number}MSP"], 3)[0] for number in range(10, 30)}) > 5, (
+        "nobody has a place"
+    )
 
 
 def test_masks_of_another_version_are_refused():

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from fl_chaincode.canonical import H
 from fl_chaincode.records import Head, Round
-from fl_chaincode.training.selection import move, order
+from fl_chaincode.training.selection import move_to_end, order
 
 
 @pytest.fixture
@@ -228,7 +228,7 @@ def test_a_rerun_keeps_the_order_of_all_others(active, runs):
         queue = [
             organisation for organisation in queue if organisation not in missed
         ] + missed  # what the protocol says, on the queue itself
-        moved = move(moved, missed)
+        moved = move_to_end(moved, missed)
     assert order(TASK, 7, "base", active, moved) == queue
 
 

@@ -53,7 +53,7 @@ class MaskedRound:
         bound: int = 1 << 24,
         rule: Mapping[str, str | int] | None = None,
     ) -> MaskedRound:
-        dealt = groups.deal("t1", [member.name for member in members], count)
+        dealt = groups.assign_groups("t1", [member.name for member in members], count)
         return cls("t1", number, tuple(members), dealt, bound, rule or {"rule": "none"})
 
     def weights(self) -> tuple[dict[str, int], ...]:

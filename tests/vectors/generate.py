@@ -120,11 +120,15 @@ def masking() -> dict[str, Any]:
     """Groups, keys, secrets and keystreams; then two rounds of three members, from their updates to the mean."""
     trainers = [f"Org{number}MSP" for number in range(1, 8)]
     dealt = [
-        {"task": task, "trainers": trainers, "count": count, "groups": mask_groups.deal(task, trainers, count)}
+        {"task": task, "trainers": trainers, "count": count, "groups": mask_groups.assign_groups(task, trainers, count)}
         for task, count in ((TASK, 1), (TASK, 2), ("a", 2))
     ]
     dealt += [
-        {"trainers": trainers[:many], "count": count, "groups": mask_groups.deal_alike(trainers[:many], count)}
+        {
+            "trainers": trainers[:many],
+            "count": count,
+            "groups": mask_groups.assign_stable_groups(trainers[:many], count),
+        }
         for many, count in ((7, 2), (6, 2))
     ]
     keys = {member: self_test.sample_key(member) for member in self_test.MEMBERS}

@@ -56,7 +56,7 @@ def spending_order(what: str, text: str) -> SpendingOrder:
         return SpendingOrder(
             request_id=fields.take("request_id", args.identifier),
             owner=fields.take("owner", args.msp_id),
-            inputs=fields.listed("inputs", args.digest, low=1),
+            inputs=fields.sorted_unique("inputs", args.digest, low=1),
             to=fields.take("to", args.msp_id),
             amount=fields.integer("amount", 1),
         )

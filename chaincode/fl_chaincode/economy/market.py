@@ -29,7 +29,7 @@ def _offers(state: Reader) -> dict[str, TradedTokens]:
             "tokens": str(sum(offer.amount for offer in offers)),
             "money": str(sum(offer.price for offer in offers)),
             "lowest": _unit_price(_cheapest(offers)),
-            "highest": _unit_price(_dearest(offers)),
+            "highest": _unit_price(_most_expensive(offers)),
         }
         for currency, offers in traded.items()
     }
@@ -43,12 +43,12 @@ def _cheapest(offers: list[Offer]) -> Offer:
     return cheapest
 
 
-def _dearest(offers: list[Offer]) -> Offer:
-    dearest = offers[0]
+def _most_expensive(offers: list[Offer]) -> Offer:
+    highest = offers[0]
     for offer in offers[1:]:
-        if offer.price * dearest.amount > dearest.price * offer.amount:
-            dearest = offer
-    return dearest
+        if offer.price * highest.amount > highest.price * offer.amount:
+            highest = offer
+    return highest
 
 
 def _unit_price(offer: Offer) -> UnitPrice:

@@ -36,7 +36,7 @@ def offer_request(what: str, text: str) -> OfferRequest:
     with Fields.of(what, text) as fields:
         return OfferRequest(
             request_id=fields.take("request_id", args.identifier),
-            inputs=fields.listed("inputs", args.digest, low=1),
+            inputs=fields.sorted_unique("inputs", args.digest, low=1),
             amount=fields.integer("amount", 1),
             price=fields.integer("price", 1),
             currency=fields.take("currency", args.currency),
@@ -107,11 +107,11 @@ def cancel(state: Writer, caller: Caller, seller: str, request_id: str) -> Offer
     if offer.status == CANCELLED or (offer.status == TAKEN and caller.msp_id in offer.cancelled_by):
         return offer
     _check_status(offer, TAKEN)
-    asked = replace(offer, cancelled_by=tuple(sorted((*offer.cancelled_by, caller.msp_id))))
-    if len(asked.cancelled_by) == 2:
-        return _end(state, asked, CANCELLED, "agreement")
-    state.put(asked)
-    return asked
+    requested = replace(offer, cancelled_by=tuple(sorted((*offer.cancelled_by, caller.msp_id))))
+    if len(requested.cancelled_by) == 2:
+        return _end(state, requested, CANCELLED, "agreement")
+    state.put(requested)
+    return requested
 
 
 def vote(state: Writer, caller: Caller, seller: str, request_id: str, outcome: str) -> Ballot:

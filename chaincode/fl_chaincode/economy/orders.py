@@ -45,7 +45,7 @@ def order_request(what: str, text: str) -> OrderRequest:
             version=fields.integer("version", 1),
             quantity=fields.integer("quantity", 1),
             job=fields.take("job", line(200, shortest=1)),
-            inputs=fields.listed("inputs", args.digest, low=1),
+            inputs=fields.sorted_unique("inputs", args.digest, low=1),
         )
 
 

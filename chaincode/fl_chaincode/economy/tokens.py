@@ -50,7 +50,7 @@ def transfer_order(what: str, text: str) -> TransferOrder:
     with Fields.of(what, text) as fields:
         return TransferOrder(
             request_id=fields.take("request_id", args.identifier),
-            inputs=fields.listed("inputs", args.digest, low=1),
+            inputs=fields.sorted_unique("inputs", args.digest, low=1),
             to=fields.take("to", args.msp_id),
             amount=fields.integer("amount", 1),
         )
@@ -59,7 +59,7 @@ def transfer_order(what: str, text: str) -> TransferOrder:
 def entries_to_spend(what: str, text: str) -> tuple[str, ...]:
     """Decode the second argument of tasks:Create: ``{"inputs":[id]}`` or ``{}``."""
     with Fields.of(what, text) as fields:
-        return fields.listed("inputs", args.digest) if "inputs" in fields else ()
+        return fields.sorted_unique("inputs", args.digest) if "inputs" in fields else ()
 
 
 def issue(state: Writer, caller: Caller, order: IssueOrder) -> Issue:

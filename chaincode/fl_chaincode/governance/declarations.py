@@ -50,9 +50,9 @@ def submit(state: Writer, caller: Caller, claim: DeclarationClaim) -> Declaratio
             raise FLError("FL-CONFLICT", f"declaration {claim.number} for {claim.purpose} says something else")
         return stored
     newest = state.get(Declared, caller.msp_id, claim.purpose)
-    following = newest.number + 1 if newest else 1
-    if claim.number != following:
-        raise FLError("FL-DECLARATION-NUMBER", f"the next declaration for {claim.purpose} has the number {following}")
+    next_number = newest.number + 1 if newest else 1
+    if claim.number != next_number:
+        raise FLError("FL-DECLARATION-NUMBER", f"the next declaration for {claim.purpose} has the number {next_number}")
     state.put(declaration)
     state.put(Declared(caller.msp_id, claim.purpose, claim.number))
     return declaration
@@ -67,7 +67,9 @@ def revoke(state: Writer, caller: Caller, purpose: str, number: int) -> Declarat
     return revoked
 
 
-def covering(state: KeyReader, purpose: str, round_number: int, participants: Sequence[str]) -> dict[str, int]:
+def covering_declarations(
+    state: KeyReader, purpose: str, round_number: int, participants: Sequence[str]
+) -> dict[str, int]:
     """Return the number of each participant's newest declaration for a purpose, if it covers the round."""
     newest = _newest(state, purpose, participants)
     return {
@@ -85,7 +87,7 @@ def check_assignment(state: KeyReader, task: Task) -> None:
     for trainer in task.trainers:
         if trainer not in newest:
             raise FLError("FL-DECLARATION-UNKNOWN", f"{trainer} has declared no data for {task.purpose}")
-        _refuse_uncovered(newest[trainer], 1)
+        _check_covers_round(newest[trainer], 1)
 
 
 def check_round(
@@ -93,16 +95,16 @@ def check_round(
 ) -> Declaration:
     """Return the declaration under which a participant trains in a round; refuse one that was revoked since."""
     stored = read(state, participant, task.purpose or "", declared[participant])
-    _refuse_uncovered(stored, number)
+    _check_covers_round(stored, number)
     return stored
 
 
-def _refuse_uncovered(declaration: Declaration, round_number: int) -> None:
-    of = f"declaration {declaration.number} of {declaration.participant} for {declaration.purpose}"
+def _check_covers_round(declaration: Declaration, round_number: int) -> None:
+    subject = f"declaration {declaration.number} of {declaration.participant} for {declaration.purpose}"
     if declaration.revoked:
-        raise FLError("FL-DECLARATION-REVOKED", f"{of} is revoked")
+        raise FLError("FL-DECLARATION-REVOKED", f"{subject} is revoked")
     if not declaration.covers(round_number):
-        raise FLError("FL-DECLARATION-ENDED", f"{of} has ended with round {declaration.last_round}")
+        raise FLError("FL-DECLARATION-ENDED", f"{subject} has ended with round {declaration.last_round}")
 
 
 def _newest(state: KeyReader, purpose: str, participants: Sequence[str]) -> dict[str, Declaration]:
@@ -128,7 +130,7 @@ def list_participant(state: Reader, participant: str) -> list[Declaration]:
     return list(state.scan(Declaration, participant))
 
 
-def marked(state: Reader, task: Task, model: Model) -> Model:
+def with_revocations(state: Reader, task: Task, model: Model) -> Model:
     """Return a model with the revoked declarations that went into it or into a model that it was trained from."""
     if task.purpose is None:
         return model
@@ -140,13 +142,13 @@ def marked(state: Reader, task: Task, model: Model) -> Model:
     )
     if not revoked:
         return model
-    marks: list[RevokedDeclaration] = []
+    revocations: list[RevokedDeclaration] = []
     for ancestor in state.scan(Model, task.id):
         if ancestor.j > model.j:
             break
         for participant, number in sorted(ancestor.declarations.items()):
             if (participant, number) in revoked:
-                marks.append(
+                revocations.append(
                     RevokedDeclaration(participant=participant, purpose=task.purpose, number=number, j=ancestor.j)
                 )
-    return replace(model, revoked=tuple(marks))
+    return replace(model, revoked=tuple(revocations))

@@ -31,8 +31,8 @@ from fl_chaincode.records import (
 from fl_chaincode.state import Reader, Writer
 from fl_chaincode.training import cancellation
 
-LEAST = 2  # members; a single one would decide everything
-_LONGEST = 4096  # characters of an attachment, and of a signature with its certificate
+MIN_MEMBERS = 2  # members; a single one would decide everything
+_MAX_ATTACHMENT = 4096  # characters of an attachment, and of a signature with its certificate
 
 
 @dataclass(frozen=True)
@@ -54,16 +54,16 @@ class MotionOrder:
 def motion_order(what: str, text: str) -> MotionOrder:
     with Fields.of(what, text) as fields:
         kind = fields.take("kind", args.one_of(*MOTIONS))
-        on_the_channel = kind in ON_THE_CHANNEL
+        changes_channel = kind in ON_THE_CHANNEL
         return MotionOrder(
             request_id=fields.take("request_id", args.identifier),
             kind=kind,
             subject=fields.take("subject", args.identifier if kind == CANCEL else args.msp_id),
-            attachment=fields.take("attachment", args.text(_LONGEST))
-            if on_the_channel and "attachment" in fields
+            attachment=fields.take("attachment", args.text(_MAX_ATTACHMENT))
+            if changes_channel and "attachment" in fields
             else None,
-            signature=fields.take("signature", args.text(_LONGEST))
-            if on_the_channel and "signature" in fields
+            signature=fields.take("signature", args.text(_MAX_ATTACHMENT))
+            if changes_channel and "signature" in fields
             else None,
         )
 
@@ -80,12 +80,12 @@ def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
     if stored is not None and (stored.kind, stored.subject, stored.attachment) != about:
         raise FLError("FL-CONFLICT", f"the motion {order.request_id} is about something else")
     votes = stored.votes if stored else ()
-    signatures = _signed(stored, caller.msp_id, order.signature)
+    signatures = _with_signature(stored, caller.msp_id, order.signature)
     if stored is not None and (stored.carried or caller.msp_id in votes):
-        return _changed(state, stored, replace(stored, signatures=signatures))
+        return _put_if_changed(state, stored, replace(stored, signatures=signatures))
     votes = tuple(sorted((*votes, caller.msp_id)))
     carried = sum(1 for voter in votes if voter in members.organisations) >= members.majority
-    against = _without(stored.against if stored else None, caller.msp_id)
+    against = _other_opponents(stored.against if stored else None, caller.msp_id)
     motion = Motion(order.request_id, *about[:2], votes, carried, against, order.attachment, signatures)
     if carried:
         _carry_out(state, members, motion)
@@ -96,50 +96,50 @@ def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
 def oppose(state: Writer, caller: Caller, request_id: str) -> Motion:
     """Vote against a motion that is not yet carried; this replaces the caller's vote for it."""
     access.check_member(access.consortium(state), caller.msp_id)
-    stored = _undecided(state, request_id)
-    against = tuple(sorted((*_others(stored.against or (), caller.msp_id), caller.msp_id)))
-    return _changed(state, stored, _unsigned(stored, caller.msp_id, against))
+    stored = _read_undecided(state, request_id)
+    against = tuple(sorted((*_other_voters(stored.against or (), caller.msp_id), caller.msp_id)))
+    return _put_if_changed(state, stored, _without_vote(stored, caller.msp_id, against))
 
 
 def retract(state: Writer, caller: Caller, request_id: str) -> Motion:
     """Retract the caller's vote for or against a motion that is not yet carried."""
-    stored = _undecided(state, request_id)
-    against = _without(stored.against, caller.msp_id)
-    return _changed(state, stored, _unsigned(stored, caller.msp_id, against))
+    stored = _read_undecided(state, request_id)
+    against = _other_opponents(stored.against, caller.msp_id)
+    return _put_if_changed(state, stored, _without_vote(stored, caller.msp_id, against))
 
 
-def _signed(stored: Motion | None, organisation: str, signature: str | None) -> Mapping[str, str] | None:
+def _with_signature(stored: Motion | None, organisation: str, signature: str | None) -> Mapping[str, str] | None:
     """Return the signatures with this organisation's replaced: an outdated configuration update is signed again."""
     signatures = stored.signatures if stored else None
     return signatures if signature is None else {**(signatures or {}), organisation: signature}
 
 
-def _unsigned(stored: Motion, organisation: str, against: tuple[str, ...] | None) -> Motion:
+def _without_vote(stored: Motion, organisation: str, against: tuple[str, ...] | None) -> Motion:
     """Return a motion without an organisation's vote and signature."""
     signatures = {who: text for who, text in (stored.signatures or {}).items() if who != organisation} or None
-    return replace(stored, votes=_others(stored.votes, organisation), against=against, signatures=signatures)
+    return replace(stored, votes=_other_voters(stored.votes, organisation), against=against, signatures=signatures)
 
 
-def _undecided(state: Writer, request_id: str) -> Motion:
+def _read_undecided(state: Writer, request_id: str) -> Motion:
     stored = read(state, request_id)
     if stored.carried:
         raise FLError("FL-MOTION-VOID", f"the motion {request_id} has been carried")
     return stored
 
 
-def _changed(state: Writer, stored: Motion, motion: Motion) -> Motion:
+def _put_if_changed(state: Writer, stored: Motion, motion: Motion) -> Motion:
     if motion != stored:
         state.put(motion)
     return motion
 
 
-def _others(voters: tuple[str, ...], organisation: str) -> tuple[str, ...]:
+def _other_voters(voters: tuple[str, ...], organisation: str) -> tuple[str, ...]:
     return tuple(voter for voter in voters if voter != organisation)
 
 
-def _without(against: tuple[str, ...] | None, organisation: str) -> tuple[str, ...] | None:
+def _other_opponents(against: tuple[str, ...] | None, organisation: str) -> tuple[str, ...] | None:
     """Return the other opponents of a motion; None if there are none, so that the record omits the field."""
-    return _others(against or (), organisation) or None
+    return _other_voters(against or (), organisation) or None
 
 
 def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
@@ -148,7 +148,7 @@ def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
         if motion.subject in members.organisations:
             raise FLError("FL-MOTION-VOID", f"{motion.subject} is in the consortium already")
         access.check_active(state, motion.subject)  # a misspelt member would count in every majority for ever
-        _change(state, members, (*members.organisations, motion.subject))
+        _set_members(state, members, (*members.organisations, motion.subject))
     elif motion.kind == REMOVE:
         access.check_member(members, motion.subject)
         _remove(state, members, motion.subject)
@@ -165,12 +165,12 @@ def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
 
 
 def _remove(state: Writer, members: Consortium, organisation: str) -> None:
-    if len(members.organisations) <= LEAST:
-        raise FLError("FL-CONSORTIUM-SMALL", f"a consortium has at least {LEAST} members")
-    _change(state, members, _others(members.organisations, organisation))
+    if len(members.organisations) <= MIN_MEMBERS:
+        raise FLError("FL-CONSORTIUM-SMALL", f"a consortium has at least {MIN_MEMBERS} members")
+    _set_members(state, members, _other_voters(members.organisations, organisation))
 
 
-def _change(state: Writer, members: Consortium, organisations: tuple[str, ...]) -> None:
+def _set_members(state: Writer, members: Consortium, organisations: tuple[str, ...]) -> None:
     """Write the consortium's new members. Running tasks keep their validators, which change by their own votes."""
     state.put(members.changed(organisations))
 

@@ -61,7 +61,7 @@ def register(state: Writer, caller: Caller, profile: Profile) -> Participant:
     """
     stored = state.get(Participant, caller.msp_id)
     if stored is None and profile.admission is not None:
-        _welcome(state, caller.msp_id, profile.admission)
+        _add_admitted_member(state, caller.msp_id, profile.admission)
     participant = Participant(
         msp_id=caller.msp_id,
         name=profile.name,
@@ -71,10 +71,10 @@ def register(state: Writer, caller: Caller, profile: Profile) -> Participant:
         suspended_by=stored.suspended_by if stored else None,
         contact=_contact(profile.contact, stored),
     )
-    return _put(state, stored, participant)
+    return _put_if_changed(state, stored, participant)
 
 
-def _welcome(state: Writer, organisation: str, request_id: str) -> None:
+def _add_admitted_member(state: Writer, organisation: str, request_id: str) -> None:
     """Make an admitted organisation a member of the consortium."""
     motion = state.get(Motion, request_id)
     if motion is None or not motion.carried or (motion.kind, motion.subject) != (ADMIT, organisation):
@@ -86,7 +86,7 @@ def _welcome(state: Writer, organisation: str, request_id: str) -> None:
 
 def update(state: Writer, caller: Caller, change: ProfileChange) -> Participant:
     """Change parts of the caller's profile, and record the roles of the certificate that does so."""
-    stored = _living(state, caller.msp_id)
+    stored = _read_unless_withdrawn(state, caller.msp_id)
     changed = replace(
         stored,
         name=stored.name if change.name is None else change.name,
@@ -94,40 +94,40 @@ def update(state: Writer, caller: Caller, change: ProfileChange) -> Participant:
         roles=caller.roles,
         contact=_contact(change.contact, stored),
     )
-    return _put(state, stored, changed)
+    return _put_if_changed(state, stored, changed)
 
 
-def _contact(said: str | None, stored: Participant | None) -> str | None:
+def _contact(contact: str | None, stored: Participant | None) -> str | None:
     """Return the new contact: None keeps the stored one, and an empty text removes it."""
-    if said is None:
+    if contact is None:
         return stored.contact if stored else None
-    return said or None
+    return contact or None
 
 
 def suspend(state: Writer, caller: Caller) -> Participant:
     """Suspend the caller's own organisation, for example after it has lost a key. It can reinstate itself."""
-    stored = _living(state, caller.msp_id)
+    stored = _read_unless_withdrawn(state, caller.msp_id)
     if stored.status == SUSPENDED:
         return stored
-    return _put(state, stored, replace(stored, status=SUSPENDED, suspended_by=ORGANISATION))
+    return _put_if_changed(state, stored, replace(stored, status=SUSPENDED, suspended_by=ORGANISATION))
 
 
 def reinstate(state: Writer, caller: Caller) -> Participant:
     """End the suspension that the caller's own organisation began."""
-    stored = _living(state, caller.msp_id)
+    stored = _read_unless_withdrawn(state, caller.msp_id)
     if stored.suspended_by == CONSORTIUM:
         raise FLError("FL-PARTICIPANT-STATUS", f"{caller.msp_id} was suspended by the consortium, which reinstates it")
-    return _put(state, stored, replace(stored, status=ACTIVE, suspended_by=None))
+    return _put_if_changed(state, stored, replace(stored, status=ACTIVE, suspended_by=None))
 
 
 def withdraw(state: Writer, caller: Caller) -> Participant:
     """End the participation of the caller's own organisation for good; what it has done and owns stays."""
     stored = read(state, caller.msp_id)
-    return _put(state, stored, replace(stored, status=WITHDRAWN, suspended_by=None))
+    return _put_if_changed(state, stored, replace(stored, status=WITHDRAWN, suspended_by=None))
 
 
 def suspend_by_majority(state: Writer, organisation: str) -> None:
-    stored = _living(state, organisation)
+    stored = _read_unless_withdrawn(state, organisation)
     if stored.suspended_by == CONSORTIUM:
         raise FLError("FL-MOTION-VOID", f"{organisation} is suspended by the consortium already")
     state.put(replace(stored, status=SUSPENDED, suspended_by=CONSORTIUM))
@@ -141,20 +141,20 @@ def dismiss_by_majority(state: Writer, organisation: str) -> None:
 
 
 def reinstate_by_majority(state: Writer, organisation: str) -> None:
-    stored = _living(state, organisation)
+    stored = _read_unless_withdrawn(state, organisation)
     if stored.status != SUSPENDED:
         raise FLError("FL-MOTION-VOID", f"{organisation} is not suspended")
     state.put(replace(stored, status=ACTIVE, suspended_by=None))
 
 
-def _living(state: KeyReader, organisation: str) -> Participant:
+def _read_unless_withdrawn(state: KeyReader, organisation: str) -> Participant:
     stored = read(state, organisation)
     if stored.status == WITHDRAWN:
         raise FLError("FL-PARTICIPANT-STATUS", f"{organisation} has withdrawn, which is final")
     return stored
 
 
-def _put(state: Writer, stored: Participant | None, participant: Participant) -> Participant:
+def _put_if_changed(state: Writer, stored: Participant | None, participant: Participant) -> Participant:
     if participant != stored:
         state.put(participant)
     return participant

@@ -31,7 +31,7 @@ UNIT = 10**9  # of a divergence, and of epsilon
 
 _EXACT = Context(prec=60, rounding=ROUND_HALF_EVEN, Emin=-(10**9), Emax=10**9)
 _ONE = Decimal(1)
-_MOST_EPSILON, _PLACES, _MOST_DELTA = Decimal(100), 6, Decimal("0.001")
+_MAX_EPSILON, _MAX_DECIMALS, _MAX_DELTA = Decimal(100), 6, Decimal("0.001")
 
 
 @lru_cache(256)
@@ -48,68 +48,68 @@ def cost(noise: str, batches: int, steps: int) -> tuple[int, ...]:
 
 def _cost(order: int, noise: Decimal, batches: int, steps: int) -> int:
     c = _EXACT
-    spread = c.multiply(Decimal(2), c.multiply(noise, noise))
+    twice_variance = c.multiply(Decimal(2), c.multiply(noise, noise))
     if batches == 1:
-        return _whole(c.divide(Decimal(UNIT * steps * order), spread), ROUND_CEILING)
-    total, ways, without = Decimal(0), 1, (batches - 1) ** order  # ways to choose k of the order
+        return _round_to_int(c.divide(Decimal(UNIT * steps * order), twice_variance), ROUND_CEILING)
+    total, binomial, without = Decimal(0), 1, (batches - 1) ** order  # ways to choose k of the order
     for k in range(order + 1):
-        term = c.multiply(Decimal(ways * without), c.exp(c.divide(Decimal(k * (k - 1)), spread)))
+        term = c.multiply(Decimal(binomial * without), c.exp(c.divide(Decimal(k * (k - 1)), twice_variance)))
         total = c.add(total, term)
-        ways = ways * (order - k) // (k + 1)
+        binomial = binomial * (order - k) // (k + 1)
         without //= batches - 1
     divergence = c.ln(c.divide(total, Decimal(batches**order)))
-    return _whole(c.divide(c.multiply(Decimal(UNIT * steps), divergence), Decimal(order - 1)), ROUND_CEILING)
+    return _round_to_int(c.divide(c.multiply(Decimal(UNIT * steps), divergence), Decimal(order - 1)), ROUND_CEILING)
 
 
 @lru_cache(256)
 def limit(epsilon: str, delta: str) -> tuple[int, int]:
     """Return the index in `ORDERS` of the order at which a budget is checked, and the divergence it allows there."""
-    most = _whole(_EXACT.multiply(Decimal(UNIT), Decimal(epsilon)), ROUND_FLOOR)
-    limits = [most + gap for gap in _gaps(delta)]
+    epsilon_units = _round_to_int(_EXACT.multiply(Decimal(UNIT), Decimal(epsilon)), ROUND_FLOOR)
+    limits = [epsilon_units + offset for offset in _conversion_offsets(delta)]
     best = 0
-    for place, order in enumerate(ORDERS):
-        if limits[place] * ORDERS[best] > limits[best] * order:
-            best = place
+    for index, order in enumerate(ORDERS):
+        if limits[index] * ORDERS[best] > limits[best] * order:
+            best = index
     return best, max(0, limits[best])
 
 
 @lru_cache(256)
-def _gaps(delta: str) -> tuple[int, ...]:
+def _conversion_offsets(delta: str) -> tuple[int, ...]:
     """Return how much larger a divergence may be than epsilon, by order, in billionths; it is below 0 for most."""
-    c, gaps = _EXACT, []
+    c, offsets = _EXACT, []
     for order in ORDERS:
         first = c.divide(c.ln(c.multiply(Decimal(delta), Decimal(order))), Decimal(order - 1))
         second = c.ln(c.subtract(_ONE, c.divide(_ONE, Decimal(order))))
-        gaps.append(_whole(c.multiply(Decimal(UNIT), c.subtract(first, second)), ROUND_FLOOR))
-    return tuple(gaps)
+        offsets.append(_round_to_int(c.multiply(Decimal(UNIT), c.subtract(first, second)), ROUND_FLOOR))
+    return tuple(offsets)
 
 
-def sensible(epsilon: str, delta: str) -> bool:
+def is_valid_budget(epsilon: str, delta: str) -> bool:
     """Return whether these make a budget: 0 < epsilon <= 100 with six decimals at most, 0 < delta <= 0.001."""
-    most, places = Decimal(epsilon), len(epsilon.partition(".")[2].rstrip("0"))
-    if not 0 < most <= _MOST_EPSILON or places > _PLACES or not 0 < Decimal(delta) <= _MOST_DELTA:
+    value, decimals = Decimal(epsilon), len(epsilon.partition(".")[2].rstrip("0"))
+    if not 0 < value <= _MAX_EPSILON or decimals > _MAX_DECIMALS or not 0 < Decimal(delta) <= _MAX_DELTA:
         return False
     return limit(epsilon, delta)[1] > 0
 
 
-def added(spent: Sequence[int], more: Sequence[int], times: int = 1) -> tuple[int, ...]:
+def compose(spent: Sequence[int], more: Sequence[int], times: int = 1) -> tuple[int, ...]:
     """Return `spent` plus `times` charges of `more`, by order."""
     return tuple(min(MAX_INTEGER, before + times * other) for before, other in zip(spent, more, strict=True))
 
 
 def fits(epsilon: str, delta: str, spent: Sequence[int]) -> bool:
     """Return whether a budget covers what is spent."""
-    place, most = limit(epsilon, delta)
-    return spent[place] <= most
+    index, allowed = limit(epsilon, delta)
+    return spent[index] <= allowed
 
 
-def used(delta: str, spent: Sequence[int]) -> int:
+def spent_epsilon(delta: str, spent: Sequence[int]) -> int:
     """Return the epsilon of the spent divergences, in millionths. It is independent of the budget's epsilon."""
     if not any(spent):
         return 0
-    epsilon = min(divergence - gap for divergence, gap in zip(spent, _gaps(delta), strict=True))
+    epsilon = min(divergence - offset for divergence, offset in zip(spent, _conversion_offsets(delta), strict=True))
     return max(1, -(-epsilon * 10**6 // UNIT))
 
 
-def _whole(value: Decimal, rounding: str) -> int:
+def _round_to_int(value: Decimal, rounding: str) -> int:
     return int(value.to_integral_value(rounding=rounding, context=_EXACT))

@@ -25,7 +25,7 @@ from fl_chaincode.state import KeyReader, Reader, Writer
 
 SPENT = "privacy"  # the value of `head.stopped` if a task ends for lack of privacy budget
 
-_NOTHING = (0,) * len(privacy_accountant.ORDERS)
+_NOTHING_SPENT = (0,) * len(privacy_accountant.ORDERS)
 
 
 @dataclass(frozen=True)
@@ -48,13 +48,13 @@ def budget_claim(what: str, text: str) -> BudgetClaim:
 
 def declare(state: Writer, caller: Caller, claim: BudgetClaim) -> Budget:
     """Set the caller's budget for a purpose, or change it; what is spent stays spent."""
-    if not privacy_accountant.sensible(claim.epsilon, claim.delta):
+    if not privacy_accountant.is_valid_budget(claim.epsilon, claim.delta):
         raise FLError("FL-PRIVACY-SPEC", f"epsilon {claim.epsilon} with delta {claim.delta} is not a budget")
     stored = state.get(Budget, caller.msp_id, claim.purpose)
     budget = Budget(
         caller.msp_id,
         **vars(claim),
-        spent=stored.spent if stored else _NOTHING,
+        spent=stored.spent if stored else _NOTHING_SPENT,
         recalled=stored.recalled if stored else None,
     )
     if budget != stored:
@@ -86,12 +86,12 @@ def recall(state: Writer, caller: Caller, claim: SpentClaim) -> Budget:
     """Raise the caller's spent amount for a purpose after a restore of the ledger; it is never lowered."""
     stored = state.get(Budget, caller.msp_id, claim.purpose)
     if stored is None:
-        raise _unknown(caller.msp_id, claim.purpose)
-    missing = tuple(max(0, told - known) for told, known in zip(claim.spent, stored.spent, strict=True))
+        raise _unknown_budget(caller.msp_id, claim.purpose)
+    missing = tuple(max(0, reported - known) for reported, known in zip(claim.spent, stored.spent, strict=True))
     if not any(missing):
         return stored
-    recalled = privacy_accountant.added(stored.recalled or _NOTHING, missing)
-    budget = replace(stored, spent=privacy_accountant.added(stored.spent, missing), recalled=recalled)
+    recalled = privacy_accountant.compose(stored.recalled or _NOTHING_SPENT, missing)
+    budget = replace(stored, spent=privacy_accountant.compose(stored.spent, missing), recalled=recalled)
     state.put(budget)
     return budget
 
@@ -101,7 +101,7 @@ def pay_again(state: Writer, caller: Caller, task_id: str, number: int) -> Charg
 
     The first update for a model is charged automatically. Repeated calls for one round charge only once.
     """
-    round_, task = lookup.started(state, task_id, number), lookup.task(state, task_id)
+    round_, task = lookup.started_round(state, task_id, number), lookup.task(state, task_id)
     if task.privacy is None:
         raise FLError("FL-TASK-PRIVACY", f"task {task_id} adds no noise, and costs no budget")
     paid = state.get(Charge, task_id, caller.msp_id)
@@ -110,7 +110,7 @@ def pay_again(state: Writer, caller: Caller, task_id: str, number: int) -> Charg
     if paid.again is not None and paid.again >= number:
         return paid
     again = replace(paid, again=number)
-    state.put(_paid(task, _budget(state, task, caller.msp_id)))
+    state.put(_after_charge(task, _budget(state, task, caller.msp_id)))
     state.put(again)
     return again
 
@@ -119,7 +119,7 @@ def read(state: Reader, participant: str, purpose: str) -> SpentBudget:
     """Return a participant's budget for a purpose, and the epsilon of what is spent, in millionths."""
     stored = state.get(Budget, participant, purpose)
     if stored is None:
-        raise _unknown(participant, purpose)
+        raise _unknown_budget(participant, purpose)
     return {"budget": stored, "used": stored.used}
 
 
@@ -137,7 +137,7 @@ def check_task(state: KeyReader, task: Task) -> None:
         budget = _budget(state, task, trainer)
         after = budget.after(task.cost, task.rounds)
         if not after.fits:
-            spent = f"{trainer} would have spent {_hundredths(after.used)} of {budget.epsilon} for {budget.purpose}"
+            spent = f"{trainer} would have spent {_format_epsilon(after.used)} of {budget.epsilon} for {budget.purpose}"
             raise FLError("FL-PRIVACY-BUDGET", f"after {task.rounds} rounds {spent}")
 
 
@@ -160,15 +160,17 @@ def charge(state: Writer, task: Task, participant: str, j: int) -> None:
         return
     paid = state.get(Charge, task.id, participant)
     if paid is None or paid.j < j:
-        state.put(_paid(task, _budget(state, task, participant)))
+        state.put(_after_charge(task, _budget(state, task, participant)))
         state.put(Charge(task.id, participant, j))
 
 
-def _paid(task: Task, budget: Budget) -> Budget:
+def _after_charge(task: Task, budget: Budget) -> Budget:
     """Return a budget after an update; refuse one that does not cover it."""
     after = budget.after(task.cost)
     if not after.fits:
-        left = f"{_hundredths(budget.used)} of {budget.epsilon} for {budget.purpose}, and one more round does not fit"
+        left = (
+            f"{_format_epsilon(budget.used)} of {budget.epsilon} for {budget.purpose}, and one more round does not fit"
+        )
         raise FLError("FL-PRIVACY-BUDGET", f"{budget.participant} has spent {left}")
     return after
 
@@ -176,15 +178,15 @@ def _paid(task: Task, budget: Budget) -> Budget:
 def _budget(state: KeyReader, task: Task, participant: str) -> Budget:
     stored = state.get(Budget, participant, task.purpose or "")
     if stored is None:
-        raise _unknown(participant, task.purpose or "")
+        raise _unknown_budget(participant, task.purpose or "")
     return stored
 
 
-def _unknown(participant: str, purpose: str) -> FLError:
+def _unknown_budget(participant: str, purpose: str) -> FLError:
     return FLError("FL-PRIVACY-UNKNOWN", f"{participant} has no privacy budget for {purpose}")
 
 
-def _hundredths(millionths: int) -> str:
-    """Return millionths as people read them, rounded up."""
-    whole = -(-millionths // 10_000)
-    return f"{whole // 100}.{whole % 100:02}"
+def _format_epsilon(millionths: int) -> str:
+    """Format an epsilon, given in millionths, with two decimals, rounded up."""
+    hundredths = -(-millionths // 10_000)
+    return f"{hundredths // 100}.{hundredths % 100:02}"

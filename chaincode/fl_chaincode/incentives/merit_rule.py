@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from fl_chaincode.canonical import MAX_INTEGER
-from fl_chaincode.incentives.standing_rule import AVERAGE, MAX_SCORE, SCORERS, Marks, Units, limited
+from fl_chaincode.incentives.standing_rule import AVERAGE, MAX_SCORE, MIN_SCORERS, ScoresByScorer, Units, clamp
 from fl_chaincode.records import Account, Merit, Opening
 
 CAUTION = 3
@@ -27,7 +27,7 @@ NEW_WEIGHT = 2
 DISAGREEMENT_DIVISOR = 4
 """This part of the typical disagreement limits the neutral points, which would else grow without end as gains stop."""
 
-RECORDS = "num_examples"
+RECORDS_METRIC = "num_examples"
 """The metric in which a scorer says how many held-out records it has."""
 
 SMALL_DIVISOR = 4
@@ -80,15 +80,17 @@ def assess(units: Units, openings: Mapping[str, Opening], before: Mapping[str, M
         openings: the revealed scores by scorer; only those with both scores of every unit.
         before: every unit's accounts before this round.
     """
-    small = _small(openings)
+    small = _small_scorers(openings)
     helped = _tally(units, {scorer: opening.scores for scorer, opening in openings.items()}, small)
     new = _tally(units, {scorer: opening.new or {} for scorer, opening in openings.items()}, small)
-    merits = {**before, **{unit: _book(before[unit], helped[unit], new[unit]) for unit in helped}}
+    merits = {**before, **{unit: _add_round(before[unit], helped[unit], new[unit]) for unit in helped}}
     scores = {unit: helped[unit].score if unit in helped else 0 for unit in units}
-    return Assessment(helped, new, scores, merits, _averaging_one({unit: result(merits[unit]) for unit in units}))
+    return Assessment(
+        helped, new, scores, merits, _scale_to_mean_one({unit: unscaled_contribution(merits[unit]) for unit in units})
+    )
 
 
-def neutral(account: Account) -> int:
+def neutral_points(account: Account) -> int:
     """Return the points that are added to both sides of a comparison, so that doubtful scores move it little."""
     scale = account.typical + account.disagreement // DISAGREEMENT_DIVISOR
     return account.doubt * account.doubt // scale if scale else 0
@@ -98,51 +100,59 @@ def ratio(account: Account) -> int:
     """Return an account as a multiple of a typical member's, from 0 to 2; an empty one is average."""
     if not account.typical:
         return AVERAGE
-    added = neutral(account)
+    added = neutral_points(account)
     return max(0, min(2 * AVERAGE, AVERAGE * (account.own + added) // (account.typical + added)))
 
 
-def result(merit: Merit) -> int:
+def unscaled_contribution(merit: Merit) -> int:
     """Return an organisation's unscaled contribution: the ratio for helping, capped by that for new work."""
     return min(ratio(merit.helped), NEW_WEIGHT * ratio(merit.new))
 
 
-def _averaging_one(results: Mapping[str, int]) -> dict[str, int]:
+def _scale_to_mean_one(results: Mapping[str, int]) -> dict[str, int]:
     """Return results scaled so that they average 1; if all are 0, each is average."""
     total = sum(results.values())
     return {unit: value * len(results) * AVERAGE // total if total else AVERAGE for unit, value in results.items()}
 
 
-def _small(openings: Mapping[str, Opening]) -> frozenset[str]:
+def _small_scorers(openings: Mapping[str, Opening]) -> frozenset[str]:
     """Return the scorers that have far fewer held-out records than the others."""
-    records = {scorer: opening.metrics[RECORDS] for scorer, opening in openings.items() if RECORDS in opening.metrics}
-    middle = _middle(records.values()) if records else 0
-    return frozenset(scorer for scorer, count in records.items() if SMALL_DIVISOR * count < middle)
+    records = {
+        scorer: opening.metrics[RECORDS_METRIC]
+        for scorer, opening in openings.items()
+        if RECORDS_METRIC in opening.metrics
+    }
+    median = _upper_median(records.values()) if records else 0
+    return frozenset(scorer for scorer, count in records.items() if SMALL_DIVISOR * count < median)
 
 
-def _tally(units: Units, given: Marks, small: frozenset[str]) -> dict[str, Tally]:
+def _tally(units: Units, scores_by_scorer: ScoresByScorer, small: frozenset[str]) -> dict[str, Tally]:
     """Summarise one kind of scores, for each update that at least two other organisations scored."""
     others = {
-        unit: {scorer: limited(scores[unit], MAX_SCORE) for scorer, scores in given.items() if scorer not in members}
+        unit: {
+            scorer: clamp(scores[unit], MAX_SCORE)
+            for scorer, scores in scores_by_scorer.items()
+            if scorer not in members
+        }
         for unit, members in units.items()
     }
-    middles = {
-        unit: (_middle(scores.values()), _spread(scores, small))
+    medians = {
+        unit: (_upper_median(scores.values()), _spread(scores, small))
         for unit, scores in others.items()
-        if len(scores) >= SCORERS
+        if len(scores) >= MIN_SCORERS
     }
-    if not middles:
+    if not medians:
         return {}
-    typical = _middle(score for score, _ in middles.values())
-    typical_spread = _middle(spread for _, spread in middles.values())
+    typical = _upper_median(score for score, _ in medians.values())
+    typical_spread = _upper_median(spread for _, spread in medians.values())
     # Once a model overfits, every update does a little harm. That is nobody's fault, and sending zeros is no merit.
     return {
         unit: Tally(score, max(score, min(0, score - typical)), spread, typical, typical_spread)
-        for unit, (score, spread) in middles.items()
+        for unit, (score, spread) in medians.items()
     }
 
 
-def _book(before: Merit, helped: Tally, new: Tally) -> Merit:
+def _add_round(before: Merit, helped: Tally, new: Tally) -> Merit:
     """Return an organisation's accounts with one round's scores added."""
     return replace(
         before,
@@ -153,14 +163,14 @@ def _book(before: Merit, helped: Tally, new: Tally) -> Merit:
 
 def _add(before: Account, round_: Tally, doubt: int) -> Account:
     return Account(
-        own=limited(before.own + round_.counted, MAX_INTEGER),
-        typical=limited(before.typical + max(1, round_.typical), MAX_INTEGER),
-        doubt=limited(before.doubt + doubt, MAX_INTEGER),
-        disagreement=limited(before.disagreement + round_.typical_disagreement, MAX_INTEGER),
+        own=clamp(before.own + round_.counted, MAX_INTEGER),
+        typical=clamp(before.typical + max(1, round_.typical), MAX_INTEGER),
+        doubt=clamp(before.doubt + doubt, MAX_INTEGER),
+        disagreement=clamp(before.disagreement + round_.typical_disagreement, MAX_INTEGER),
     )
 
 
-def _middle(values: Iterable[int]) -> int:
+def _upper_median(values: Iterable[int]) -> int:
     ordered = sorted(values)
     return ordered[len(ordered) // 2]
 

@@ -12,7 +12,7 @@ from fl_chaincode.caller import Caller
 from fl_chaincode.economy import tokens
 from fl_chaincode.errors import FLError
 from fl_chaincode.incentives import merit_rule, rewards
-from fl_chaincode.incentives.standing_rule import AVERAGE, Standings, Units, assess, complete, grade
+from fl_chaincode.incentives.standing_rule import AVERAGE, CumulativeScores, Units, assess, grade, scored_all
 from fl_chaincode.records import (
     COMMITTED,
     RUNNING,
@@ -31,7 +31,7 @@ from fl_chaincode.records import (
 from fl_chaincode.state import KeyReader, Writer
 from fl_chaincode.training import early_stopping
 from fl_chaincode.training.mask_groups import Groups
-from fl_chaincode.training.quorum import current_attestations, proven
+from fl_chaincode.training.quorum import current_attestations, is_proven
 
 
 @dataclass(frozen=True)
@@ -41,7 +41,7 @@ class Evidence:
     model: Model
     openings: Mapping[str, Opening]  # of the validators that agree with the model
     unopened: tuple[str, ...]  # agreeing validators whose committed scores are not revealed yet
-    everybody: bool  # whether all validators have attested
+    all_attested: bool  # whether all validators have attested
 
 
 def settle(state: Writer, _caller: Caller, task_id: str, number: int) -> Settlement:
@@ -52,29 +52,31 @@ def settle(state: Writer, _caller: Caller, task_id: str, number: int) -> Settlem
     round_ = lookup.round_record(state, task_id, number)
     if round_.status != COMMITTED:
         raise FLError("FL-ROUND-UNCOMMITTED", f"round {number} is not committed")
-    evidence = gather(state, round_)
+    evidence = gather_evidence(state, round_)
     task = lookup.task(state, task_id)
     head = lookup.head(state, task_id)
     if task.scoring.is_cumulative and number != head.unsettled[0]:
         raise FLError("FL-SETTLE-ORDER", f"round {head.unsettled[0]} is settled before round {number}")
     if evidence.unopened and len(lookup.voters(state, round_, SETTLE, round_.attempt)) < round_.q:
         raise FLError("FL-SCORE-UNOPENED", f"the scores of {', '.join(evidence.unopened)} are not open")
-    standings = Standings(task_id, state)
-    settlement = conclude(task, round_, evidence, standings)
-    head = without(head, number)
+    totals = CumulativeScores(task_id, state)
+    settlement = compute_settlement(task, round_, evidence, totals)
+    head = without_unsettled(head, number)
     head = early_stopping.advance(state, task, head, [settlement])
     state.put(head)
-    pay(state, task, head, [settlement], standings)
+    pay(state, task, head, [settlement], totals)
     return settlement
 
 
-def ready(state: KeyReader, task: Task, round_: Round, standings: Standings) -> Settlement | None:
+def settlement_if_ready(state: KeyReader, task: Task, round_: Round, totals: CumulativeScores) -> Settlement | None:
     """Return the settlement of a committed round if nothing more can come in for it; the caller writes it."""
-    evidence = gather(state, round_)
-    return conclude(task, round_, evidence, standings) if evidence.everybody and not evidence.unopened else None
+    evidence = gather_evidence(state, round_)
+    return (
+        compute_settlement(task, round_, evidence, totals) if evidence.all_attested and not evidence.unopened else None
+    )
 
 
-def gather(state: KeyReader, round_: Round) -> Evidence:
+def gather_evidence(state: KeyReader, round_: Round) -> Evidence:
     model = lookup.model(state, round_.task, round_.j)
     attestations = current_attestations(round_, lookup.attestations(state, round_))
     agreeing = [attestation for attestation in attestations if agrees(attestation, model)]
@@ -91,23 +93,25 @@ def gather(state: KeyReader, round_: Round) -> Evidence:
             for attestation in agreeing
             if attestation.score_commitment is not None and attestation.organisation not in openings
         ),
-        everybody=len(attestations) == len(round_.validators),
+        all_attested=len(attestations) == len(round_.validators),
     )
 
 
 def agrees(attestation: Attestation, model: Model) -> bool:
     """Return whether an attestation has the committed result and a valid proof that its author aggregated."""
-    return attestation.result == model.result and proven(attestation, model.aggregate)
+    return attestation.result == model.result and is_proven(attestation, model.aggregate)
 
 
-def conclude(task: Task, round_: Round, evidence: Evidence, standings: Standings | None = None) -> Settlement:
+def compute_settlement(
+    task: Task, round_: Round, evidence: Evidence, totals: CumulativeScores | None = None
+) -> Settlement:
     """Compute a settlement. An organisation's vote on its own update does not count.
 
     Args:
         task: the task.
         round_: the committed round.
         evidence: the scores that its validators have revealed.
-        standings: the task's cumulative scores, which this call updates. Without them, all start at 0.
+        totals: the task's cumulative scores, which this call updates. Without them, all start at 0.
     """
     votes = evidence.openings
     names = sorted(frozenset(name for vote in votes.values() for name in vote.metrics))
@@ -126,7 +130,7 @@ def conclude(task: Task, round_: Round, evidence: Evidence, standings: Standings
         },
     )
     if task.scoring.is_cumulative:
-        return _by_contribution(task, round_, evidence, standings or Standings(task.id), settlement)
+        return _by_contribution(task, round_, evidence, totals or CumulativeScores(task.id), settlement)
     scores = _medians(evidence)
     return replace(settlement, scores=scores, payments=rewards.payments(share, scores, task.scoring.cap_percent))
 
@@ -145,12 +149,12 @@ def _medians(evidence: Evidence) -> dict[str, int]:
 
 
 def _by_contribution(
-    task: Task, round_: Round, evidence: Evidence, standings: Standings, settlement: Settlement
+    task: Task, round_: Round, evidence: Evidence, totals: CumulativeScores, settlement: Settlement
 ) -> Settlement:
     """Return the settlement with scores, grades and payments: for checking and scoring, and by grade for updates."""
     units = scored_units(evidence.model.included, round_.groups)
     openings = complete_openings(task, units, evidence.openings)
-    settlement = (_by_merit if task.scoring.by_merit else _by_standing)(units, openings, standings, settlement)
+    settlement = (_by_merit_rule if task.scoring.by_merit else _by_standing_rule)(units, openings, totals, settlement)
     checking = checking_share(task, settlement.share)
     earned = member_grades(units, settlement.grades or {}, evidence.model.included)
     payments = rewards.payments(settlement.share - checking, earned, task.scoring.cap_percent)
@@ -160,20 +164,20 @@ def _by_contribution(
     return replace(settlement, payments={payee: payments[payee] for payee in sorted(payments) if payments[payee]})
 
 
-def _by_merit(
-    units: Units, openings: Mapping[str, Opening], standings: Standings, settlement: Settlement
+def _by_merit_rule(
+    units: Units, openings: Mapping[str, Opening], totals: CumulativeScores, settlement: Settlement
 ) -> Settlement:
-    assessment = merit_rule.assess(units, openings, standings.of(Merit, tuple(units)))
-    standings.keep(assessment.merits)
+    assessment = merit_rule.assess(units, openings, totals.of(Merit, tuple(units)))
+    totals.update(assessment.merits)
     return replace(settlement, scores=assessment.scores, grades=assessment.grades)
 
 
-def _by_standing(
-    units: Units, openings: Mapping[str, Opening], standings: Standings, settlement: Settlement
+def _by_standing_rule(
+    units: Units, openings: Mapping[str, Opening], totals: CumulativeScores, settlement: Settlement
 ) -> Settlement:
-    marks = {scorer: opening.scores for scorer, opening in openings.items()}
-    assessment = assess(units, marks, standings.of(Standing, tuple(units)))
-    standings.keep(assessment.standings)
+    scores = {scorer: opening.scores for scorer, opening in openings.items()}
+    assessment = assess(units, scores, totals.of(Standing, tuple(units)))
+    totals.update(assessment.standings)
     grades = {unit: grade(standing) for unit, standing in assessment.standings.items()}
     return replace(settlement, scores=assessment.scores, gain=assessment.gain, grades=grades)
 
@@ -183,7 +187,7 @@ def complete_openings(task: Task, units: Units, openings: Mapping[str, Opening])
     return {
         scorer: opening
         for scorer, opening in openings.items()
-        if complete(units, opening.scores) and (not task.scoring.by_merit or complete(units, opening.new or {}))
+        if scored_all(units, opening.scores) and (not task.scoring.by_merit or scored_all(units, opening.new or {}))
     }
 
 
@@ -198,16 +202,19 @@ def member_grades(units: Units, grades: Mapping[str, int], included: Sequence[st
     return earned or dict.fromkeys(included, AVERAGE)
 
 
-def standing_kind(task: Task) -> type[Merit] | type[Standing]:
+def cumulative_record_type(task: Task) -> type[Merit] | type[Standing]:
     """Return the kind of record in which a task's scores add up."""
     return Merit if task.scoring.by_merit else Standing
 
 
-def standing_keys(task: Task, round_: Round) -> list[str]:
-    """Return the keys of the standings that a committed round's settlement changes."""
+def cumulative_keys(task: Task, round_: Round) -> list[str]:
+    """Return the keys of the cumulative scores that a committed round's settlement changes."""
     if not task.scoring.is_cumulative:
         return []
-    return [standing_kind(task).key_of(task.id, unit) for unit in scored_units(round_.included or (), round_.groups)]
+    return [
+        cumulative_record_type(task).key_of(task.id, unit)
+        for unit in scored_units(round_.included or (), round_.groups)
+    ]
 
 
 def scored_units(included: Sequence[str], groups: Groups | None) -> Units:
@@ -221,12 +228,16 @@ def scored_units(included: Sequence[str], groups: Groups | None) -> Units:
     return {group[0]: group for group in present} if len(present) > 1 else {}
 
 
-def without(head: Head, number: int) -> Head:
+def without_unsettled(head: Head, number: int) -> Head:
     return replace(head, unsettled=tuple(other for other in head.unsettled if other != number))
 
 
 def pay(
-    state: Writer, task: Task, head: Head, settlements: Sequence[Settlement] = (), standings: Standings | None = None
+    state: Writer,
+    task: Task,
+    head: Head,
+    settlements: Sequence[Settlement] = (),
+    totals: CumulativeScores | None = None,
 ) -> None:
     """Write settlements and what follows from them; with the task's last one, the escrow's rest returns to the sponsor.
 
@@ -235,10 +246,10 @@ def pay(
         task: the task.
         head: the head after this transaction, whose unsettled rounds exclude these settlements'.
         settlements: the settlements of this transaction, none of which is written yet.
-        standings: the cumulative scores after these settlements.
+        totals: the cumulative scores after these settlements.
     """
-    for standing in standings.changed.values() if standings else ():
-        state.put(standing)
+    for record in totals.changed.values() if totals else ():
+        state.put(record)
     escrow = state.get(Escrow, task.id)
     rest = escrow.amount if escrow else 0
     for settlement in settlements:

@@ -19,14 +19,14 @@ from fl_chaincode.state import KeyReader
 
 AVERAGE = 10**6
 MAX_SCORE = 10**12  # a larger one counts as this; else one liar could make a settlement that no record can hold
-SCORERS = 2  # the fewest scorers of an update besides its sender, so that no single one decides
+MIN_SCORERS = 2  # the fewest scorers of an update besides its sender, so that no single one decides
 
-Kept = TypeVar("Kept", Standing, Merit)
+ScoreRecord = TypeVar("ScoreRecord", Standing, Merit)
 
 Units = Mapping[str, tuple[str, ...]]
 """What is scored, each with the organisations whose work it is."""
 
-Marks = Mapping[str, Mapping[str, int]]
+ScoresByScorer = Mapping[str, Mapping[str, int]]
 """The scores that each scorer gave, by what it scored."""
 
 
@@ -37,7 +37,7 @@ class Assessment:
     Attributes:
         gain: what the round gained, as the scorers see it.
         scores: the score that counted, for each scored update or group.
-        standings: the standings after the round.
+        standings: every unit's `Standing` record after the round.
     """
 
     gain: int
@@ -45,7 +45,7 @@ class Assessment:
     standings: dict[str, Standing]
 
 
-class Standings:
+class CumulativeScores:
     """A cache of a task's `Standing` or `Merit` records, because a transaction cannot read its own writes.
 
     Args:
@@ -56,33 +56,35 @@ class Standings:
     def __init__(self, task: str, state: KeyReader | None = None) -> None:
         self._task = task
         self._state = state
-        self._held: dict[str, Standing | Merit] = {}
+        self._cache: dict[str, Standing | Merit] = {}
         self.changed: dict[str, Standing | Merit] = {}
 
-    def of(self, kind: type[Kept], names: Sequence[str]) -> dict[str, Kept]:
+    def of(self, kind: type[ScoreRecord], names: Sequence[str]) -> dict[str, ScoreRecord]:
         """Return the present records of these organisations, in their order. A task has only one kind."""
-        unknown = [name for name in names if name not in self._held]
+        unknown = [name for name in names if name not in self._cache]
         stored = self._state.get_many(kind, [(self._task, name) for name in unknown]) if self._state else ()
-        self._held |= {name: kind.empty(self._task, name) for name in unknown}
-        self._held |= {record.participant: record for record in stored if record is not None}
-        return {name: cast("Kept", self._held[name]) for name in names}
+        self._cache |= {name: kind.empty(self._task, name) for name in unknown}
+        self._cache |= {record.participant: record for record in stored if record is not None}
+        return {name: cast("ScoreRecord", self._cache[name]) for name in names}
 
-    def keep(self, records: Mapping[str, Standing | Merit]) -> None:
+    def update(self, records: Mapping[str, Standing | Merit]) -> None:
         """Record the values that a settlement has computed, and note which of them have changed."""
-        changed = {name: record for name, record in records.items() if record != self._held[name]}
-        self._held |= changed
+        changed = {name: record for name, record in records.items() if record != self._cache[name]}
+        self._cache |= changed
         self.changed |= changed
 
 
-def assess(units: Units, marks: Marks, standings: Mapping[str, Standing]) -> Assessment:
-    """Add a round's scores to the standings.
+def assess(units: Units, scores_by_scorer: ScoresByScorer, standings: Mapping[str, Standing]) -> Assessment:
+    """Add a round's scores to the cumulative scores.
 
     Args:
         units: the scored updates or masked groups, with their members.
-        marks: the scores by scorer; only of those that scored every unit.
-        standings: every unit's standing before this round.
+        scores_by_scorer: the scores by scorer; only of those that scored every unit.
+        standings: every unit's `Standing` record before this round.
     """
-    bounded = {scorer: {unit: limited(given[unit], MAX_SCORE) for unit in units} for scorer, given in marks.items()}
+    bounded = {
+        scorer: {unit: clamp(given[unit], MAX_SCORE) for unit in units} for scorer, given in scores_by_scorer.items()
+    }
     gain = lower_median([sum(given.values()) for given in bounded.values()])
     scores: dict[str, int] = {}
     after = dict(standings)
@@ -92,43 +94,43 @@ def assess(units: Units, marks: Marks, standings: Mapping[str, Standing]) -> Ass
     return Assessment(gain, scores, after)
 
 
-def _add(before: Standing, marks: Sequence[int], gain: int, average: int) -> tuple[int, Standing]:
+def _add(before: Standing, scores: Sequence[int], gain: int, average: int) -> tuple[int, Standing]:
     """Return the score that counts, and the record with that score added."""
-    half = len(marks) // 2
-    if len(marks) < SCORERS:
+    half = len(scores) // 2
+    if len(scores) < MIN_SCORERS:
         return 0, before
-    mark = marks[half]
-    apart = marks[len(marks) - half] - marks[half - 1]  # how far the middle marks differ
+    median = scores[half]
+    disagreement = scores[len(scores) - half] - scores[half - 1]  # how far the middle scores differ
     credit, mean = before.credit, before.mean
     if gain > 0:
-        mark = limited(mark, gain)
-        credit, mean = credit + mark, mean + average
+        median = clamp(median, gain)
+        credit, mean = credit + median, mean + average
     else:  # there was nothing to earn: only doubt grows
-        apart += abs(mark)
-        mark = 0
-    return mark, Standing(
+        disagreement += abs(median)
+        median = 0
+    return median, Standing(
         task=before.task,
         participant=before.participant,
-        credit=limited(credit, MAX_INTEGER),
-        mean=limited(mean, MAX_INTEGER),
-        doubt=limited(isqrt(before.doubt * before.doubt + apart * apart), MAX_INTEGER),
+        credit=clamp(credit, MAX_INTEGER),
+        mean=clamp(mean, MAX_INTEGER),
+        doubt=clamp(isqrt(before.doubt * before.doubt + disagreement * disagreement), MAX_INTEGER),
     )
 
 
 def grade(standing: Standing) -> int:
     """Return an organisation's contribution, from 0 to twice the average; the average if it was never scored."""
-    neutral = 2 * standing.doubt  # as many points for everybody, so that marks in doubt move little
+    neutral = 2 * standing.doubt  # as many points for everybody, so that doubtful scores move little
     if neutral + standing.mean == 0:
         return AVERAGE
     earned = AVERAGE * (neutral + standing.credit) // (neutral + standing.mean)
     return max(0, min(2 * AVERAGE, earned))
 
 
-def complete(units: Iterable[str], scores: Mapping[str, int]) -> bool:
+def scored_all(units: Iterable[str], scores: Mapping[str, int]) -> bool:
     """Whether a scorer scored every update: leaving one out would be a way to choose who is compared."""
     return all(unit in scores for unit in units)
 
 
-def limited(value: int, limit: int) -> int:
+def clamp(value: int, limit: int) -> int:
     """Return the value, kept between -limit and limit."""
     return max(-limit, min(limit, value))

@@ -24,12 +24,12 @@ def abort(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
         return stored
     if stored.status == COMMITTED:
         raise FLError("FL-ROUND-FINAL", f"round {number} is committed")
-    round_ = lookup.effective(state, stored)
+    round_ = lookup.effective_round(state, stored)
     votes = lookup.votes(state, round_, ABORT, round_.attempt)
     if len(votes) >= round_.q and round_.status != WAITING:
-        return rerun(state, round_, missed(state, round_), blamed(round_, votes))
-    if lookup.submitted(state, stored) or not _to_end(state, round_):
-        lookup.started(state, task_id, number)
+        return rerun(state, round_, missed(state, round_), blamed_by_quorum(round_, votes))
+    if lookup.submitters(state, stored) or not _is_task_ending(state, round_):
+        lookup.started_round(state, task_id, number)
         raise FLError("FL-ROUND-VOTES", f"{len(votes)} of {round_.q} votes to abort attempt {round_.attempt}")
     return rerun(state, round_, ())
 
@@ -41,21 +41,21 @@ def awaited(state: Reader, task_id: str, number: int) -> list[str]:
     validators. Votes to close and to abort can help then.
     """
     stored = lookup.round_record(state, task_id, number)
-    head, submitted = lookup.head(state, task_id), lookup.submitted(state, stored)
+    head, submitted = lookup.head(state, task_id), lookup.submitters(state, stored)
     if stored.status != OPEN or head.status != RUNNING or len(stored.usable(submitted)) >= stored.min_updates:
         return []
     task = lookup.task(state, task_id)
     absent = missed(state, stored)
     ended = replace(stored, status=ABORTED, missed=absent)
-    following = next_round.upcoming(state, task, head, ended, selection.move(stored.moved, absent))
-    if not isinstance(following, Round) or _asked(following) != _asked(stored):
+    next_record = next_round.next_round_or_head(state, task, head, ended, selection.move_to_end(stored.moved, absent))
+    if not isinstance(next_record, Round) or _participants_key(next_record) != _participants_key(stored):
         return []
     if len(stored.selected) < stored.min_updates:  # nobody trains until somebody else can be selected, too
         return [trainer for trainer in task.trainers if trainer not in stored.selected]
     return sorted(absent)
 
 
-def _asked(round_: Round) -> tuple[int, frozenset[str], dict[str, int]]:
+def _participants_key(round_: Round) -> tuple[int, frozenset[str], dict[str, int]]:
     return round_.term, frozenset(round_.selected), dict(round_.declarations)
 
 
@@ -67,32 +67,32 @@ def rerun(
     aborted = replace(round_, status=ABORTED, missed=missed, refused=invalid)
     state.put(aborted)
     task = lookup.task(state, round_.task)
-    moved = selection.move(round_.moved, (*missed, *selection.invalid(invalid)))
-    head = next_round.proceed(state, task, lookup.head(state, task.id), aborted, moved)
+    moved = selection.move_to_end(round_.moved, (*missed, *selection.invalid_senders(invalid)))
+    head = next_round.open_next_or_end(state, task, lookup.head(state, task.id), aborted, moved)
     state.put(head)
     if head.status != RUNNING:
         settlement.pay(state, task, head)
     return aborted
 
 
-def blamed(round_: Round, votes: Sequence[Vote]) -> dict[str, str]:
+def blamed_by_quorum(round_: Round, votes: Sequence[Vote]) -> dict[str, str]:
     """Return the participants whose updates q votes to abort call invalid with the same code, and that code.
 
     With too few valid updates nothing can be attested, so the votes give the reason. Fewer than q cannot blame anyone.
     """
-    said = [(participant, code) for vote in votes for participant, code in vote.refused.items()]
+    accusations = [(participant, code) for vote in votes for participant, code in vote.refused.items()]
     revealed_by = round_.set or ()
     return {
         participant: code
-        for participant, code in sorted(frozenset(said))
-        if participant in revealed_by and said.count((participant, code)) >= round_.q
+        for participant, code in sorted(frozenset(accusations))
+        if participant in revealed_by and accusations.count((participant, code)) >= round_.q
     }
 
 
-def _to_end(state: KeyReader, round_: Round) -> bool:
+def _is_task_ending(state: KeyReader, round_: Round) -> bool:
     if lookup.head(state, round_.task).stopped is not None:
         return True
-    return cancellation.in_force(state, lookup.task(state, round_.task), round_)
+    return cancellation.is_in_force(state, lookup.task(state, round_.task), round_)
 
 
 def missed(state: KeyReader, round_: Round) -> tuple[str, ...]:
@@ -102,9 +102,9 @@ def missed(state: KeyReader, round_: Round) -> tuple[str, ...]:
     have attested, nobody can be blamed for it.
     """
     if round_.status == OPEN:
-        submitted = lookup.submitted(state, round_)
+        submitted = lookup.submitters(state, round_)
         return tuple(participant for participant in round_.selected if participant not in submitted)
-    digests = revealed(state, round_)
+    digests = revealed_digests(state, round_)
     arrived = tuple(digests) if round_.included is None else round_.included
     attestations = current_attestations(round_, lookup.attestations(state, round_))
     if len(attestations) >= round_.q:
@@ -113,7 +113,7 @@ def missed(state: KeyReader, round_: Round) -> tuple[str, ...]:
     return tuple(participant for participant in round_.selected if participant not in arrived)
 
 
-def revealed(state: KeyReader, round_: Round) -> dict[str, str]:
+def revealed_digests(state: KeyReader, round_: Round) -> dict[str, str]:
     """Return the digests that the round's participants have revealed."""
     reveals = state.get_many(Reveal, [(round_.task, round_.number, participant) for participant in round_.set or ()])
     return {reveal.participant: reveal.digest for reveal in reveals if reveal is not None}

@@ -15,7 +15,7 @@ from fl_chaincode.hashes import result_digest
 from fl_chaincode.incentives import scores
 from fl_chaincode.records import ABORTED, COMMITTED, OPEN, Attestation, Opening, Reveal, Round
 from fl_chaincode.responses import Attested
-from fl_chaincode.specification import DISTANT
+from fl_chaincode.specification import KRUM_EXCLUDED
 from fl_chaincode.state import Reader, Writer
 
 
@@ -37,11 +37,11 @@ def attestation_claim(what: str, text: str) -> AttestationClaim:
             "attempt": fields.integer("attempt", 1, args.MAX_NUMBER),
             "version": fields.integer("version", 1),
             "result": fields.take("result", args.digest),
-            "included": fields.listed("included", args.msp_id),
+            "included": fields.sorted_unique("included", args.msp_id),
             "refused": fields.mapping("refused", args.msp_id, args.code),
             "model": fields.take("model", args.digest),
             "state": fields.take("state", args.digest),
-            "fetched": fields.listed("fetched", args.digest),
+            "fetched": fields.sorted_unique("fetched", args.digest),
             "proof": fields.take("proof", args.digest),
             "score_commitment": fields.take("score_commitment", args.nullable(args.digest)),
         }
@@ -63,13 +63,13 @@ def submit_keys(caller: Caller, task_id: str, number: int, claim: AttestationCla
 
 def submit(state: Writer, caller: Caller, task_id: str, number: int, claim: AttestationClaim) -> Attestation:
     """Attest a sealed round. The same call can reveal the caller's scores of earlier rounds."""
-    round_ = lookup.effective(state, lookup.started(state, task_id, number))
+    round_ = lookup.effective_round(state, lookup.started_round(state, task_id, number))
     if caller.msp_id not in round_.validators:
         raise FLError("FL-VALIDATOR-OUTSIDE", f"{caller.msp_id} is not a validator of round {number}")
     attestation = Attestation(task=task_id, round=number, organisation=caller.msp_id, **claim.fields)
     stored = state.get(Attestation, task_id, number, caller.msp_id)
     if stored != attestation:
-        _check_place(round_, attestation, stored)
+        _check_phase_and_version(round_, attestation, stored)
         _check_content(state, round_, attestation)
         state.put(attestation)
     for earlier, opening in claim.openings:
@@ -79,7 +79,7 @@ def submit(state: Writer, caller: Caller, task_id: str, number: int, claim: Atte
     return attestation
 
 
-def _check_place(round_: Round, attestation: Attestation, stored: Attestation | None) -> None:
+def _check_phase_and_version(round_: Round, attestation: Attestation, stored: Attestation | None) -> None:
     if round_.status == OPEN:
         raise FLError("FL-ROUND-OPEN", f"round {round_.number} still takes updates")
     if round_.status == ABORTED:
@@ -113,7 +113,7 @@ def _check_content(state: Writer, round_: Round, attestation: Attestation) -> No
         if reveal is None:  # only those in the round's set can reveal
             raise FLError("FL-ATTESTATION-INCLUDED", f"{participant} has not revealed")
         # an update can be refused unread, for a size that cannot be right
-        used = participant in attestation.included or attestation.refused.get(participant) == DISTANT
+        used = participant in attestation.included or attestation.refused.get(participant) == KRUM_EXCLUDED
         if used and reveal.digest not in attestation.fetched:
             raise FLError("FL-ATTESTATION-FETCHED", f"the digest of {participant}'s update is not in fetched")
     if len(attestation.included) < round_.min_updates:

@@ -11,7 +11,7 @@ from fl_chaincode import access, lookup
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.incentives import settlement
-from fl_chaincode.incentives.standing_rule import Standings
+from fl_chaincode.incentives.standing_rule import CumulativeScores
 from fl_chaincode.records import ABORTED, CANCELLED, RUNNING, Cancellation, Round, Task
 from fl_chaincode.state import KeyReader, Writer
 from fl_chaincode.training import early_stopping
@@ -56,27 +56,29 @@ def _withdraw(state: Writer, caller: Caller, task: Task, reason: str) -> Cancell
 
 def keys(task: Task, round_: Round) -> list[str]:
     """Return the keys of the possible cancellation requests of the creator and the round's validators."""
-    return [Cancellation.key_of(task.id, organisation) for organisation in _asked(task, round_)]
+    return [Cancellation.key_of(task.id, organisation) for organisation in _eligible_organisations(task, round_)]
 
 
-def _asked(task: Task, round_: Round) -> tuple[str, ...]:
+def _eligible_organisations(task: Task, round_: Round) -> tuple[str, ...]:
     return (task.sponsor, *(validator for validator in round_.validators if validator != task.sponsor))
 
 
 def wanted_by(state: KeyReader, task: Task, round_: Round) -> tuple[str, ...]:
     """Return which of the sponsor and the round's validators want the task to end."""
-    cancellations = state.get_many(Cancellation, [(task.id, organisation) for organisation in _asked(task, round_)])
+    cancellations = state.get_many(
+        Cancellation, [(task.id, organisation) for organisation in _eligible_organisations(task, round_)]
+    )
     return tuple(cancellation.organisation for cancellation in cancellations if cancellation is not None)
 
 
-def decided(task: Task, round_: Round, wanted: tuple[str, ...]) -> bool:
+def is_decided(task: Task, round_: Round, wanted: tuple[str, ...]) -> bool:
     """Whether the task is to end with this round."""
     return task.sponsor in wanted or len(wanted) >= round_.q
 
 
-def in_force(state: KeyReader, task: Task, round_: Round) -> bool:
+def is_in_force(state: KeyReader, task: Task, round_: Round) -> bool:
     """Whether the task is to end with this round, as the ledger has it."""
-    return decided(task, round_, wanted_by(state, task, round_))
+    return is_decided(task, round_, wanted_by(state, task, round_))
 
 
 def force(state: Writer, task_id: str) -> None:
@@ -84,13 +86,15 @@ def force(state: Writer, task_id: str) -> None:
     task, head = lookup.task(state, task_id), lookup.head(state, task_id)
     if head.status != RUNNING and not head.unsettled:
         raise FLError("FL-TASK-ENDED", f"task {task_id} is {head.status}, and settled")
-    newest = lookup.effective(state, lookup.round_record(state, task_id, head.round))
+    newest = lookup.effective_round(state, lookup.round_record(state, task_id, head.round))
     if not newest.final:
         state.put(replace(newest, status=ABORTED))
     rounds = [lookup.round_record(state, task_id, number) for number in head.unsettled]
-    standings = Standings(task_id, state)
-    settlements = [settlement.conclude(task, each, settlement.gather(state, each), standings) for each in rounds]
+    totals = CumulativeScores(task_id, state)
+    settlements = [
+        settlement.compute_settlement(task, each, settlement.gather_evidence(state, each), totals) for each in rounds
+    ]
     head = replace(head, status=CANCELLED if head.status == RUNNING else head.status, unsettled=())
     head = early_stopping.advance(state, task, head, settlements)
     state.put(head)
-    settlement.pay(state, task, head, settlements, standings)
+    settlement.pay(state, task, head, settlements, totals)

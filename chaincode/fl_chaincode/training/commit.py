@@ -6,7 +6,7 @@ from fl_chaincode import lookup
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.incentives import settlement
-from fl_chaincode.incentives.standing_rule import Standings
+from fl_chaincode.incentives.standing_rule import CumulativeScores
 from fl_chaincode.records import (
     ABORTED,
     CLOSE,
@@ -36,7 +36,7 @@ def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate:
         aggregate: the aggregate digest A, which opens the proofs of those who have summed. Without it nothing can be
             committed, but a stuck round is still recognised.
     """
-    stored = lookup.started(state, task_id, number)
+    stored = lookup.started_round(state, task_id, number)
     if stored.status == COMMITTED:
         return stored
     if stored.status == ABORTED:
@@ -44,7 +44,7 @@ def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate:
     updates = lookup.update_keys(stored) if stored.status == OPEN else []
     votes = lookup.voting_keys(stored, CLOSE, max(1, stored.attempt))
     state.prefetch((*updates, *votes, *lookup.attestation_keys(stored)))
-    round_ = lookup.effective(state, stored)
+    round_ = lookup.effective_round(state, stored)
     if round_.status == OPEN:
         raise FLError("FL-ROUND-OPEN", f"round {number} still takes updates")
     attestations = lookup.attestations(state, round_)
@@ -53,7 +53,7 @@ def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate:
     if decision.kind == "commit":
         return _commit(state, round_, decision, aggregate)
     if decision.kind == "fix":
-        return _fix(state, round_, current_attestations(round_, attestations))
+        return _fix_included(state, round_, current_attestations(round_, attestations))
     if decision.kind == "dispute":
         disputed = replace(round_, status=DISPUTED)
         if disputed != stored:
@@ -62,9 +62,9 @@ def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate:
     raise FLError("FL-ROUND-UNDECIDED", f"no result of round {number} has {round_.q} proven attestations yet")
 
 
-def _fix(state: Writer, round_: Round, attestations: list[Attestation]) -> Round:
+def _fix_included(state: Writer, round_: Round, attestations: list[Attestation]) -> Round:
     """Fix what is included as what q validators can serve, and let everybody attest that."""
-    included = fetched_by_quorum(round_, abort.revealed(state, round_), attestations)
+    included = fetched_by_quorum(round_, abort.revealed_digests(state, round_), attestations)
     if len(round_.usable(included)) < round_.min_updates:
         return abort.rerun(state, round_, abort.missed(state, round_))
     fixed = replace(round_, status=SEALED, attempt=round_.attempt + 1, included=included)
@@ -83,19 +83,19 @@ def _commit(state: Writer, round_: Round, decision: Decision, aggregate: str | N
         included=model.included,
         missed=tuple(participant for participant in round_.selected if participant not in arrived),
     )
-    standings = Standings(task.id, state)
-    head, settlements = _settle_earlier(state, task, _advance(state, committed, model), standings)
+    totals = CumulativeScores(task.id, state)
+    head, settlements = _settle_earlier(state, task, _advance(state, committed, model), totals)
     if task.scoring.rule == "none":  # nobody will open anything
-        evidence = settlement.Evidence(model, openings={}, unopened=(), everybody=True)
-        settlements.append(settlement.conclude(task, committed, evidence, standings))
-        head = settlement.without(head, committed.number)
+        evidence = settlement.Evidence(model, openings={}, unopened=(), all_attested=True)
+        settlements.append(settlement.compute_settlement(task, committed, evidence, totals))
+        head = settlement.without_unsettled(head, committed.number)
     head = early_stopping.advance(state, task, head, settlements)
-    head = next_round.proceed(state, task, head, committed, selection.invalid(model.refused))
+    head = next_round.open_next_or_end(state, task, head, committed, selection.invalid_senders(model.refused))
     state.put(model)
     state.put(committed)
     state.put(head)
     if settlements:
-        settlement.pay(state, task, head, settlements, standings)
+        settlement.pay(state, task, head, settlements, totals)
     return committed
 
 
@@ -131,7 +131,9 @@ def _advance(state: KeyReader, committed: Round, model: Model) -> Head:
     )
 
 
-def _settle_earlier(state: KeyReader, task: Task, head: Head, standings: Standings) -> tuple[Head, list[Settlement]]:
+def _settle_earlier(
+    state: KeyReader, task: Task, head: Head, totals: CumulativeScores
+) -> tuple[Head, list[Settlement]]:
     """Settle earlier rounds in the same transaction if everything that they wait for is there.
 
     With q below the number of validators, the last opening of a round often arrives only after the next commit, so
@@ -142,12 +144,12 @@ def _settle_earlier(state: KeyReader, task: Task, head: Head, standings: Standin
     state.prefetch(Round.key_of(task.id, number) for number in earlier)
     rounds = [lookup.round_record(state, task.id, number) for number in earlier]
     keys = [key for round_ in rounds for key in lookup.settlement_keys(round_)]
-    state.prefetch((*keys, *(key for round_ in rounds for key in settlement.standing_keys(task, round_))))
+    state.prefetch((*keys, *(key for round_ in rounds for key in settlement.cumulative_keys(task, round_))))
     for round_ in rounds:
-        settled = settlement.ready(state, task, round_, standings)
+        settled = settlement.settlement_if_ready(state, task, round_, totals)
         if settled is None and task.scoring.is_cumulative:
             break
         if settled is not None:
             settlements.append(settled)
-            head = settlement.without(head, round_.number)
+            head = settlement.without_unsettled(head, round_.number)
     return head, settlements

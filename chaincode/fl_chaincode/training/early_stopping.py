@@ -39,18 +39,18 @@ def advance(state: KeyReader, task: Task, head: Head, settlements: Sequence[Sett
         return head
     fresh = {settlement.j: settlement for settlement in settlements}
     for j in range(head.counted + 1, head.j + 1):
-        settled = fresh.get(j) or _settled(state, head, j)
+        settled = fresh.get(j) or _stored_settlement(state, head, j)
         if settled is None:
             break
         metric, exact = task.stop.metric, None
         if task.stop.v is not None and metric + SUFFIX in settled.metrics:
-            best = head.best_j and (fresh.get(head.best_j) or _settled(state, head, head.best_j))
+            best = head.best_j and (fresh.get(head.best_j) or _stored_settlement(state, head, head.best_j))
             exact = value_of(settled.metrics, metric), value_of(best.metrics, metric) if best else None
         head = judge(task.stop, head, j, settled.metrics.get(metric), exact)
     return head
 
 
-def _settled(state: KeyReader, head: Head, j: int) -> Settlement | None:
+def _stored_settlement(state: KeyReader, head: Head, j: int) -> Settlement | None:
     model = state.get(Model, head.task, j)  # None for the one that this transaction commits
     return state.get(Settlement, head.task, model.round) if model else None
 
@@ -68,10 +68,10 @@ def judge(
         exact: Its metric and the best one before it, as `value_of` returns them; by default, from their millionths.
     """
     own, best = exact or (None if each is None else each * MILLIONTH for each in (value, head.best))
-    if own is not None and _better(rule, own, best):
+    if own is not None and _is_better(rule, own, best):
         head = replace(head, best=value, best_j=j)
     reason = None
-    if own is not None and _reached(rule, own):
+    if own is not None and _has_reached_target(rule, own):
         reason = TARGET
     elif rule.patience is not None and j - (head.best_j or 0) >= rule.patience:
         reason = PATIENCE
@@ -80,14 +80,14 @@ def judge(
     return replace(head, counted=j)
 
 
-def _better(rule: StopSpec, value: int, best: int | None) -> bool:
+def _is_better(rule: StopSpec, value: int, best: int | None) -> bool:
     if best is None:
         return True
     gain = best - value if rule.direction == "min" else value - best
     return gain >= max(1, rule.min_delta * MILLIONTH)
 
 
-def _reached(rule: StopSpec, value: int) -> bool:
+def _has_reached_target(rule: StopSpec, value: int) -> bool:
     if rule.target is None:
         return False
     target = rule.target * MILLIONTH

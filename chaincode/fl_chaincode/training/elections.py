@@ -36,14 +36,14 @@ def election_claim(what: str, text: str) -> ElectionClaim:
     with Fields.of(what, text) as fields:
         return ElectionClaim(
             term=fields.integer("term", 0, args.MAX_NUMBER),
-            validators=fields.listed("validators", args.msp_id, low=1),
+            validators=fields.sorted_unique("validators", args.msp_id, low=1),
             q=fields.integer("q", 1),
         )
 
 
 def vote(state: Writer, caller: Caller, task_id: str, claim: ElectionClaim) -> Election:
     """Vote for the next rounds' validators, replacing an earlier vote. Naming the current ones retracts it."""
-    round_ = _newest(state, task_id)
+    round_ = _current_round(state, task_id)
     if caller.msp_id not in round_.validators:
         raise FLError("FL-VALIDATOR-OUTSIDE", f"{caller.msp_id} is not a validator of round {round_.number}")
     if claim.term != round_.term:
@@ -65,7 +65,7 @@ def check_quorum(validators: tuple[str, ...], q: int) -> None:
         raise FLError("FL-TASK-QUORUM", f"q = {q} is not a majority of {len(validators)} validators")
 
 
-def following(state: KeyReader, ended: Round) -> Electorate:
+def next_electorate(state: KeyReader, ended: Round) -> Electorate:
     """Return who validates the next round.
 
     New validators have to wait while one of them is suspended or no longer in the consortium: a vote must not stop the
@@ -76,17 +76,19 @@ def following(state: KeyReader, ended: Round) -> Electorate:
     for leader in votes:
         same = [vote for vote in votes if (vote.validators, vote.q) == (leader.validators, leader.q)]
         if len(same) >= ended.q and (leader.validators, leader.q) != (present.validators, present.q):
-            return Electorate(leader.validators, leader.q, ended.term + 1) if _fit(state, leader) else present
+            return (
+                Electorate(leader.validators, leader.q, ended.term + 1) if _are_all_eligible(state, leader) else present
+            )
     return present
 
 
-def proposed(state: KeyReader, round_: Round) -> list[Election]:
+def proposed_changes(state: KeyReader, round_: Round) -> list[Election]:
     """Return the votes for others than the round's validators."""
     present = (round_.validators, round_.q)
     return [vote for vote in _votes(state, round_) if (vote.validators, vote.q) != present]
 
 
-def _fit(state: KeyReader, election: Election) -> bool:
+def _are_all_eligible(state: KeyReader, election: Election) -> bool:
     members = state.get(Consortium)
     participants = state.get_many(Participant, [(validator,) for validator in election.validators])
     return members is not None and all(
@@ -100,7 +102,7 @@ def _votes(state: KeyReader, round_: Round) -> list[Election]:
     return [election for election in state.get_many(Election, keys) if election is not None]
 
 
-def _newest(state: KeyReader, task_id: str) -> Round:
+def _current_round(state: KeyReader, task_id: str) -> Round:
     head = lookup.head(state, task_id)
     if head.status != RUNNING:
         raise FLError("FL-TASK-ENDED", f"task {task_id} is {head.status}")

@@ -14,7 +14,7 @@ from fl_chaincode.state import Writer
 from fl_chaincode.training import repeated_analyses, selection
 from fl_chaincode.training.elections import Electorate
 
-FIRST = 1  # the number of the round that waits
+FIRST_ROUND = 1  # the number of the round that waits
 
 
 def join(state: Writer, caller: Caller, task_id: str, approval: str | None = None) -> Join:
@@ -31,7 +31,7 @@ def join(state: Writer, caller: Caller, task_id: str, approval: str | None = Non
     if stored is not None:
         return stored
     joined = Join(task_id, caller.msp_id, approval)
-    arrive(state, task, caller.msp_id, joined)
+    record_join(state, task, caller.msp_id, joined)
     return joined
 
 
@@ -52,15 +52,15 @@ def decline(state: Writer, caller: Caller, task_id: str) -> Decline:
     return declined
 
 
-def arrive(state: Writer, task: Task, trainer: str, record: Record) -> None:
+def record_join(state: Writer, task: Task, trainer: str, record: Record) -> None:
     """Write the record by which a trainer joins, and start the task if it was the last one missing."""
     if trainer not in task.trainers:
         raise FLError("FL-TRAINER-OUTSIDE", f"{trainer} is not a trainer of task {task.id}")
     head = lookup.head(state, task.id)
     if head.status != RUNNING:
         raise FLError("FL-TASK-ENDED", f"task {task.id} is {head.status}")
-    joined = (*lookup.joined(state, task), trainer)
-    waiting = lookup.round_record(state, task.id, FIRST)
+    joined = (*lookup.joined_trainers(state, task), trainer)
+    waiting = lookup.round_record(state, task.id, FIRST_ROUND)
     state.put(record)
     if waiting.status != WAITING or any(trainer not in joined for trainer in task.trainers):
         return
@@ -68,7 +68,7 @@ def arrive(state: Writer, task: Task, trainer: str, record: Record) -> None:
         others = [known for known in lookup.maskings(state, task) if known.participant != trainer]
         if not repeated_analyses.renew(state, task, [*others, record]):
             return
-    state.put(_opened(state, task, waiting, joined))
+    state.put(_open_first_round(state, task, waiting, joined))
 
 
 def start(state: Writer, caller: Caller, task_id: str) -> Round:
@@ -76,10 +76,10 @@ def start(state: Writer, caller: Caller, task_id: str) -> Round:
     task = lookup.task(state, task_id)
     if caller.msp_id != task.sponsor:
         raise FLError("FL-TASK-SPONSOR", f"the creator of task {task_id} is {task.sponsor}")
-    waiting = lookup.round_record(state, task_id, FIRST)
+    waiting = lookup.round_record(state, task_id, FIRST_ROUND)
     if waiting.status != WAITING:
         return waiting
-    joined = lookup.joined(state, task)
+    joined = lookup.joined_trainers(state, task)
     absent = [trainer for trainer in task.trainers if trainer not in joined]
     if task.series is not None:
         raise FLError(
@@ -87,14 +87,14 @@ def start(state: Writer, caller: Caller, task_id: str) -> Round:
         )
     if task.masking is not None and absent:
         raise FLError("FL-TASK-WAITING", f"task {task_id} is masked, and cannot start without {', '.join(absent)}")
-    opened = _opened(state, task, waiting, joined)
-    if len(opened.selected) < task.min_updates:
-        there = f"{len(opened.selected)} of the {task.min_updates} trainers that a round needs have joined"
-        raise FLError("FL-TASK-WAITING", f"{there} task {task_id}")
-    state.put(opened)
-    return opened
+    first_round = _open_first_round(state, task, waiting, joined)
+    if len(first_round.selected) < task.min_updates:
+        progress = f"{len(first_round.selected)} of the {task.min_updates} trainers that a round needs have joined"
+        raise FLError("FL-TASK-WAITING", f"{progress} task {task_id}")
+    state.put(first_round)
+    return first_round
 
 
-def _opened(state: Writer, task: Task, waiting: Round, joined: tuple[str, ...]) -> Round:
+def _open_first_round(state: Writer, task: Task, waiting: Round, joined: tuple[str, ...]) -> Round:
     electorate = Electorate(waiting.validators, waiting.q, waiting.term)
-    return selection.open_round(state, task, FIRST, waiting.j, waiting.base, electorate, joined=joined)
+    return selection.open_round(state, task, FIRST_ROUND, waiting.j, waiting.base, electorate, joined=joined)

@@ -43,8 +43,8 @@ def rehearse(state: Writer, caller: Caller, task_id: str, number: int, claim: Re
         raise FLError("FL-TRAINER-OUTSIDE", f"{caller.msp_id} has not joined task {task_id}")
     stored = state.get(Rehearsal, task_id, number, caller.msp_id)
     if stored is not None:
-        told = None not in (stored.secrets, claim.secrets) and stored.secrets != claim.secrets
-        if told or stored.masked != claim.masked:
+        has_other_secrets = None not in (stored.secrets, claim.secrets) and stored.secrets != claim.secrets
+        if has_other_secrets or stored.masked != claim.masked:
             raise FLError("FL-CONFLICT", f"{caller.msp_id} has said something else in rehearsal {number}")
         if claim.secrets is None or stored.secrets is not None:
             return stored

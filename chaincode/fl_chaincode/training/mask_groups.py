@@ -4,13 +4,13 @@ from collections.abc import Iterable, Sequence
 
 from fl_chaincode.hashes import group_rank, trainers_digest
 
-LEAST = 3
+MIN_GROUP_SIZE = 3
 """The fewest members of a group: in a sum of two, each could subtract its own update and read the other's."""
 
 Groups = tuple[tuple[str, ...], ...]
 
 
-def deal(task: str, trainers: Iterable[str], count: int) -> Groups:
+def assign_groups(task: str, trainers: Iterable[str], count: int) -> Groups:
     """Return the groups of a task, each sorted, in the order of their first members.
 
     The trainers are ordered by a hash and dealt in turn, so that none can choose its partners.
@@ -19,15 +19,15 @@ def deal(task: str, trainers: Iterable[str], count: int) -> Groups:
     return tuple(sorted(tuple(sorted(ranked[first::count])) for first in range(count)))
 
 
-def deal_alike(trainers: Iterable[str], count: int) -> Groups:
+def assign_stable_groups(trainers: Iterable[str], count: int) -> Groups:
     """Return the groups that these trainers always have, whatever the task.
 
     If each task formed new groups, the sums of two tasks on the same data could expose single updates.
     """
-    everybody = sorted(trainers)
-    return deal(trainers_digest(everybody), everybody, count)
+    members = sorted(trainers)
+    return assign_groups(trainers_digest(members), members, count)
 
 
-def whole(groups: Groups, present: Sequence[str]) -> tuple[str, ...]:
+def complete_group_members(groups: Groups, present: Sequence[str]) -> tuple[str, ...]:
     """Return the members of the groups that are completely present: a group is summed whole or not at all."""
     return tuple(member for group in groups if all(participant in present for participant in group) for member in group)

@@ -52,14 +52,14 @@ def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table
             return stored
         if replace(known, table=joined.table) != joined:
             raise FLError("FL-CONFLICT", f"{caller.msp_id} has joined task {task_id} with another key or weight")
-        if task.series is None or lookup.round_record(state, task_id, joining.FIRST).status != WAITING:
+        if task.series is None or lookup.round_record(state, task_id, joining.FIRST_ROUND).status != WAITING:
             raise FLError("FL-CONFLICT", f"{caller.msp_id} has joined task {task_id} with another table")
     _check_key(claim.public)
     if claim.num_examples > task.max_examples:
         raise FLError("FL-MASK-WEIGHT", f"a trainer weighs at most max_examples = {task.max_examples}")
     if task.purpose is not None:
         _check_declared(state, task, caller.msp_id, claim.num_examples)
-    joining.arrive(state, task, caller.msp_id, joined)
+    joining.record_join(state, task, caller.msp_id, joined)
     return joined
 
 
@@ -79,7 +79,9 @@ def _check_key(public: str) -> None:
 
 
 def _check_declared(state: Writer, task: Task, participant: str, weight: int) -> None:
-    number = declarations.covering(state, task.purpose or "", joining.FIRST, [participant]).get(participant)
+    number = declarations.covering_declarations(state, task.purpose or "", joining.FIRST_ROUND, [participant]).get(
+        participant
+    )
     if number is None:
         raise FLError("FL-DECLARATION-UNKNOWN", f"{participant} has no valid declaration for {task.purpose}")
     declared = declarations.read(state, participant, task.purpose or "", number)

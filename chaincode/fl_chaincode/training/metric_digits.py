@@ -24,7 +24,7 @@ ONE: int = 10 ** (EXPONENT + DIGITS)
 MILLIONTH = ONE // 10**6
 
 
-def packed(digits: int, exponent: int) -> int:
+def encode_digits(digits: int, exponent: int) -> int:
     """Return the number that stands for d.dddddd * 10^exponent. `digits` has the value's sign."""
     size: int = (exponent + EXPONENT + 1) * 10**DIGITS + abs(digits)
     return size if digits > 0 else -size

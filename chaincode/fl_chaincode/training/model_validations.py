@@ -13,9 +13,9 @@ from fl_chaincode.errors import FLError
 from fl_chaincode.records import Validation
 from fl_chaincode.state import Reader, Writer
 
-FEWEST = 10
+MIN_CASES = 10
 """The fewest records with each outcome. The contract checks only this many cases, and twice as many records."""
-PAIRS, SHARES = 2, 5
+CONCORDANCE_STEP, RATE_STEP = 2, 5
 """The rounding steps, in percent, of the concordance and of the predicted and observed rates."""
 
 
@@ -42,11 +42,11 @@ def validation_claim(what: str, text: str) -> ValidationClaim:
             number=fields.integer("number", 1, args.MAX_NUMBER),
             j=fields.integer("j", 1, args.MAX_NUMBER),
             model=fields.take("model", args.digest),
-            records=fields.take("records", args.rounded(2 * FEWEST)),
-            cases=fields.take("cases", args.rounded(FEWEST)),
-            pairs=fields.take("pairs", args.of_100(PAIRS)),
-            said=fields.take("said", nullable(args.of_100(SHARES))),
-            seen=fields.take("seen", nullable(args.of_100(SHARES))),
+            records=fields.take("records", args.rounded_count(2 * MIN_CASES)),
+            cases=fields.take("cases", args.rounded_count(MIN_CASES)),
+            pairs=fields.take("pairs", args.percentage(CONCORDANCE_STEP)),
+            said=fields.take("said", nullable(args.percentage(RATE_STEP))),
+            seen=fields.take("seen", nullable(args.percentage(RATE_STEP))),
         )
 
 

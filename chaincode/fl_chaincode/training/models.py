@@ -13,10 +13,10 @@ def latest(state: Reader, task_id: str) -> Model:
 
 def read(state: Reader, task_id: str, j: int) -> Model:
     """Return a committed model, marked with the revoked declarations that went into it; 0 is the initial one."""
-    return declarations.marked(state, lookup.task(state, task_id), lookup.model(state, task_id, j))
+    return declarations.with_revocations(state, lookup.task(state, task_id), lookup.model(state, task_id, j))
 
 
 def list_task(state: Reader, task_id: str) -> list[Model]:
     """Return all models of a task, each marked with the revoked declarations that went into it."""
     task = lookup.task(state, task_id)
-    return [declarations.marked(state, task, model) for model in state.scan(Model, task_id)]
+    return [declarations.with_revocations(state, task, model) for model in state.scan(Model, task_id)]

@@ -1,6 +1,6 @@
 """Message digests of the four-party computation (MPC) in a linked analysis, posted in numbered exchanges.
 
-A message has one or more authors, whose party numbers (seats), 0 to 3, end its name. The messages are blobs, and the
+A message has one or more authors, whose party numbers, 0 to 3, end its name. The messages are blobs, and the
 ledger holds their digests. If the authors of a message post different digests, the exchanges stop. See
 docs/crossing-protocol.md.
 """
@@ -14,14 +14,14 @@ from fl_chaincode.args import Fields, invalid
 from fl_chaincode.caller import Caller
 from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.errors import FLError
-from fl_chaincode.hashes import seat_rank
+from fl_chaincode.hashes import party_rank
 from fl_chaincode.records import OPEN, Exchange, Round, Task, Update
 from fl_chaincode.responses import Exchanged, Exchanging
 from fl_chaincode.state import KeyReader, Reader, Writer
 
-MOST = 999
-MOST_MESSAGES = 512
-_STRETCH = 32  # its square is above MOST
+MAX_EXCHANGES = 999
+MAX_MESSAGES = 512
+_SEARCH_STRIDE = 32  # its square is above MAX_EXCHANGES
 _NAME = re.compile(r"[a-z]{1,12}[0-9]{0,4}\.[0-3]{1,3}")
 _message = args.matching(_NAME, "a message's name, such as sums.13: letters, digits, a point and its authors", "x.0")
 
@@ -50,7 +50,7 @@ def post_keys(caller: Caller, task_id: str, number: int, exchange: int, _message
 
 def post(state: Writer, caller: Caller, task_id: str, number: int, exchange: int, claim: Messages) -> Exchange:
     """Post the digests of the messages that the caller has written in an exchange."""
-    round_ = lookup.started(state, task_id, number)
+    round_ = lookup.started_round(state, task_id, number)
     if lookup.task(state, task_id).crossing is None:
         raise FLError("FL-TASK-CROSSING", f"task {task_id} has no exchanges")
     posted = Exchange(task_id, number, exchange, caller.msp_id, claim.digests, claim.sizes)
@@ -67,77 +67,77 @@ def post(state: Writer, caller: Caller, task_id: str, number: int, exchange: int
         raise FLError("FL-ROUND-SEALED", f"{caller.msp_id} has published what follows from the exchanges")
     _check_messages(round_, caller.msp_id, exchange, claim)
     if exchange > 1:
-        _check_before(state, round_, exchange - 1)
+        _check_exchange_complete(state, round_, exchange - 1)
     state.put(posted)
     return posted
 
 
 def _check_messages(round_: Round, organisation: str, exchange: int, claim: Messages) -> None:
-    if exchange > MOST:
-        raise invalid("number", f"at most {MOST}")
-    if len(claim.digests) > MOST_MESSAGES or claim.digests.keys() != claim.sizes.keys():
-        raise invalid("messages", f"at most {MOST_MESSAGES}, each with a digest and a size")
-    seat = str(seats(round_).index(organisation))
+    if exchange > MAX_EXCHANGES:
+        raise invalid("number", f"at most {MAX_EXCHANGES}")
+    if len(claim.digests) > MAX_MESSAGES or claim.digests.keys() != claim.sizes.keys():
+        raise invalid("messages", f"at most {MAX_MESSAGES}, each with a digest and a size")
+    party = str(party_order(round_).index(organisation))
     for name in claim.digests:
         authors = name.partition(".")[2]
-        if seat not in authors or list(authors) != sorted(frozenset(authors)):
-            raise invalid(f"the name {name}", f"one that ends with its authors, ascending, among them party {seat}")
+        if party not in authors or list(authors) != sorted(frozenset(authors)):
+            raise invalid(f"the name {name}", f"one that ends with its authors, ascending, among them party {party}")
 
 
-def _check_before(state: KeyReader, round_: Round, exchange: int) -> None:
+def _check_exchange_complete(state: KeyReader, round_: Round, exchange: int) -> None:
     records = _records(state, round_, exchange)
     missing = _missing(round_, records)
     if missing:
         raise FLError("FL-EXCHANGE-WAITING", f"{', '.join(missing)} has not posted exchange {exchange}")
-    for name, authors in differing(round_, records).items():
+    for name, authors in inconsistent_messages(round_, records).items():
         raise FLError("FL-EXCHANGE-DIFFERS", f"{' and '.join(authors)} have not posted one digest of {name}")
 
 
-def seats(round_: Round) -> list[str]:
-    """Return a round's trainers in the order of their party numbers (seats), 0 to 3."""
-    return sorted(round_.selected, key=lambda trainer: seat_rank(round_.task, round_.number, trainer))
+def party_order(round_: Round) -> list[str]:
+    """Return a round's trainers in the order of their party numbers, 0 to 3."""
+    return sorted(round_.selected, key=lambda trainer: party_rank(round_.task, round_.number, trainer))
 
 
-def differing(round_: Round, records: Sequence[Exchange]) -> dict[str, tuple[str, ...]]:
+def inconsistent_messages(round_: Round, records: Sequence[Exchange]) -> dict[str, tuple[str, ...]]:
     """Return the possible culprits for each inconsistent message: the authors that omit it, or else all its authors.
 
     Authors that have not posted yet are ignored.
     """
-    seated = seats(round_)
+    parties = party_order(round_)
     posted = {record.organisation: record for record in records}
     names = sorted(frozenset(name for record in records for name in record.digests))
     wrong: dict[str, tuple[str, ...]] = {}
     for name in names:
-        authors = [seated[int(seat)] for seat in name.partition(".")[2]]
+        authors = [parties[int(party)] for party in name.partition(".")[2]]
         present = [posted[author] for author in authors if author in posted]
         lacking = [record.organisation for record in present if name not in record.digests]
-        told = [(record.digests[name], record.sizes[name]) for record in present if name in record.digests]
+        claims = [(record.digests[name], record.sizes[name]) for record in present if name in record.digests]
         if lacking:
             wrong[name] = tuple(lacking)
-        elif any(other != told[0] for other in told):
+        elif any(other != claims[0] for other in claims):
             wrong[name] = tuple(authors)
     return wrong
 
 
-def newest(state: KeyReader, task: Task, round_: Round) -> Exchanging | None:
+def exchange_progress(state: KeyReader, task: Task, round_: Round) -> Exchanging | None:
     """Return how far the exchanges of an open round are; None where it has none."""
     if task.crossing is None or round_.status != OPEN:
         return None
-    last = _last_of(state, round_, round_.selected[0])
+    last = _last_exchange_of(state, round_, round_.selected[0])
     following = _missing(round_, _records(state, round_, last + 1))
     if last == 0 or len(following) < len(round_.selected):  # somebody has posted it, or nobody has posted any
         return Exchanging(last + 1, following)
     return Exchanging(last, _missing(round_, _records(state, round_, last)))
 
 
-def _last_of(state: KeyReader, round_: Round, organisation: str) -> int:
+def _last_exchange_of(state: KeyReader, round_: Round, organisation: str) -> int:
     """Return the number of an organisation's last exchange; 0 for none. They follow each other without a gap."""
     last = 0
-    for step in (_STRETCH, 1):
-        numbers = range(last + 1, min(MOST, last + _STRETCH * step) + 1, step)
+    for step in (_SEARCH_STRIDE, 1):
+        numbers = range(last + 1, min(MAX_EXCHANGES, last + _SEARCH_STRIDE * step) + 1, step)
         keys = [(round_.task, round_.number, number, organisation) for number in numbers]
-        there = [number for number, record in zip(numbers, state.get_many(Exchange, keys), strict=True) if record]
-        last = there[-1] if there else last
+        posted = [number for number, record in zip(numbers, state.get_many(Exchange, keys), strict=True) if record]
+        last = posted[-1] if posted else last
     return last
 
 
@@ -145,7 +145,7 @@ def read(state: Reader, task_id: str, number: int, exchange: int) -> Exchanged:
     """Return an exchange: who has posted what, who is missing, and whose digests differ."""
     round_ = lookup.round_record(state, task_id, number)
     records = _records(state, round_, exchange)
-    return Exchanged(tuple(records), _missing(round_, records), differing(round_, records))
+    return Exchanged(tuple(records), _missing(round_, records), inconsistent_messages(round_, records))
 
 
 def _records(state: KeyReader, round_: Round, exchange: int) -> list[Exchange]:

@@ -7,10 +7,10 @@ from fl_chaincode.governance import privacy_budgets
 from fl_chaincode.records import CANCELLED, FINISHED, Head, Round, Task
 from fl_chaincode.state import KeyReader, Writer
 from fl_chaincode.training import cancellation, elections, selection
-from fl_chaincode.training.mask_groups import whole
+from fl_chaincode.training.mask_groups import complete_group_members
 
 
-def proceed(state: Writer, task: Task, head: Head, ended: Round, moved: Sequence[str]) -> Head:
+def open_next_or_end(state: Writer, task: Task, head: Head, ended: Round, moved: Sequence[str]) -> Head:
     """Open the next round or end the task; return the new head, which the caller writes.
 
     Args:
@@ -20,26 +20,26 @@ def proceed(state: Writer, task: Task, head: Head, ended: Round, moved: Sequence
         ended: the round that this transaction commits or aborts.
         moved: the trainers that come last in the next round's selection order.
     """
-    following = upcoming(state, task, head, ended, moved)
+    following = next_round_or_head(state, task, head, ended, moved)
     if isinstance(following, Head):
         return following
     state.put(following)
     return replace(head, round=following.number)
 
 
-def upcoming(state: KeyReader, task: Task, head: Head, ended: Round, moved: Sequence[str]) -> Round | Head:
-    """Return what `proceed` is to write: the next round, or the head of a task that ends."""
+def next_round_or_head(state: KeyReader, task: Task, head: Head, ended: Round, moved: Sequence[str]) -> Round | Head:
+    """Return what `open_next_or_end` is to write: the next round, or the head of a task that ends."""
     if head.j == task.rounds or head.stopped is not None:
         return replace(head, status=FINISHED)
-    if cancellation.in_force(state, task, ended):
+    if cancellation.is_in_force(state, task, ended):
         return replace(head, status=CANCELLED)
-    if task.privacy is not None and not _payable(state, task, head.j + 1):
+    if task.privacy is not None and not _can_pay(state, task, head.j + 1):
         return replace(head, status=FINISHED, stopped=privacy_budgets.SPENT)
-    electorate = elections.following(state, ended)
+    electorate = elections.next_electorate(state, ended)
     return selection.open_round(state, task, ended.number + 1, head.j + 1, head.model, electorate, moved, before=ended)
 
 
-def _payable(state: KeyReader, task: Task, j: int) -> bool:
+def _can_pay(state: KeyReader, task: Task, j: int) -> bool:
     """Whether the privacy budgets of enough trainers pay for the j-th model; masked, those of whole groups."""
     payers = privacy_budgets.payers(state, task, task.trainers, j)
-    return len(whole(task.groups, payers) if task.groups else payers) >= task.min_updates
+    return len(complete_group_members(task.groups, payers) if task.groups else payers) >= task.min_updates

@@ -22,18 +22,18 @@ def in_task(state: Reader, task: Task, head: Head, round_: Round, me: str) -> It
     if head.status != RUNNING or me not in (task.sponsor, *round_.validators):
         return
     if round_.status == WAITING and me == task.sponsor and task.masking is None:
-        joined = lookup.joined(state, task)
+        joined = lookup.joined_trainers(state, task)
         if len(joined) >= task.min_updates:
             absent = [trainer for trainer in task.trainers if trainer not in joined]
             yield _choice("tasks:Start", task=task.id, round=round_.number, absent=absent)
     if me in round_.validators and state.get(Election, task.id, round_.term, me) is None:
         # each of them once
-        wanted = {(election.validators, election.q): None for election in elections.proposed(state, round_)}
+        wanted = {(election.validators, election.q): None for election in elections.proposed_changes(state, round_)}
         for validators, q in wanted:
             about = {"term": round_.term, "validators": validators, "q": q}
             yield _choice("validators:Vote", task=task.id, round=round_.number, **about)
     ending = cancellation.wanted_by(state, task, round_)
-    if ending and me not in ending and not cancellation.decided(task, round_, ending):
+    if ending and me not in ending and not cancellation.is_decided(task, round_, ending):
         yield _choice("tasks:Cancel", task=task.id, round=round_.number)
 
 

@@ -59,64 +59,64 @@ class TaskSnapshot:
         return self.votes.get(kind, {}).get(self.round.attempt, ())
 
 
-def actions(moment: TaskSnapshot, organisation: str) -> list[Action]:
+def actions(snapshot: TaskSnapshot, organisation: str) -> list[Action]:
     """Return what an organisation is to do in a task, the most urgent first; [] for one that has no part in it."""
-    due = [*_settling(moment, organisation)]
-    if moment.head.status == RUNNING:
-        if organisation in moment.absent and not moment.ending:
-            due.append(_action(moment.round, "tasks:Join" if moment.task.masking is None else "masks:Join"))
-        due += [*_training(moment, organisation), *_validating(moment, organisation)]
+    due = [*_settlement_actions(snapshot, organisation)]
+    if snapshot.head.status == RUNNING:
+        if organisation in snapshot.absent and not snapshot.ending:
+            due.append(_action(snapshot.round, "tasks:Join" if snapshot.task.masking is None else "masks:Join"))
+        due += [*_trainer_actions(snapshot, organisation), *_validator_actions(snapshot, organisation)]
     return due
 
 
-def _training(moment: TaskSnapshot, me: str) -> Iterator[Action]:
-    round_ = moment.round
-    if me not in round_.selected or round_.final or me in moment.barred:
+def _trainer_actions(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
+    round_ = snapshot.round
+    if me not in round_.selected or round_.final or me in snapshot.barred:
         return
-    enough = len(round_.selected) >= round_.min_updates and not (moment.ending and not moment.submitted)
-    if round_.status == OPEN and moment.behind:
-        if me in moment.behind:
+    enough = len(round_.selected) >= round_.min_updates and not (snapshot.ending and not snapshot.submitted)
+    if round_.status == OPEN and snapshot.behind:
+        if me in snapshot.behind:
             yield _action(round_, "exchanges:Post")
     elif round_.status == OPEN:
-        if me not in moment.submitted and enough:
+        if me not in snapshot.submitted and enough:
             yield _action(round_, "updates:Publish" if round_.publishes else "updates:Submit")
-    elif me in (round_.set or ()) and me not in moment.revealed and round_.included is None:
+    elif me in (round_.set or ()) and me not in snapshot.revealed and round_.included is None:
         yield _action(round_, "updates:Reveal")
 
 
-def _validating(moment: TaskSnapshot, me: str) -> Iterator[Action]:
-    round_ = moment.round
+def _validator_actions(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
+    round_ = snapshot.round
     if me not in round_.validators or round_.final:
         return
-    aborted = len(moment.voted(ABORT)) >= round_.q and round_.status != WAITING
-    if aborted or (moment.ending and not moment.submitted):
+    aborted = len(snapshot.voted(ABORT)) >= round_.q and round_.status != WAITING
+    if aborted or (snapshot.ending and not snapshot.submitted):
         yield _action(round_, "rounds:Abort")
         return
     if round_.status == WAITING:
         return
-    yield from (_while_open if round_.status == OPEN else _while_sealed)(moment, me)
+    yield from (_while_open if round_.status == OPEN else _while_sealed)(snapshot, me)
 
 
-def _while_open(moment: TaskSnapshot, me: str) -> Iterator[Action]:
-    round_ = moment.round
-    if len(moment.voted(CLOSE)) < round_.q:
-        yield from _vote(moment, me, CLOSE)
-    elif len(round_.usable(moment.submitted)) >= round_.min_updates:
+def _while_open(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
+    round_ = snapshot.round
+    if len(snapshot.voted(CLOSE)) < round_.q:
+        yield from _vote(snapshot, me, CLOSE)
+    elif len(round_.usable(snapshot.submitted)) >= round_.min_updates:
         yield _action(round_, "rounds:Seal")
     else:
-        yield from _vote(moment, me, ABORT)
+        yield from _vote(snapshot, me, ABORT)
 
 
-def _while_sealed(moment: TaskSnapshot, me: str) -> Iterator[Action]:
-    round_ = moment.round
+def _while_sealed(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
+    round_ = snapshot.round
     current = {
-        attestation.organisation: attestation for attestation in current_attestations(round_, moment.attestations)
+        attestation.organisation: attestation for attestation in current_attestations(round_, snapshot.attestations)
     }
     results = [attestation.result for attestation in current.values()]
-    silence_counts = len(moment.voted(CLOSE)) >= round_.q
-    stuck = decide(round_, moment.attestations, silence_counts, aggregate=None).kind in (FIX, DISPUTE)
+    silence_counts = len(snapshot.voted(CLOSE)) >= round_.q
+    stuck = decide(round_, snapshot.attestations, silence_counts, aggregate=None).kind in (FIX, DISPUTE)
     awaited = round_.set or () if round_.included is None else round_.included
-    complete = all(participant in moment.revealed for participant in awaited)
+    complete = all(participant in snapshot.revealed for participant in awaited)
     if any(results.count(result) >= round_.q for result in results) or (stuck and round_.status != DISPUTED):
         yield _action(round_, "rounds:Commit")
     elif me not in current:
@@ -124,20 +124,20 @@ def _while_sealed(moment: TaskSnapshot, me: str) -> Iterator[Action]:
     elif round_.status == DISPUTED:
         yield _action(round_, "attestations:Submit")  # sum anew; a correction has the next version
     else:
-        yield from _vote(moment, me, CLOSE)
+        yield from _vote(snapshot, me, CLOSE)
     if round_.status == DISPUTED or me not in current:
-        yield from _vote(moment, me, ABORT)
+        yield from _vote(snapshot, me, ABORT)
 
 
-def _settling(moment: TaskSnapshot, me: str) -> Iterator[Action]:
-    idle = NOW if moment.head.status != RUNNING else PATIENCE  # while a task runs, this rides along with other calls
-    for unsettled in moment.unsettled:
+def _settlement_actions(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
+    idle = NOW if snapshot.head.status != RUNNING else PATIENCE  # while a task runs, this rides along with other calls
+    for unsettled in snapshot.unsettled:
         round_, mine = unsettled.round, unsettled.attestations.get(me)
         if me not in round_.validators:
             continue
         unopened = [
             organisation
-            for organisation in moment.agreeing[round_.number]
+            for organisation in snapshot.agreeing[round_.number]
             if unsettled.attestations[organisation].score_commitment is not None
             and organisation not in unsettled.openings
         ]
@@ -146,15 +146,15 @@ def _settling(moment: TaskSnapshot, me: str) -> Iterator[Action]:
         elif mine.score_commitment is not None and me not in unsettled.openings:
             yield _action(round_, "scores:Open", idle)
         elif not unopened or len(unsettled.settle_votes) >= round_.q:
-            if unsettled is moment.unsettled[0] or not moment.task.scoring.is_cumulative:
+            if unsettled is snapshot.unsettled[0] or not snapshot.task.scoring.is_cumulative:
                 yield _action(round_, "rounds:Settle", idle)
         elif me not in unsettled.settle_votes:
             yield _action(round_, "rounds:Vote", PATIENCE, kind=SETTLE, attempt=round_.attempt)
 
 
-def _vote(moment: TaskSnapshot, me: str, kind: str) -> Iterator[Action]:
-    if me not in moment.voted(kind):
-        yield _action(moment.round, "rounds:Vote", PATIENCE, kind=kind, attempt=moment.round.attempt)
+def _vote(snapshot: TaskSnapshot, me: str, kind: str) -> Iterator[Action]:
+    if me not in snapshot.voted(kind):
+        yield _action(snapshot.round, "rounds:Vote", PATIENCE, kind=kind, attempt=snapshot.round.attempt)
 
 
 def _action(round_: Round, function: str, when: str = NOW, **vote: Any) -> Action:

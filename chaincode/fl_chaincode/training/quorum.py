@@ -38,10 +38,12 @@ def decide(
             counted for a commit; but they still count as possible, so that nobody can force a dispute by a false A.
     """
     current = current_attestations(round_, attestations)
-    candidates = [attestation for attestation in current if _consistent(round_, attestation)]
+    candidates = [attestation for attestation in current if _is_consistent(round_, attestation)]
     for leader in candidates:
         winners = [
-            candidate for candidate in candidates if candidate.result == leader.result and proven(candidate, aggregate)
+            candidate
+            for candidate in candidates
+            if candidate.result == leader.result and is_proven(candidate, aggregate)
         ]
         if len(winners) >= round_.q:
             return Decision("commit", tuple(winners))
@@ -63,7 +65,7 @@ def current_attestations(round_: Round, attestations: Mapping[str, Attestation])
     return [attestation for attestation in latest if attestation.attempt == round_.attempt]
 
 
-def proven(attestation: Attestation, aggregate: str | None) -> bool:
+def is_proven(attestation: Attestation, aggregate: str | None) -> bool:
     """Whether the organisation had the aggregate digest A when it attested."""
     if aggregate is None:
         return False
@@ -84,7 +86,7 @@ def fetched_by_quorum(
     )
 
 
-def _consistent(round_: Round, attestation: Attestation) -> bool:
+def _is_consistent(round_: Round, attestation: Attestation) -> bool:
     """Whether a result covers exactly the updates that the round has fixed, if it has fixed any."""
     covered = tuple(sorted((*attestation.included, *attestation.refused)))
     return round_.included is None or covered == round_.included

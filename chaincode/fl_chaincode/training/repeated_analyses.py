@@ -17,7 +17,7 @@ from fl_chaincode.records import Masking, Series, Task
 from fl_chaincode.responses import Renewal
 from fl_chaincode.state import KeyReader, Writer
 
-RENEWED = 3
+MIN_RENEWED = 3
 """The fewest organisations with new patients: in a sum over two, each could work out the other's totals."""
 _ORGANISATIONS = re.compile(r'"organisations":[0-9]+')
 
@@ -36,9 +36,9 @@ def check(state: KeyReader, task: Task) -> None:
             raise FLError("FL-TASK-SERIES", f"task {task.id} has another {part} than {first.id}")
     if not lookup.round_record(state, first.id, 1).selected:
         raise FLError("FL-TASK-SERIES", f"task {first.id} has not begun, so there is nothing to repeat")
-    tables = _before(state, task).tables
-    if sum(trainer in tables for trainer in task.trainers) < RENEWED:
-        raise FLError("FL-TASK-SERIES", f"fewer than {RENEWED} of its trainers took part before: begin a new study")
+    tables = _series_so_far(state, task).tables
+    if sum(trainer in tables for trainer in task.trainers) < MIN_RENEWED:
+        raise FLError("FL-TASK-SERIES", f"fewer than {MIN_RENEWED} of its trainers took part before: begin a new study")
 
 
 def _plan(task: Task) -> tuple[object, ...]:
@@ -47,9 +47,9 @@ def _plan(task: Task) -> tuple[object, ...]:
     return task.data, task.purpose, model, task.crossing
 
 
-def standing(state: KeyReader, task: Task, joined: Sequence[Masking]) -> Renewal:
+def renewal_status(state: KeyReader, task: Task, joined: Sequence[Masking]) -> Renewal:
     """Return the latest analysis of the series, and which earlier participants have new patients since then."""
-    before = _before(state, task)
+    before = _series_so_far(state, task)
     known = [record for record in joined if record.participant in before.tables]
     renewed = [record.participant for record in known if record.number > before.tables[record.participant]]
     return Renewal(before.task, tuple(renewed), tuple(r.participant for r in known if r.participant not in renewed))
@@ -57,9 +57,9 @@ def standing(state: KeyReader, task: Task, joined: Sequence[Masking]) -> Renewal
 
 def renew(state: Writer, task: Task, joined: Sequence[Masking]) -> bool:
     """Return whether a task of a series may open now, and if so record its table versions."""
-    if len(standing(state, task, joined).renewed) < RENEWED:
+    if len(renewal_status(state, task, joined).renewed) < MIN_RENEWED:
         return False
-    before = _before(state, task)
+    before = _series_so_far(state, task)
     tables = dict(before.tables)
     for record in joined:
         tables[record.participant] = max(record.number, tables.get(record.participant, 0))
@@ -67,7 +67,7 @@ def renew(state: Writer, task: Task, joined: Sequence[Masking]) -> bool:
     return True
 
 
-def _before(state: KeyReader, task: Task) -> Series:
+def _series_so_far(state: KeyReader, task: Task) -> Series:
     """Return the stored series, or for the first repetition one made from the first analysis's join records."""
     first = task.series or task.id
     stored = state.get(Series, first)

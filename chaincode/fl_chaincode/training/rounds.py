@@ -44,10 +44,10 @@ def vote(
 
 def seal(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
     """Seal a round that q validators voted to close, with those who have submitted."""
-    stored = lookup.started(state, task_id, number)
+    stored = lookup.started_round(state, task_id, number)
     if stored.status == ABORTED:
         raise FLError("FL-ROUND-FINAL", f"round {number} is aborted")
-    submitted = lookup.submitted(state, stored)
+    submitted = lookup.submitters(state, stored)
     round_ = stored.effective(submitted)
     if round_.status != OPEN:
         return round_
@@ -64,10 +64,10 @@ def seal(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
 
 def read(state: Reader, task_id: str, number: int) -> Round:
     """Return a round as the protocol sees it: sealed as soon as every selected participant has submitted."""
-    return lookup.effective(state, lookup.round_record(state, task_id, number))
+    return lookup.effective_round(state, lookup.round_record(state, task_id, number))
 
 
 def list_task(state: Reader, task_id: str) -> list[Round]:
     """Return all rounds of a task, each as the protocol sees it."""
     lookup.task(state, task_id)
-    return [lookup.effective(state, round_) for round_ in state.scan(Round, task_id)]
+    return [lookup.effective_round(state, round_) for round_ in state.scan(Round, task_id)]

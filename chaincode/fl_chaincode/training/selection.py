@@ -52,14 +52,14 @@ def open_round(
     records = state.get_many(Participant, [(trainer,) for trainer in task.trainers])
     eligible = [record.msp_id for record in records if record is not None and record.status == ACTIVE]
     if task.joined:
-        present = lookup.joined(state, task) if joined is None else joined
+        present = lookup.joined_trainers(state, task) if joined is None else joined
         eligible = [participant for participant in eligible if participant in present]
     declared: dict[str, int] = {}
     if task.purpose is not None:
-        declared = declarations.covering(state, task.purpose, number, eligible)
+        declared = declarations.covering_declarations(state, task.purpose, number, eligible)
         eligible = [participant for participant in eligible if participant in declared]
         eligible = list(privacy_budgets.payers(state, task, eligible, j))
-    groups = None if task.masking is None else _whole_groups(task, eligible)
+    groups = None if task.masking is None else _complete_groups(task, eligible)
     if groups is not None:
         eligible = [member for group in groups for member in group]
     turns = turns_after(before) if task.scoring.is_cumulative else None
@@ -87,7 +87,7 @@ def open_round(
     )
 
 
-def _whole_groups(task: Task, eligible: Sequence[str]) -> Groups:
+def _complete_groups(task: Task, eligible: Sequence[str]) -> Groups:
     """Return the groups of which everybody can take part: the others could not be summed."""
     return tuple(group for group in task.groups if all(trainer in eligible for trainer in group))
 
@@ -121,7 +121,7 @@ def turns_after(before: Round | None) -> dict[str, int]:
     if before is None:
         return {}
     turns = dict(before.turns or {})
-    counted = before.selected if before.status == COMMITTED else (*before.missed, *invalid(before.refused))
+    counted = before.selected if before.status == COMMITTED else (*before.missed, *invalid_senders(before.refused))
     for participant in counted:
         turns[participant] = turns.get(participant, 0) + 1
     return {participant: turns[participant] for participant in sorted(turns)}
@@ -136,18 +136,18 @@ def order(
     turns: Mapping[str, int] | None = None,
 ) -> list[str]:
     """Order eligible trainers by turns and rank; those who were moved last, and among themselves as they were moved."""
-    often = turns or {}
-    ranked = sorted(eligible, key=lambda trainer: (often.get(trainer, 0), selection_rank(task_id, j, base, trainer)))
+    counts = turns or {}
+    ranked = sorted(eligible, key=lambda trainer: (counts.get(trainer, 0), selection_rank(task_id, j, base, trainer)))
     return [trainer for trainer in ranked if trainer not in moved] + [
         trainer for trainer in moved if trainer in eligible
     ]
 
 
-def move(moved: Sequence[str], missed: Sequence[str]) -> tuple[str, ...]:
+def move_to_end(moved: Sequence[str], missed: Sequence[str]) -> tuple[str, ...]:
     """Move those who failed in this run to the end of the order, keeping their order among themselves."""
     return (*(trainer for trainer in moved if trainer not in missed), *missed)
 
 
-def invalid(refused: Mapping[str, str]) -> tuple[str, ...]:
+def invalid_senders(refused: Mapping[str, str]) -> tuple[str, ...]:
     """Return whose updates were refused for their content, sorted; see `BLAMELESS` for the others."""
     return tuple(sorted(participant for participant, code in refused.items() if code not in BLAMELESS))

@@ -19,7 +19,7 @@ from fl_chaincode.records import OPEN, Masking, Reveal, Round, Update
 from fl_chaincode.state import Writer
 from fl_chaincode.training import updates
 
-OPENED = "0" * 64
+PUBLIC_NONCE = "0" * 64
 """The nonce of a published update's commitment, which hides nothing."""
 
 
@@ -46,7 +46,7 @@ def publish_keys(caller: Caller, task_id: str, number: int, _claim: PublishClaim
 
 def publish(state: Writer, caller: Caller, task_id: str, number: int, claim: PublishClaim) -> Reveal:
     """Publish the digest of the caller's update, masked or with `sending: sealed`; one per participant and round."""
-    round_, me = lookup.started(state, task_id, number), caller.msp_id
+    round_, me = lookup.started_round(state, task_id, number), caller.msp_id
     _check_form(round_, claim)
     stored = state.get(Reveal, task_id, number, me)
     if stored is not None:
@@ -62,8 +62,8 @@ def publish(state: Writer, caller: Caller, task_id: str, number: int, claim: Pub
         task = lookup.task(state, task_id)
         updates.check_weight(state, task, round_, me, weight)
         privacy_budgets.charge(state, task, me, round_.j)
-    commitment = update_commitment(task_id, number, me, round_.base, weight, claim.digest, OPENED)
-    published = Reveal(task_id, number, me, claim.digest, claim.size, weight, OPENED)
+    commitment = update_commitment(task_id, number, me, round_.base, weight, claim.digest, PUBLIC_NONCE)
+    published = Reveal(task_id, number, me, claim.digest, claim.size, weight, PUBLIC_NONCE)
     state.put(Update(task_id, number, me, commitment))
     state.put(published)
     return published

@@ -34,13 +34,13 @@ from fl_chaincode.specification import (
     TrainingSpec,
     fields_of,
 )
-from fl_chaincode.training.mask_groups import LEAST
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 MAX_ARCHITECTURE = 1024 * 1024  # characters
 MAX_DATA = 256 * 1024  # characters
 MAX_BOUND = 2**31 - 1  # a plain blob holds int32
 MAX_NOISE_DIGITS = 6
-SEATS = 4
+PARTIES = 4
 """The number of parties in a linked analysis."""
 SUM_LIMIT = 2**63  # the aggregate is a signed int64
 _INTEGER = args.between(-MAX_INTEGER, MAX_INTEGER)
@@ -60,8 +60,8 @@ def specification(what: str, text: str) -> Task:
         fields.integer("schema", 1, 1)
         task = Task(
             id=fields.take("id", args.identifier),
-            trainers=fields.listed("trainers", args.msp_id, low=1),
-            validators=fields.listed("validators", args.msp_id, low=1),
+            trainers=fields.sorted_unique("trainers", args.msp_id, low=1),
+            validators=fields.sorted_unique("validators", args.msp_id, low=1),
             q=fields.integer("q", 1),
             k=fields.integer("k", 1),
             min_updates=fields.integer("min_updates", 1),
@@ -82,14 +82,14 @@ def specification(what: str, text: str) -> Task:
             data=fields.take("data", args.nullable(args.text(MAX_DATA))) if "data" in fields else None,
             start=fields.take("start", args.nullable(args.one_of("joined"))) if "start" in fields else None,
             masking=fields.take("masking", args.nullable(_masking)) if "masking" in fields else None,
-            metrics=fields.listed("metrics", args.name, low=1) if "metrics" in fields else None,
+            metrics=fields.sorted_unique("metrics", args.name, low=1) if "metrics" in fields else None,
             worst=fields.integer("worst", 2, 1_000_000) if "worst" in fields else None,
             privacy=fields.take("privacy", args.nullable(_privacy)) if "privacy" in fields else None,
             crossing=fields.take("crossing", args.nullable(_crossing)) if "crossing" in fields else None,
             worth=fields.take("worth", args.nullable(args.one_of("none"))) if "worth" in fields else None,
             series=fields.take("series", args.nullable(args.identifier)) if "series" in fields else None,
             seed=fields.integer("seed", 0) if "seed" in fields else None,
-            own=fields.listed("own", args.text(200), low=1) if "own" in fields else None,
+            own=fields.sorted_unique("own", args.text(200), low=1) if "own" in fields else None,
             sending=fields.take("sending", args.nullable(args.one_of("sealed"))) if "sending" in fields else None,
         )
     _check(task)
@@ -127,7 +127,7 @@ def _check_training(training: TrainingSpec) -> None:
         raise FLError("FL-TASK-SPEC", "training.mu belongs to the algorithm fedprox, which needs it")
     if training.v is not None and training.algorithm != SCAFFOLD:
         raise FLError("FL-TASK-SPEC", "training.v belongs to the algorithm scaffold")
-    if (training.decay is None) != (training.decay_every is None) or _zero(training.decay or "1"):
+    if (training.decay is None) != (training.decay_every is None) or _is_zero(training.decay or "1"):
         raise FLError("FL-TASK-SPEC", "training.decay is above 0, and is given together with decay_every")
 
 
@@ -136,7 +136,7 @@ def _check_privacy(task: Task, noise: str) -> None:
     if task.purpose is None:
         raise FLError("FL-TASK-PRIVACY", "a task with noise names its purpose, whose budgets pay for it")
     whole, _, places = noise.partition(".")
-    if _zero(whole) and _zero(places[:2]):
+    if _is_zero(whole) and _is_zero(places[:2]):
         raise FLError("FL-TASK-PRIVACY", f"the noise is {noise}: below 0.01 it hides nothing")
     if len(whole.lstrip("0")) > MAX_NOISE_DIGITS:
         raise FLError("FL-TASK-PRIVACY", f"the noise is {noise}: beyond a million nothing can be learnt")
@@ -145,26 +145,26 @@ def _check_privacy(task: Task, noise: str) -> None:
 def _check_masking(task: Task, groups: int) -> None:
     """Reject masking that could expose a single update, or rules that cannot work on groups' sums."""
     smallest = len(task.trainers) // groups
-    if smallest < LEAST:
-        raise _unmaskable(f"{groups} groups of {len(task.trainers)} trainers: each needs {LEAST} members")
+    if smallest < MIN_GROUP_SIZE:
+        raise _masking_error(f"{groups} groups of {len(task.trainers)} trainers: each needs {MIN_GROUP_SIZE} members")
     if task.k != len(task.trainers):
-        raise _unmaskable(
+        raise _masking_error(
             "k must be the number of trainers: if the selection changed, single updates could be worked out"
         )
     if task.min_updates < smallest:
-        raise _unmaskable(f"min_updates must be at least {smallest}, the members of the smallest group")
+        raise _masking_error(f"min_updates must be at least {smallest}, the members of the smallest group")
     if groups < task.aggregation.groups:
         rule = task.aggregation.rule
-        raise _unmaskable(f"{groups} groups are too few for the rule {rule}, which compares the means of groups")
+        raise _masking_error(f"{groups} groups are too few for the rule {rule}, which compares the means of groups")
     if task.scoring.rule == "leave-one-out":
-        raise _unmaskable("nobody can score an update that nobody reads: use another scoring rule")
+        raise _masking_error("nobody can score an update that nobody reads: use another scoring rule")
 
 
 def _check_crossing(task: Task) -> None:
     """Reject a linked analysis whose settings do not fit a four-party computation of one result."""
     wrong = {
-        f"there are {len(task.trainers)} trainers; exactly {SEATS} compute together": len(task.trainers) != SEATS,
-        "k and min_updates must be 4: nobody can be left out": task.min_updates != SEATS,
+        f"there are {len(task.trainers)} trainers; exactly {PARTIES} compute together": len(task.trainers) != PARTIES,
+        "k and min_updates must be 4: nobody can be left out": task.min_updates != PARTIES,
         "rounds must be 1": task.rounds != 1,
         "validators must be trainers: only they can see whether the task must end": any(
             validator not in task.trainers for validator in task.validators
@@ -180,7 +180,7 @@ def _check_crossing(task: Task) -> None:
             raise FLError("FL-TASK-CROSSING", why)
 
 
-def _unmaskable(why: str) -> FLError:
+def _masking_error(why: str) -> FLError:
     return FLError("FL-TASK-MASKING", why)
 
 
@@ -214,11 +214,11 @@ def _server(fields: Fields) -> ServerSpec:
         step = fields.take("step", args.one_of(*STEPS))
         rate = fields.take("learning_rate", _rate)
         options = {name: _setting(fields, name) for name in STEPS[step]}
-    if "epsilon" in options and _zero(options["epsilon"]):
+    if "epsilon" in options and _is_zero(options["epsilon"]):
         # Adagrad's preconditioner never shrinks; that of the others can become 0.
         if step != "fedadagrad":
             raise invalid("server.epsilon", "above 0")
-        if _zero(options["initial_preconditioner_value"]):
+        if _is_zero(options["initial_preconditioner_value"]):
             raise invalid("server.epsilon", "above 0 where initial_preconditioner_value is 0")
     return ServerSpec(step, rate, **options)
 
@@ -291,17 +291,17 @@ def _stop(what: str, value: Any) -> StopSpec:
 
 def _rate(what: str, value: Any) -> str:
     rate = args.decimal(what, value)
-    if _zero(rate):
+    if _is_zero(rate):
         raise invalid(what, "above 0")
     return rate
 
 
 def _fraction(what: str, value: Any) -> str:
     fraction = args.decimal(what, value)
-    if not _zero(fraction.partition(".")[0]):
+    if not _is_zero(fraction.partition(".")[0]):
         raise invalid(what, "below 1")
     return fraction
 
 
-def _zero(decimal: str) -> bool:
+def _is_zero(decimal: str) -> bool:
     return not decimal.strip("0.")

@@ -39,31 +39,31 @@ def status(state: Reader, caller: Caller, task_id: str) -> TaskStatus:
     state.prefetch(_keys(state, task, head, stored))
     reveals = _reveals(state, stored)
     wanted = cancellation.wanted_by(state, task, stored)
-    cancelled = cancellation.decided(task, stored, wanted)
-    exchange = mpc_messages.newest(state, task, lookup.effective(state, stored))
-    moment = _moment(state, task, head, stored, tuple(reveals), cancelled, exchange)
+    cancelled = cancellation.is_decided(task, stored, wanted)
+    exchange = mpc_messages.exchange_progress(state, task, lookup.effective_round(state, stored))
+    snapshot = _snapshot(state, task, head, stored, tuple(reveals), cancelled, exchange)
     answer: TaskStatus = {
         "task": task,
-        "state": _state(moment),
+        "state": _state(snapshot),
         "head": head,
-        "model": declarations.marked(state, task, lookup.model(state, task_id, head.j)),
-        "round": moment.round,
-        "absent": list(moment.absent),
-        "submitted": sorted(moment.submitted),
+        "model": declarations.with_revocations(state, task, lookup.model(state, task_id, head.j)),
+        "round": snapshot.round,
+        "absent": list(snapshot.absent),
+        "submitted": sorted(snapshot.submitted),
         "reveals": reveals,
         "votes": {
             kind: {str(attempt): list(voters) for attempt, voters in attempts.items()}
-            for kind, attempts in moment.votes.items()
+            for kind, attempts in snapshot.votes.items()
         },
-        "attestations": dict(moment.attestations),
-        "unsettled": list(moment.unsettled),
+        "attestations": dict(snapshot.attestations),
+        "unsettled": list(snapshot.unsettled),
         "cancel": {"wanted_by": sorted(wanted), "decided": cancelled},
-        "actions": pending_actions.actions(moment, caller.msp_id) if _active(state, caller) else [],
+        "actions": pending_actions.actions(snapshot, caller.msp_id) if _is_active(state, caller) else [],
     }
     if exchange is not None:
         answer["exchange"] = exchange
     if task.series is not None and stored.status == WAITING:
-        answer["renewal"] = repeated_analyses.standing(state, task, lookup.maskings(state, task))
+        answer["renewal"] = repeated_analyses.renewal_status(state, task, lookup.maskings(state, task))
     return answer
 
 
@@ -79,34 +79,34 @@ def _keys(state: Reader, task: Task, head: Head, round_: Round) -> Iterator[str]
 
 def todo(state: Reader, caller: Caller) -> list[Action]:
     """Return what the caller's organisation is to do now in every task that is not over, and what it may vote on."""
-    if not _active(state, caller):
+    if not _is_active(state, caller):
         return []
     actions: list[Action] = []
     for head in state.scan(Head):
         if head.status == RUNNING or head.unsettled:
             task = lookup.task(state, head.task)
             stored = lookup.round_record(state, task.id, head.round)
-            cancelled = cancellation.in_force(state, task, stored)
-            exchange = mpc_messages.newest(state, task, lookup.effective(state, stored))
-            moment = _moment(state, task, head, stored, tuple(_reveals(state, stored)), cancelled, exchange)
-            actions += pending_actions.actions(moment, caller.msp_id)
+            cancelled = cancellation.is_in_force(state, task, stored)
+            exchange = mpc_messages.exchange_progress(state, task, lookup.effective_round(state, stored))
+            snapshot = _snapshot(state, task, head, stored, tuple(_reveals(state, stored)), cancelled, exchange)
+            actions += pending_actions.actions(snapshot, caller.msp_id)
             actions += open_votes.in_task(state, task, head, stored, caller.msp_id)
     return [*actions, *open_votes.in_consortium(state, caller.msp_id)]
 
 
-def _active(state: Reader, caller: Caller) -> bool:
+def _is_active(state: Reader, caller: Caller) -> bool:
     participant = state.get(Participant, caller.msp_id)
     return participant is not None and participant.status == ACTIVE
 
 
-def _state(moment: TaskSnapshot) -> str:
+def _state(snapshot: TaskSnapshot) -> str:
     """Return created, running, finished or cancelled; a task runs as soon as somebody has submitted to it."""
-    head = moment.head
-    fresh = head.status == RUNNING and head.round == 1 and not moment.submitted
+    head = snapshot.head
+    fresh = head.status == RUNNING and head.round == 1 and not snapshot.submitted
     return CREATED if fresh else head.status
 
 
-def _moment(
+def _snapshot(
     state: Reader,
     task: Task,
     head: Head,
@@ -115,9 +115,9 @@ def _moment(
     cancelled: bool,
     exchange: Exchanging | None,
 ) -> TaskSnapshot:
-    submitted = lookup.submitted(state, stored)
+    submitted = lookup.submitters(state, stored)
     round_ = stored.effective(submitted)
-    present = task.trainers if not task.joined or head.status != RUNNING else lookup.joined(state, task)
+    present = task.trainers if not task.joined or head.status != RUNNING else lookup.joined_trainers(state, task)
     absent = tuple(trainer for trainer in task.trainers if trainer not in present)
     unpaid = [lookup.round_record(state, task.id, number) for number in head.unsettled]
     return TaskSnapshot(
@@ -176,5 +176,5 @@ def _unsettled(state: Reader, round_: Round) -> Unsettled:
 
 
 def _agreeing(state: Reader, round_: Round) -> tuple[str, ...]:
-    evidence = settlement.gather(state, round_)
+    evidence = settlement.gather_evidence(state, round_)
     return tuple(sorted((*evidence.openings, *evidence.unopened)))

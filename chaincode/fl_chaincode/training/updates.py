@@ -50,7 +50,7 @@ def reveal_keys(caller: Caller, task_id: str, number: int, _claim: RevealClaim) 
 
 def submit(state: Writer, caller: Caller, task_id: str, number: int, commitment: str) -> Update:
     """Submit the caller's commitment to an update; one per participant and round."""
-    round_ = lookup.started(state, task_id, number)
+    round_ = lookup.started_round(state, task_id, number)
     _refuse_published(round_)
     update = Update(task_id, number, caller.msp_id, commitment)
     stored = state.get(Update, task_id, number, caller.msp_id)
@@ -72,7 +72,7 @@ def submit(state: Writer, caller: Caller, task_id: str, number: int, commitment:
 
 def reveal(state: Writer, caller: Caller, task_id: str, number: int, claim: RevealClaim) -> Reveal:
     """Reveal the caller's update by opening its commitment, which makes the digest known for the first time."""
-    round_ = lookup.effective(state, lookup.started(state, task_id, number))
+    round_ = lookup.effective_round(state, lookup.started_round(state, task_id, number))
     _refuse_published(round_)
     opened = Reveal(task_id, number, caller.msp_id, claim.digest, claim.size, claim.num_examples, claim.nonce)
     stored = state.get(Reveal, task_id, number, caller.msp_id)
@@ -110,9 +110,11 @@ def check_weight(state: Writer, task: Task, round_: Round, participant: str, wei
 
 def check_declared(task: Task, declared: int, participant: str, weight: int) -> None:
     """Refuse a weight above the declared number of examples times the task's epochs."""
-    most = declared * task.training.epochs
-    if weight > most:
-        raise FLError("FL-DECLARATION-EXAMPLES", f"with what {participant} declared, an update weighs {most} at most")
+    max_weight = declared * task.training.epochs
+    if weight > max_weight:
+        raise FLError(
+            "FL-DECLARATION-EXAMPLES", f"with what {participant} declared, an update weighs {max_weight} at most"
+        )
 
 
 def _check_opening(state: Writer, caller: Caller, round_: Round, claim: RevealClaim) -> None:
@@ -137,4 +139,4 @@ def read(state: Reader, task_id: str, number: int, participant: str) -> Submitte
 def list_round(state: Reader, task_id: str, number: int) -> list[SubmittedUpdate]:
     """Return all updates of a round, each with what was revealed."""
     round_ = lookup.round_record(state, task_id, number)
-    return [read(state, task_id, number, participant) for participant in sorted(lookup.submitted(state, round_))]
+    return [read(state, task_id, number, participant) for participant in sorted(lookup.submitters(state, round_))]

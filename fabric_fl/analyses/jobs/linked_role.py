@@ -32,7 +32,7 @@ from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.display_names import all_of, called, joined
 from fabric_fl.ledger.status import Exchanged, TaskStatus
 from fl_chaincode.records import ABORT, CANCELLED, OPEN, Round
-from fl_chaincode.training.mpc_messages import seats
+from fl_chaincode.training.mpc_messages import party_order
 from hlf.osutil.polling import retry_on
 
 logger = logging.getLogger(__name__)
@@ -99,7 +99,7 @@ class CrossingRole:
             self.fault = error
             self._tell(f"{status.task.id} cannot continue: {error.message}")
         except MessageError as error:
-            authors = [seats(round_)[seat] for seat in error.seats]
+            authors = [party_order(round_)[seat] for seat in error.seats]
             self._dispute(round_, f"{error.message}: the fault is with " + all_of(authors))
         return self._stop(status)
 
@@ -139,7 +139,7 @@ class CrossingRole:
             self._publish(round_)
             return True
         joint = joint_of(part.task.model.kind, part.task.model.architecture, part.task.data)
-        names = tuple(seats(round_))
+        names = tuple(party_order(round_))
         publics = {name: member.public for name, member in masking.members.items() if name != me}
         seating = Seating(part.task.id, round_.number, opened, names, names.index(me))
         self._steps = Seat(joint.plan, seating, masking.key, publics, self._brought()).run()
@@ -182,7 +182,7 @@ class CrossingRole:
 
     def _take(self, round_: Round, exchange: Exchange, answer: Exchanged) -> None:
         """Fetch this party's messages of an exchange, then advance to the next exchange or publish the result."""
-        names = seats(round_)
+        names = party_order(round_)
         digests = {name: digest for record in answer.records for name, digest in record.digests.items()}
         sizes = {name: size for record in answer.records for name, size in record.sizes.items()}
         for name in sorted(digests.keys() ^ exchange.names):

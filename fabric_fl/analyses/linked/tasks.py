@@ -14,7 +14,7 @@ from fabric_fl.analyses.linked.record_linkage import records_in
 from fabric_fl.analyses.linked.report import Layout
 from fabric_fl.data.spec import DataSpec
 from fl_chaincode.records import Round, Task
-from fl_chaincode.training.mpc_messages import seats
+from fl_chaincode.training.mpc_messages import party_order
 
 KIND = "crossed-"
 """The prefix of a linked model's kind: `crossed-linear` and `crossed-logistic`."""
@@ -39,12 +39,12 @@ def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
         return {}
     joint = joint_of(task.model.kind, task.model.architecture, task.data)
     shapes = {name: math.prod(shape) for name, shape in Layout.of(joint).shapes.items()}
-    return {who: dict(pieces_at(seat, shapes)) for seat, who in enumerate(seats(round_))}
+    return {who: dict(pieces_at(seat, shapes)) for seat, who in enumerate(party_order(round_))}
 
 
 def records_brought(task: Task, round_: Round, sizes: Mapping[str, int]) -> dict[str, int]:
     """Return by its name how many complete records each holder has, from the sizes of the exchange `HASHES`."""
-    crossing, owners = joint_of(task.model.kind, task.model.architecture, task.data).crossing, seats(round_)
+    crossing, owners = joint_of(task.model.kind, task.model.architecture, task.data).crossing, party_order(round_)
     return {
         part.name or part.owner: records_in(sizes, owners.index(part.owner), len(crossing.by))
         for part in crossing.parts

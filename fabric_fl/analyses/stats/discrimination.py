@@ -17,7 +17,7 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.data.values import Mask
 from fl_chaincode.args import two_digits
-from fl_chaincode.training.model_validations import FEWEST, PAIRS, SHARES
+from fl_chaincode.training.model_validations import CONCORDANCE_STEP, MIN_CASES, RATE_STEP
 
 
 class Signed(TypedDict):
@@ -65,9 +65,9 @@ class Checked:
         return {
             "records": two_digits(self.records),
             "cases": two_digits(self.cases),
-            "pairs": _round_to_multiple(self.pairs, PAIRS),
-            "said": None if self.said is None else _round_to_multiple(self.said, SHARES),
-            "seen": None if self.seen is None else _round_to_multiple(self.seen, SHARES),
+            "pairs": _round_to_multiple(self.pairs, CONCORDANCE_STEP),
+            "said": None if self.said is None else _round_to_multiple(self.said, RATE_STEP),
+            "seen": None if self.seen is None else _round_to_multiple(self.seen, RATE_STEP),
         }
 
 
@@ -88,9 +88,10 @@ def checked(scores: Float64, yes: Mask, time: Float64 | None = None) -> Checked:
     """
     cases, records = int(np.count_nonzero(yes)), len(yes)
     for count, word in ((cases, "yes"), (records - cases, "no")):
-        if count < FEWEST:
+        if count < MIN_CASES:
             raise StudyError(
-                f"{count} of {records:,} records with all values say {word}, and a check takes {FEWEST} of each answer",
+                f"{count} of {records:,} records with all values say {word}, "
+                f"and a check takes {MIN_CASES} of each answer",
                 code="FL-CHECK-FEW",
                 remedy="Take a longer time or more patients. Were only the cases exported?",
             )

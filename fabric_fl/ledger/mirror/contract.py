@@ -14,7 +14,7 @@ from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.record_types import KINDS
 from fl_chaincode.records import Head, Task
-from fl_chaincode.state import Entries, Modifications, span
+from fl_chaincode.state import Entries, Modifications, key_range
 
 
 class MirrorState:
@@ -92,7 +92,7 @@ class MirrorContract:
                 if error.code != "FL-RECORD-SCHEMA":
                     raise
                 if name == "tasks:List":  # Privacy checks must see that a task has unknown fields.
-                    return b"[%b]" % b",".join(value for _, value in reading.scan(*span(Task)))
+                    return b"[%b]" % b",".join(value for _, value in reading.scan(*key_range(Task)))
                 return dispatch(_KnownState(reading), self._caller, name, args).payload
         except FLError as error:
             raise LedgerRefused(error.code, error.message) from error

@@ -15,7 +15,7 @@ from fabric_fl.ledger.mirror.records import decoded, typed
 from fabric_fl.ledger.status import ScoreBoard
 from fl_chaincode.codec import Record
 from fl_chaincode.incentives.scores import list_task
-from fl_chaincode.state import Reader, State, span
+from fl_chaincode.state import Reader, State, key_range
 
 R = TypeVar("R", bound=Record)
 
@@ -46,7 +46,7 @@ class _CachingReader(Reader):
         return None if value is None else decoded(kind, value)
 
     def scan(self, kind: type[R], *beginning: str | int) -> Iterator[R]:
-        for key, value in self.scan_from(*span(kind, *beginning)):
+        for key, value in self.scan_from(*key_range(kind, *beginning)):
             cached = self._cache.get(key)
             if cached is None or cached[0] != value:
                 cached = self._cache[key] = value, typed(kind, json.loads(value))

@@ -10,7 +10,7 @@ from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.web.queries.records import find_record, records_under, under
 from fl_chaincode.codec import Record
 from fl_chaincode.records import Entry, Escrow, Issue, Lock, Offer, Order, Participant, PriceList, Supply
-from fl_chaincode.state import span
+from fl_chaincode.state import key_range
 
 _SHOWN = 100
 """Maximum number of orders, and of offers, to return. Open ones come first."""
@@ -42,7 +42,7 @@ def market(reading: Snapshot) -> Market:
         reading.rows(
             "SELECT json_extract(value, '$.owner'), sum(json_extract(value, '$.amount')) FROM record"
             " WHERE key >= ? AND key < ? GROUP BY 1",
-            *span(Entry),
+            *key_range(Entry),
         )
     )
     supply = find_record(reading, Supply)
@@ -59,13 +59,13 @@ def market(reading: Snapshot) -> Market:
 
 def _sum(reading: Snapshot, kind: type[Record]) -> int:
     query = "SELECT coalesce(sum(json_extract(value, '$.amount')), 0) FROM record WHERE key >= ? AND key < ?"
-    return int(reading.rows(query, *span(kind))[0][0])
+    return int(reading.rows(query, *key_range(kind))[0][0])
 
 
 def _open_first(reading: Snapshot, kind: type[Record], states: tuple[str, str]) -> tuple[dict[str, Any], ...]:
     rows = reading.rows(
         "SELECT value FROM record WHERE key >= ? AND key < ?"
         " ORDER BY json_extract(value, '$.status') NOT IN (?, ?), key LIMIT ?",
-        *(*span(kind), *states, _SHOWN),
+        *(*key_range(kind), *states, _SHOWN),
     )
     return tuple(json.loads(value) for (value,) in rows)

@@ -19,7 +19,7 @@ from fabric_fl.web.queries.records import find_record, needed
 from fabric_fl.web.queries.settlement_cache import until_next_settlement
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import Escrow, Settlement, Task
-from fl_chaincode.state import span
+from fl_chaincode.state import key_range
 
 _EXPLAINED = 30
 """Rounds whose calculation a page shows; the command line shows any number."""
@@ -155,7 +155,7 @@ def explained(reading: Snapshot, caller: Caller, task: str, msp_id: str) -> tupl
     """
     ledger = mirrored_ledger(reading, caller)
     record = ledger.task(task)
-    settled = len(reading.newest(*span(Settlement, task), _EXPLAINED + 1))
+    settled = len(reading.newest(*key_range(Settlement, task), _EXPLAINED + 1))
     if record.scoring.rule == "none" or settled > _EXPLAINED:
         return None
     return tuple(explain(record, msp_id, tuple(pay_rounds(ledger, record, msp_id))))
@@ -187,7 +187,7 @@ def pay(reading: Snapshot, task: str, before: int | None = None, limit: int = PA
     """
     spec = needed(reading, Task, task)
     specification = typed(Task, spec)
-    start, end = span(Settlement, task)
+    start, end = key_range(Settlement, task)
     settled = reading.newest(start, Settlement.key_of(task, before) if before else end, limit + 1)
     board = mirrored_ledger(reading).scores(task)
     included = {scored.round: scored.included or () for scored in board.rounds}

@@ -13,7 +13,7 @@ from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.ledger.mirror.records import decoded
 from fl_chaincode.codec import Record
-from fl_chaincode.state import span
+from fl_chaincode.state import key_range
 
 R = TypeVar("R", bound=Record)
 
@@ -38,7 +38,7 @@ def needed_record(reading: Snapshot, kind: type[R], *key: str | int) -> R:
 
 def records_under(reading: Snapshot, kind: type[R], *beginning: str | int) -> Iterator[R]:
     """Yield the records whose keys begin with these parts, in the order of their keys."""
-    return (decoded(kind, value) for _, value in reading.scan(*span(kind, *beginning)))
+    return (decoded(kind, value) for _, value in reading.scan(*key_range(kind, *beginning)))
 
 
 def find(reading: Snapshot, kind: type[Record], *key: str | int) -> dict[str, Any] | None:
@@ -65,5 +65,5 @@ def _unknown(kind: type[Record], key: Iterable[str | int]) -> LedgerRefused:
 
 def under(reading: Snapshot, kind: type[Record], *beginning: str | int) -> Iterator[dict[str, Any]]:
     """Yield the JSON of the records whose keys begin with these parts, in the order of their keys."""
-    for _, value in reading.scan(*span(kind, *beginning)):
+    for _, value in reading.scan(*key_range(kind, *beginning)):
         yield json.loads(value)

@@ -23,7 +23,7 @@ from fl_chaincode.records import (
     Update,
     Vote,
 )
-from fl_chaincode.state import span
+from fl_chaincode.state import key_range
 
 PAGE = 25
 """Rounds on a page."""
@@ -131,7 +131,7 @@ class RoundReport:
 
 def round_lines(reading: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> tuple[RoundLine, ...]:
     """Return a task's newest rounds, or the newest before one of them."""
-    start, end = span(Round, task)
+    start, end = key_range(Round, task)
     lines = reading.newest(start, Round.key_of(task, before) if before else end, limit)
     return tuple(_line(reading, task, _current_round(reading, line)) for line in lines)
 
@@ -167,7 +167,7 @@ def round_report(reading: Snapshot, task: str, number: int) -> RoundReport:
         " ORDER BY block, position LIMIT ?",
         *(task, number, _CALLS + 1),
     )
-    last = reading.newest(*span(Round, task), 1)
+    last = reading.newest(*key_range(Round, task), 1)
     return RoundReport(
         task=task,
         number=number,

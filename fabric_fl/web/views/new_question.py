@@ -46,7 +46,7 @@ from fabric_fl.workspace.saved_mappings import Choice, Choices
 from fabric_fl.workspace.table_store import Files
 from fabric_fl.workspace.users import ASKER, DATA_MANAGER
 from fl_chaincode.records import ACTIVE, Task
-from fl_chaincode.training.mask_groups import LEAST
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 logger = logging.getLogger(__name__)
 
@@ -210,7 +210,7 @@ class _Asking:
         page = PlanPage(
             draft=draft,
             participants=known,
-            lacking=max(0, LEAST - max(1, len(known))),
+            lacking=max(0, MIN_GROUP_SIZE - max(1, len(known))),
             sentences=planned(record),
             dropped=dropped(self._to_correct(replaces)[0], record) if replaces else (),
             leaving=leaving(DataSpec.from_text(made.spec["data"])),
@@ -352,9 +352,9 @@ class _Asking:
         return read_task_file(self._drafts.write_task(draft, text, understood.schema))
 
     def _judged(self, reading: Snapshot, draft: Draft, made: TaskDraft) -> Verdict:
-        if len(draft.asked) < LEAST:
+        if len(draft.asked) < MIN_GROUP_SIZE:
             few = f"only {in_words(len(draft.asked))} would take part, and each could work out another's totals"
-            remedy = f"Choose at least {in_words(LEAST)} organisations, including your own."
+            remedy = f"Choose at least {in_words(MIN_GROUP_SIZE)} organisations, including your own."
             return Verdict(False, False, "FL-PLAN-FEW", few, remedy)
         return judge(reading, self._service.caller, made.spec)
 

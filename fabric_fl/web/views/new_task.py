@@ -37,7 +37,7 @@ from fabric_fl.workspace.isolated import run_in_subprocess
 from fabric_fl.workspace.users import ASKER
 from fl_chaincode.records import ACTIVE, Participant, Task
 from fl_chaincode.specification import RULES
-from fl_chaincode.training.mask_groups import LEAST
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 _SECONDS, _BYTES = 30.0, 1 << 30
 """Limits for drafting columns. They are low, because the file is small and every reader may send one."""
@@ -117,7 +117,7 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
                 participants=[participant for participant in listed if participant.status == ACTIVE],
                 tasks=[task["id"] for task in under(reading, Task) if task["model"]["kind"] != COUNTS][-50:],
                 rules=[(rule, rule.replace("-", " ")) for rule in RULES],
-                least_in_a_group=LEAST,
+                least_in_a_group=MIN_GROUP_SIZE,
                 started=bool(filled["id"]),
                 verdict=verdict,
                 spec=spec if verdict.accepted and problem is None else None,
@@ -184,7 +184,7 @@ def _filled(reading: Snapshot, sent: QueryParams) -> dict[str, Any]:
         given.setdefault("start", "")
         if "masks" in sent:  # The form of earlier versions had a checkbox.
             given.setdefault("groups", "")
-    elif like is None and len(active) >= LEAST:
+    elif like is None and len(active) >= MIN_GROUP_SIZE:
         fields["groups"] = "1"
     fields |= given
     fields |= _masking(sent.get("updates"), fields["groups"].strip(), fields["parts"].strip())

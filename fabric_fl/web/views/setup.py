@@ -31,7 +31,7 @@ from fabric_fl.workspace.users import (
     checked_name,
 )
 from fl_chaincode.records import ACTIVE
-from fl_chaincode.training.mask_groups import LEAST
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 _ROLES = {"analyst": ASKER, "manager": DATA_MANAGER, "approver": APPROVER}
 """The role that each field of the form gives."""
@@ -87,7 +87,7 @@ def start_routes(service: Service, pages: Pages, rules: Rules, desk: Desk) -> li
             needs_approval=needed(desk.profile),
             others=others,
             unregistered=[msp_id for msp_id in members.unregistered if msp_id != me],
-            lacking=max(0, LEAST - 1 - len(others)),
+            lacking=max(0, MIN_GROUP_SIZE - 1 - len(others)),
             is_local=rules.open,
             links=links or {},
             typed=typed or {},

@@ -132,8 +132,8 @@ def settled_without(consortium: Consortium, left_out: str) -> Settlement:
     ledger = consortium.ledgers["Org1MSP"]
     openings = {opening.organisation: opening for _, opening in ledger.attestations(TASK, WRONG) if opening is not None}
     others = {scorer: openings[scorer] for scorer in true_settlement(consortium).scorers if scorer != left_out}
-    evidence = settlement.Evidence(true_model(consortium), others, unopened=(), everybody=True)
-    return settlement.conclude(ledger.task(TASK), true_round(consortium), evidence)
+    evidence = settlement.Evidence(true_model(consortium), others, unopened=(), all_attested=True)
+    return settlement.compute_settlement(ledger.task(TASK), true_round(consortium), evidence)
 
 
 def test_a_settlement_that_leaves_out_a_scorer_of_the_quorum_names_it(consortium: Consortium, tmp_path: Path) -> None:

@@ -38,12 +38,12 @@ def test_spent_budget_is_reported_to_a_restored_ledger_before_more_is_spent(
 ) -> None:
     first = network(tmp_path, worker, rounds=4)
     first.run()
-    assert spent(first) == {privacy_accountant.added(ROUND, ROUND, 3)}
+    assert spent(first) == {privacy_accountant.compose(ROUND, ROUND, 3)}
     restored = network(tmp_path, worker, "another", rounds=3)
     restored.run()
     status = restored.ledgers["Org1MSP"].status("another")
     assert (status.head.status, status.head.stopped, status.head.j) == ("finished", "privacy", 2)
-    assert spent(restored) == {privacy_accountant.added(ROUND, ROUND, 5)}  # four on the ledger that is gone, and two
+    assert spent(restored) == {privacy_accountant.compose(ROUND, ROUND, 5)}  # four on the ledger that is gone, and two
 
 
 def test_organisation_without_its_spent_file_is_asked_once_for_the_amount(

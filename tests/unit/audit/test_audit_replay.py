@@ -1,4 +1,4 @@
-"""A replay against ledgers in which one thing is wrong: that thing is found, with its round and its organisation."""
+"""Replays of ledgers with one falsified record: each is found, with its round and its organisation."""
 
 from __future__ import annotations
 
@@ -59,11 +59,11 @@ def true_settlement(consortium: Consortium) -> Settlement:
     return settled
 
 
-def test_a_true_ledger_has_no_findings(consortium: Consortium, tmp_path: Path) -> None:
+def test_replay_of_an_honest_ledger_has_no_findings(consortium: Consortium, tmp_path: Path) -> None:
     assert all(round_.identical for round_ in replayed(consortium, Doctored(consortium.ledgers["Org1MSP"]), tmp_path))
 
 
-def test_one_round_alone_gives_what_it_gives_among_all(consortium: Consortium, tmp_path: Path) -> None:
+def test_replay_of_one_round_equals_that_round_in_a_full_replay(consortium: Consortium, tmp_path: Path) -> None:
     reader = BlobReader(BlobStore(tmp_path / "own"), consortium.stores)
     ledger = consortium.ledgers["Org1MSP"]
 
@@ -71,13 +71,13 @@ def test_one_round_alone_gives_what_it_gives_among_all(consortium: Consortium, t
     assert alone == list(Replay(ledger, reader, TASK, tmp_path / "all").rounds())
 
 
-def test_selection_in_another_order_names_who_stands_in_anothers_place(consortium: Consortium, tmp_path: Path) -> None:
+def test_selection_in_a_wrong_order_names_the_misplaced_trainer(consortium: Consortium, tmp_path: Path) -> None:
     first, second = true_round(consortium).selected
     differing = differences(consortium, tmp_path, round=setting(selected=(second, first)))
     assert differing == {("selection", second)}
 
 
-def test_selection_of_more_than_the_task_says_names_who_is_too_many(consortium: Consortium, tmp_path: Path) -> None:
+def test_selection_of_too_many_trainers_names_the_extra_one(consortium: Consortium, tmp_path: Path) -> None:
     round_ = true_round(consortium)
     (third,) = set(ORGANISATIONS) - set(round_.selected)
     everybody = sorted(
@@ -95,9 +95,7 @@ def order_of(consortium: Consortium) -> list[str]:
     )
 
 
-def test_who_was_passed_over_is_told_and_who_stands_in_that_place_is_named(
-    consortium: Consortium, tmp_path: Path
-) -> None:
+def test_selection_that_skips_a_trainer_names_it_and_its_replacement(consortium: Consortium, tmp_path: Path) -> None:
     first, second, third = order_of(consortium)
     ledger = Doctored(consortium.ledgers["Org1MSP"], round=setting(selected=(first, third)))
     (finding,) = replayed(consortium, ledger, tmp_path)[1].findings
@@ -105,15 +103,13 @@ def test_who_was_passed_over_is_told_and_who_stands_in_that_place_is_named(
     assert finding.message.endswith(f"the rules give {first}, {second}; passed over: {second}")
 
 
-def test_selection_of_fewer_than_the_task_says_names_who_is_missing(consortium: Consortium, tmp_path: Path) -> None:
+def test_selection_of_too_few_trainers_names_the_missing_one(consortium: Consortium, tmp_path: Path) -> None:
     first, second, _ = order_of(consortium)
     differing = differences(consortium, tmp_path, round=setting(selected=(first,)))
     assert differing == {("selection", second)}
 
 
-def test_without_a_history_nobody_is_called_passed_over_for_nothing_and_it_is_said_so(
-    consortium: Consortium, tmp_path: Path
-) -> None:
+def test_skipped_trainer_is_undecided_without_a_key_history(consortium: Consortium, tmp_path: Path) -> None:
     class WithoutHistory(Doctored):
         def history(self, key: str, **_: Any) -> Any:
             raise LedgerRefused("FL-TEST-HISTORY", "this peer keeps none")
@@ -144,9 +140,7 @@ def test_a_settlement_that_leaves_out_a_scorer_of_the_quorum_names_it(consortium
     assert [(finding.what, finding.organisation) for finding in round_.findings] == [("scores", left_out)]
 
 
-def test_a_settlement_without_who_may_have_attested_after_it_is_undecided(
-    consortium: Consortium, tmp_path: Path
-) -> None:
+def test_settlement_without_a_possibly_late_scorer_is_undecided(consortium: Consortium, tmp_path: Path) -> None:
     late = true_model(consortium).attested_by[0]
     others = true_model(consortium).attested_by[1:] + tuple(
         organisation for organisation in ORGANISATIONS if organisation not in true_model(consortium).attested_by
@@ -159,14 +153,14 @@ def test_a_settlement_without_who_may_have_attested_after_it_is_undecided(
     assert (round_.findings, [finding.organisation for finding in round_.undecided]) == ((), [late])
 
 
-def test_selection_after_somebody_was_moved_for_nothing_names_whom(consortium: Consortium, tmp_path: Path) -> None:
+def test_trainer_moved_back_without_a_reason_is_a_selection_finding(consortium: Consortium, tmp_path: Path) -> None:
     differing = differences(consortium, tmp_path, round=setting(moved=("Org3MSP",)))
     assert ("selection", "Org3MSP") in differing
     assert {what for what, _ in differing} == {"selection"}
 
 
 @pytest.mark.parametrize("field", ["digest", "state", "aggregate"])
-def test_an_aggregation_that_does_not_follow_is_found_and_its_part_named(
+def test_wrong_digest_state_or_aggregate_is_named_in_the_finding(
     consortium: Consortium, tmp_path: Path, field: str
 ) -> None:
     differing = differences(consortium, tmp_path, model=setting(**{field: ONES}))
@@ -182,7 +176,7 @@ def test_an_aggregation_that_does_not_follow_is_found_and_its_part_named(
     } | named
 
 
-def test_an_aggregation_that_leaves_out_an_update_names_whose(consortium: Consortium, tmp_path: Path) -> None:
+def test_wrongly_excluded_update_names_its_sender(consortium: Consortium, tmp_path: Path) -> None:
     first, second = true_model(consortium).included
     rounds = replayed(
         consortium,
@@ -195,9 +189,7 @@ def test_an_aggregation_that_leaves_out_an_update_names_whose(consortium: Consor
     assert [(finding.what, finding.organisation) for finding in rounds[2].findings] == [("selection", second)]
 
 
-def test_an_attested_result_that_nobody_can_reach_names_everybody_who_attested_it(
-    consortium: Consortium, tmp_path: Path
-) -> None:
+def test_irreproducible_result_names_every_validator_that_attested_it(consortium: Consortium, tmp_path: Path) -> None:
     counted = true_model(consortium).attested_by
     differing = differences(
         consortium,
@@ -225,7 +217,7 @@ def test_a_copied_proof_names_its_organisation(consortium: Consortium, tmp_path:
     assert {organisation for what, organisation in differing if what == "proof"} == {counted}
 
 
-def test_who_is_counted_in_a_quorum_without_having_attested_is_named(consortium: Consortium, tmp_path: Path) -> None:
+def test_quorum_member_that_attested_another_result_is_named(consortium: Consortium, tmp_path: Path) -> None:
     counted = true_model(consortium).attested_by[0]
     differing = differences(consortium, tmp_path, attestation=of(counted, result=ONES))
     assert ("quorum", counted) in differing
@@ -238,7 +230,7 @@ def test_fewer_than_a_quorum_are_found(consortium: Consortium, tmp_path: Path, c
     assert ("quorum", None) in differing
 
 
-def test_who_is_no_validator_counts_in_no_quorum(consortium: Consortium, tmp_path: Path) -> None:
+def test_non_validator_in_a_quorum_is_named(consortium: Consortium, tmp_path: Path) -> None:
     others = tuple(organisation for organisation in ORGANISATIONS if organisation != "Org1MSP")
     differing = differences(
         consortium, tmp_path, round=setting(validators=others), model=setting(attested_by=("Org1MSP", *others))
@@ -274,7 +266,7 @@ def test_opened_scores_that_were_not_committed_to_name_their_scorer(consortium: 
     assert {organisation for what, organisation in differing if what == "scores"} == {liar}
 
 
-def test_who_is_counted_as_a_scorer_and_has_opened_nothing_is_named(consortium: Consortium, tmp_path: Path) -> None:
+def test_counted_scorer_without_revealed_scores_is_named(consortium: Consortium, tmp_path: Path) -> None:
     differing = differences(
         consortium, tmp_path, opening=lambda record: None if record.organisation == "Org2MSP" else record
     )
@@ -282,7 +274,7 @@ def test_who_is_counted_as_a_scorer_and_has_opened_nothing_is_named(consortium: 
     assert {organisation for what, organisation in differing if what == "scores"} == {"Org2MSP"}
 
 
-def test_a_score_that_is_no_median_names_whose(consortium: Consortium, tmp_path: Path) -> None:
+def test_settled_score_that_is_not_the_median_names_its_member(consortium: Consortium, tmp_path: Path) -> None:
     held = true_settlement(consortium)
     liar = sorted(held.scores)[0]
     differing = differences(
@@ -298,14 +290,14 @@ def test_a_metric_that_is_no_median_is_found(consortium: Consortium, tmp_path: P
     assert differing == {("medians", None)}
 
 
-def test_a_payment_that_is_not_due_names_who_got_it(consortium: Consortium, tmp_path: Path) -> None:
+def test_excess_payment_names_its_recipient(consortium: Consortium, tmp_path: Path) -> None:
     paid = true_settlement(consortium).payments
     lucky = sorted(paid)[0]
     differing = differences(consortium, tmp_path, settlement=setting(payments={**paid, lucky: paid[lucky] + 1}))
     assert differing == {("payments", lucky)}
 
 
-def test_a_payment_that_is_missing_names_who_did_not_get_it(consortium: Consortium, tmp_path: Path) -> None:
+def test_missing_payment_names_the_unpaid_member(consortium: Consortium, tmp_path: Path) -> None:
     paid = dict(true_settlement(consortium).payments)
     unlucky, _ = paid.popitem()
     assert differences(consortium, tmp_path, settlement=setting(payments=paid)) == {("payments", unlucky)}
@@ -318,9 +310,7 @@ def test_an_escrow_that_holds_something_after_the_end_names_its_sponsor(consorti
     assert [(finding.what, finding.organisation) for finding in last.findings] == [("payments", "Org1MSP")]
 
 
-def test_the_escrow_of_a_task_that_goes_on_holds_what_was_not_paid_yet(
-    tmp_path: Path, worker: AggregationWorker
-) -> None:
+def test_escrow_of_a_running_task_must_equal_the_unpaid_budget(tmp_path: Path, worker: AggregationWorker) -> None:
     consortium = Consortium(tmp_path, worker=worker)
     consortium.create_task(rounds=9, k=3, min_updates=3, patience_s=60)
     consortium.tolerated = True  # who ends at once may wait for a model that the others end before publishing
@@ -338,12 +328,12 @@ def settled(ledger: FLLedger) -> list[Settlement]:
     return [round_.settlement for round_ in ledger.scores(TASK).rounds if round_.settlement is not None]
 
 
-def test_a_share_of_another_round_is_found(consortium: Consortium, tmp_path: Path) -> None:
+def test_wrong_round_share_of_the_budget_is_a_finding(consortium: Consortium, tmp_path: Path) -> None:
     share = true_settlement(consortium).share
     assert differences(consortium, tmp_path, settlement=setting(share=share + 1)) == {("payments", None)}
 
 
-def test_what_a_lying_majority_committed_is_named_and_later_rounds_are_judged_by_themselves(
+def test_dishonest_majority_is_named_and_later_rounds_are_checked_independently(
     tmp_path: Path, worker: AggregationWorker
 ) -> None:
     class LiesOnce(FlippedBit):
@@ -390,5 +380,5 @@ def test_without_an_expired_blob_later_rounds_are_recomputed_from_what_was_commi
     assert third.identical
 
 
-def test_all_rounds_of_the_task_were_committed(consortium: Consortium) -> None:
+def test_fixture_task_has_three_committed_rounds(consortium: Consortium) -> None:
     assert [round_.status for round_ in consortium.ledgers["Org1MSP"].rounds(TASK)] == [COMMITTED] * 3

@@ -31,7 +31,7 @@ def test_after_three_rounds_that_diverge_the_validators_end_the_task(consortium:
     assert len(wanted) >= 2 or wanted == ("Org1MSP",)  # a quorum, or the creator, which needs none
 
 
-def test_a_model_that_learns_is_attested_as_ever(consortium: Consortium) -> None:
+def test_improving_model_is_attested_despite_the_divergence_check(consortium: Consortium) -> None:
     consortium.create_task(worst=2, rounds=2, patience_s=30)
     consortium.run([consortium.participant(organisation) for organisation in ORGANISATIONS])
     ledger = consortium.ledgers["Org1MSP"]

@@ -130,7 +130,7 @@ def levels():
     return pd.get_dummies(patients()[1]).astype(float)
 
 
-def test_odds_stand_among_the_numbers_and_never_in_the_sentence():
+def test_odds_ratio_appears_in_the_numbers_and_never_in_the_sentence():
     people, _ = patients()
     design = np.column_stack([people[["therapy", "symptom"]], levels()]).astype(float)
     pool = statsmodels.GLM(people.relapse, design, statsmodels.families.Binomial()).fit()
@@ -177,7 +177,7 @@ def test_pooled_curves_say_how_many_in_100_had_no_event_and_that_they_are_pooled
     assert "The curves pool all organisations" in said.limits
 
 
-def test_a_life_table_tells_the_same_at_a_round_time():
+def test_life_table_headline_states_survival_at_a_round_time():
     people, _ = patients()
     groups = [people[people.therapy == therapy] for therapy in (1, 0)]
     curves = [lifelines.KaplanMeierFitter().fit(group.days, group.relapse) for group in groups]
@@ -200,18 +200,18 @@ def test_a_life_table_tells_the_same_at_a_round_time():
         ("km", 187, "100 km", 100),
     ],
 )
-def test_a_time_is_told_as_people_say_it(unit, last, said, time):
+def test_latest_time_is_rounded_to_a_natural_duration(unit, last, said, time):
     latest = latest_time([[{"time": float(last), "at_risk": 20}]], unit)
     assert (latest.value, duration(latest)) == (pytest.approx(time), said)
 
 
-def test_one_curve_is_told_without_the_table():
+def test_single_curve_headline_states_the_survival():
     said = answer("survival", time="days", v=3)
     assert said.sentence == "After two years, 83 in 100 had no relapse."
     assert said.numbers.startswith("2,139 records of 3 organisations, 521 yes")
 
 
-def test_a_description_begins_with_what_was_asked_about():
+def test_summary_headline_begins_with_the_outcome():
     people, _ = patients()
     relapsed, treated = (100 * people[name].mean() for name in ("relapse", "therapy"))
 
@@ -230,14 +230,14 @@ def told_of(accuracy, examples):
     return prediction_headline(terms, result).sentence
 
 
-def test_a_prediction_stands_beside_always_giving_the_same_answer():
+def test_prediction_headline_compares_the_model_with_the_majority_class():
     both = "The model is right for {} in 100 records; always saying “no” is right for 74."
 
     assert told_of(76, 250) == both.format(76) + " The data do not show a difference."
     assert told_of(90, 250) == both.format(90)
 
 
-def test_model_and_simplest_guess_are_judged_on_the_same_records_where_all_have_added_them_up():
+def test_prediction_headline_uses_the_benefit_totals_if_they_exist():
     terms = DataSpec(scenes.SCHEMA, scenes.COUNTS, "heart-data")
     result = outcome("binary_crossentropy", terms.to_text(), {1: {"accuracy": 800_000, "loss": 400_000}})
     facts = {"records": 1000.0, "right_common": 760.0, "right_guess": 740.0}

@@ -1,4 +1,4 @@
-"""How a task's result is told: worked out by hand from the counts and metrics below."""
+"""The sentence about a model's quality, worked out by hand from the counts and metrics below."""
 
 import pytest
 from scenes import COUNTS, SCHEMA
@@ -20,13 +20,13 @@ def told(settled, data=DATA, loss="binary_crossentropy") -> str:
     return outcome(loss, data, settled).sentence
 
 
-def test_a_yes_or_no_is_told_in_records_beside_the_simplest_answer():
+def test_accuracy_is_stated_per_100_records_beside_the_majority_class():
     assert told({1: measured(0.62, 0.7), 2: measured(0.857, 0.4)}) == (
         "The common model is right for 86 of 100 records; always answering “no” is right for 71."
     )
 
 
-def test_few_records_tell_no_small_difference():
+def test_small_difference_on_few_records_is_called_undetectable():
     # two standard errors of 0.76 on 42 records are 0.13, and on 10,000 0.009
     assert told({1: measured(0.76, 0.5)}).endswith("42 records are too few to detect a difference.")
     assert told({1: measured(0.76, 0.5, 10_000)}) == (
@@ -51,7 +51,7 @@ def test_the_simplest_guess_follows_from_the_counts():
     assert guesses("binary_crossentropy", None) == {"auc": 0.5}
 
 
-def test_a_number_is_told_in_its_unit():
+def test_regression_error_is_stated_in_the_outcomes_unit():
     # half of 200 births at 2,000 g and half at 4,000 g: 1,000 g from their mean
     weight = Number(name="weight", low="0", high="6400", unit="g")
     counts = [0] * 64
@@ -65,7 +65,7 @@ def test_a_number_is_told_in_its_unit():
     )
 
 
-def test_what_nobody_counted_is_told_without_a_guess():
+def test_quality_without_initial_counts_has_no_baseline():
     assert told({1: measured(0.9, 0.3)}, None) == "The common model is right for 90 of 100 examples."
     assert told({1: {"accuracy": 900_000}}, None) == "The common model is right for about 90 of 100 examples."
     assert told({1: {"loss": 250_000}}, None) == "The common model's loss is 0.250."
@@ -73,7 +73,7 @@ def test_what_nobody_counted_is_told_without_a_guess():
     assert outcome("binary_crossentropy", None, {}) is None
 
 
-def test_a_model_that_went_wrong_is_told_so():
+def test_capped_loss_is_reported_as_diverged():
     assert "diverged" in told({1: {"loss": CAP}}, None)
 
 

@@ -1,4 +1,4 @@
-"""What everybody is told to do next, from the first registration to the end of a task."""
+"""The next steps that each organisation is shown, from its registration to the end of a task."""
 
 import pytest
 from contract.contract_scenario import Scenario, caller
@@ -24,7 +24,7 @@ def create(clients, **changes):
     return clients["Org1MSP"].create_task(specification(**{"start": "joined", "model__kind": "numpy-mlp", **changes}))
 
 
-def test_whoever_has_not_registered_is_told_so_first_and_the_others_wait_for_them():
+def test_registration_is_the_first_step_and_the_others_wait_for_it():
     chain = MemoryLedger(ORGANISATIONS)
     first, second = chain.client("Org1MSP"), chain.client("Org2MSP")
     assert [step.command for step in next_steps(first, "Org1MSP")] == [
@@ -39,11 +39,11 @@ def test_whoever_has_not_registered_is_told_so_first_and_the_others_wait_for_the
     assert [step.who for step in next_steps(second, "Org2MSP")] == [("Org1MSP", "Org3MSP")]
 
 
-def test_nothing_waits_for_anybody_where_all_have_registered_and_there_is_no_task(clients):
+def test_only_next_step_without_a_task_is_to_draft_one(clients):
     assert told(clients["Org1MSP"], "Org1MSP") == [(("Org1MSP",), "draft the first task", False)]
 
 
-def test_a_task_of_tables_is_joined_with_a_table_and_everybody_learns_who_is_missing(clients):
+def test_join_step_has_a_table_command_and_names_the_missing_members(clients):
     create(clients, id="heart", data=TABLE)
     clients["Org2MSP"].join_task("heart")
 
@@ -54,7 +54,7 @@ def test_a_task_of_tables_is_joined_with_a_table_and_everybody_learns_who_is_mis
     assert [step.who for step in next_steps(clients["Org2MSP"], "Org2MSP")] == [("Org1MSP", "Org3MSP")]
 
 
-def test_who_has_counted_for_a_task_has_time_to_join_it(clients):
+def test_members_that_have_counted_get_a_grace_period_to_join(clients):
     create(clients, id="heart-data", model__kind="counts")
     create(clients, id="heart")
     for client in clients.values():
@@ -68,14 +68,14 @@ def test_who_has_counted_for_a_task_has_time_to_join_it(clients):
     assert joining(31) == ["heart waits for Org1MSP to join.", "heart waits for Org2MSP and Org3MSP to join."]
 
 
-def test_a_participant_that_runs_needs_nobody(clients):
+def test_running_participant_gets_no_step_to_start_it(clients):
     create(clients)
     assert told(clients["Org1MSP"], "Org1MSP", runs=lambda _: True) == [
         (("Org2MSP", "Org3MSP"), "start the participant for t1", True)
     ]
 
 
-def test_who_is_due_in_a_round_has_the_patience_of_the_task_unless_its_process_is_known_to_be_down(clients):
+def test_due_member_is_prompted_after_the_patience_or_at_once_if_its_job_is_down(clients):
     create(clients, start=None)  # at once, with a patience of 30 s
     ledger = clients["Org1MSP"]
 
@@ -88,7 +88,7 @@ def test_who_is_due_in_a_round_has_the_patience_of_the_task_unless_its_process_i
     ]
 
 
-def test_nobody_waits_for_who_has_withdrawn_and_its_sponsor_learns_how_the_task_goes_on(clients):
+def test_withdrawn_member_is_not_awaited_and_the_creator_learns_how_to_continue(clients):
     create(clients, id="heart")
     create(clients, id="lungs", masking={"groups": 1}, scoring={"rule": "none"}, min_updates=3)
     clients["Org1MSP"].issue("grant", "Org1MSP", 900)
@@ -105,7 +105,7 @@ def test_nobody_waits_for_who_has_withdrawn_and_its_sponsor_learns_how_the_task_
     assert not [step for step in steps if "wait for" in step.what]
 
 
-def test_who_has_said_that_it_does_not_take_part_is_not_asked_to_join(clients):
+def test_member_that_declined_is_not_asked_to_join(clients):
     create(clients, id="heart")
     create(clients, id="lungs")
     clients["Org1MSP"].join_task("heart")
@@ -123,7 +123,7 @@ def test_who_has_said_that_it_does_not_take_part_is_not_asked_to_join(clients):
     assert not [step for step in next_steps(clients["Org1MSP"], "Org1MSP") if "without" in step.what]
 
 
-def test_the_page_lists_no_joining_for_who_does_not_take_part(tmp_path):
+def test_page_duties_omit_a_declined_task(tmp_path):
     played = RecordedScenario()
     played.create(id="heart", start="joined")
     played.create(id="lungs", start="joined")
@@ -132,7 +132,7 @@ def test_the_page_lists_no_joining_for_who_does_not_take_part(tmp_path):
         assert [duty.task for duty in duties(reading, caller("Org3MSP"))] == ["lungs"]
 
 
-def test_who_was_dismissed_is_asked_for_nothing_and_waited_for_by_nobody(clients):
+def test_dismissed_member_has_no_steps_and_is_not_awaited(clients):
     create(clients, id="heart")
     for organisation in ("Org1MSP", "Org2MSP"):
         clients[organisation].join_task("heart")
@@ -142,7 +142,7 @@ def test_who_was_dismissed_is_asked_for_nothing_and_waited_for_by_nobody(clients
     assert [step.what for step in next_steps(clients["Org1MSP"], "Org1MSP")] == ["start heart without Org3MSP"]
 
 
-def test_who_is_suspended_for_a_while_learns_who_can_end_it(clients):
+def test_suspended_member_is_told_who_can_reinstate_it(clients):
     for organisation in ("Org1MSP", "Org2MSP"):
         clients[organisation].vote_on_motion("stop", "suspend", "Org3MSP")
 
@@ -161,7 +161,7 @@ class RecordedScenario(Scenario):
     LEDGER = RecordedLedger
 
 
-def test_who_was_waited_for_in_vain_is_asked_although_the_next_round_has_just_begun(clients):
+def test_member_that_missed_the_last_round_is_prompted_at_once(clients):
     create(clients, start=None, min_updates=3)
     for organisation in ("Org1MSP", "Org2MSP"):
         clients[organisation].submit_update("t1", 1, "a" * 64)
@@ -232,7 +232,7 @@ def test_tokens_that_were_asked_for_wait_for_the_others_and_a_vote_is_a_choice(c
     )
 
 
-def test_the_pages_say_the_same_from_the_copy(tmp_path):
+def test_next_steps_also_work_on_the_ledger_mirror(tmp_path):
     ledger = RecordedLedger(ORGANISATIONS)
     ledger.commit(ledger.endorse(caller("Org1MSP"), "consortium:Init"))
     ledger.commit(ledger.endorse(caller("Org1MSP"), "participants:Register", '{"name":"Hospital 1"}'))
@@ -241,13 +241,13 @@ def test_the_pages_say_the_same_from_the_copy(tmp_path):
         assert [step.who for step in steps(reading, caller("Org1MSP"))] == [("Org2MSP", "Org3MSP")]
 
 
-def test_a_task_is_quiet_since_somebody_last_helped_it_on(clients):
+def test_quiet_on_measures_the_time_since_the_last_update(clients):
     create(clients, start=None)
     clients["Org2MSP"].submit_update("t1", 1, "a" * 64)
     assert quiet_on(clients["Org1MSP"], "t1") > 0
 
 
-def test_organisations_are_called_by_their_names_and_no_other_word_is():
+def test_named_replaces_only_marked_msp_ids_with_display_names():
     text = joined("; ", ["All wait for " + all_of(("All", "Org2MSP", "Org3MSP")), "ask " + called("Org2MSP")])
     names = {"All": "Clinic 1", "Org2MSP": "Hospital 2"}
     assert text == "All wait for All, Org2MSP and Org3MSP; ask Org2MSP"

@@ -43,11 +43,11 @@ def follow(scenario: Scenario, name: str, task: str, j: int) -> None:
     scenario.create(id=name, purpose="sepsis", trainers=[ORG1, ORG3], k=2, min_updates=2, model__initial=digest)
 
 
-def test_nothing_is_marked_before_somebody_revokes(scenario: Scenario) -> None:
+def test_revoked_data_is_empty_before_any_revocation(scenario: Scenario) -> None:
     assert revoked_data(scenario.client, TASK) == ()
 
 
-def test_a_model_tells_which_revoked_data_it_has_learnt_from(scenario: Scenario) -> None:
+def test_revoked_data_lists_the_models_that_learnt_from_it(scenario: Scenario) -> None:
     scenario.call(ORG2, "declarations:Revoke", "sepsis", 1)
     assert revoked_data(scenario.client, TASK, 0) == ()
     assert [(data.first, data.last) for data in revoked_data(scenario.client, TASK, 1)] == [(1, 1)]
@@ -56,7 +56,7 @@ def test_a_model_tells_which_revoked_data_it_has_learnt_from(scenario: Scenario)
     ]
 
 
-def test_a_task_that_began_with_such_a_model_is_marked_however_many_lie_between(scenario: Scenario) -> None:
+def test_revocation_is_traced_through_a_chain_of_continued_tasks(scenario: Scenario) -> None:
     follow(scenario, "next", TASK, 1)
     scenario.play(1, "next")
     follow(scenario, "last", "next", 1)
@@ -66,14 +66,14 @@ def test_a_task_that_began_with_such_a_model_is_marked_however_many_lie_between(
     ]
 
 
-def test_who_revokes_is_told_which_models_to_rebuild(scenario: Scenario) -> None:
+def test_notice_after_a_revocation_names_the_models_to_rebuild(scenario: Scenario) -> None:
     record = scenario.call(ORG2, "declarations:Revoke", "sepsis", 1)
     [(sentence, command)] = after_revocation(scenario.client, Declaration.from_json(record))
     assert sentence.startswith("Models 1 to 2 of t1 learnt from this data.")
     assert command == "fabric-fl audit replay t1 --without Org2MSP"
 
 
-def test_who_withdraws_is_told_what_stays_and_for_whom(scenario: Scenario) -> None:
+def test_notice_after_a_withdrawal_says_what_stays_and_who_needs_it(scenario: Scenario) -> None:
     scenario.call(ORG2, "participants:Withdraw")
     told = list(after_withdrawal(scenario.client, ORG2, "/data/blobs"))
     assert told[1][0] == "Its updates stay in /data/blobs, and validators have copies. Others still need them for t1."
@@ -87,7 +87,7 @@ def pages(scenario: Scenario, tmp_path_factory: pytest.TempPathFactory) -> Itera
         yield served
 
 
-def test_the_tasks_page_and_its_report_carry_the_mark(scenario: Scenario, pages: ServedPages) -> None:
+def test_task_page_and_report_warn_of_revoked_data(scenario: Scenario, pages: ServedPages) -> None:
     told = "has revoked data from which this model has learnt"
     assert told not in pages.get("/tasks/t1").text
     scenario.call(ORG2, "declarations:Revoke", "sepsis", 1)

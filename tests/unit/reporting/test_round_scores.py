@@ -1,4 +1,4 @@
-"""The marks and grades that the page shows: of plain tasks, and of masked ones whose groups have them together."""
+"""The scores and grades that pages show: for plain tasks, and for masked tasks, whose groups share them."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def settlement(scores: dict[str, int], scorers: tuple[str, ...], grades: dict[st
     return Settlement(TASK, 1, 1, 0, scores, {}, scorers, {}, gain=None if grades is None else 1, grades=grades)
 
 
-def test_one_voice_is_no_mark_where_marks_add_up():
+def test_single_scorer_gives_no_score_under_a_cumulative_rule():
     first, second, third = SIX[:3]
     task = Task.from_json(specification(id=TASK, sponsor=first))
     scores, grades = {first: 0, third: 5_000}, {first: 1, third: 2}
@@ -37,7 +37,7 @@ def test_one_voice_is_no_mark_where_marks_add_up():
     assert worth(task, settlement(scores, (first, second))) == {first: RoundScore(0), third: RoundScore(5_000)}
 
 
-def test_pages_show_every_member_its_groups_mark(tmp_path: Path, worker: Any, monkeypatch: Any) -> None:
+def test_pages_show_each_member_its_groups_score(tmp_path: Path, worker: Any, monkeypatch: Any) -> None:
     monkeypatch.setattr(organisations, "ORGANISATIONS", SIX)
     monkeypatch.setattr(memory, "MemoryLedger", RecordedLedger)
     consortium = Consortium(tmp_path / "consortium", worker=worker)

@@ -51,11 +51,11 @@ THREE = "Org1MSP, Org2MSP, Org3MSP"
         ),
     ],
 )
-def test_a_member_learns_who_reads_what_it_sends(asked: Task, expected: tuple[str, ...]) -> None:
+def test_who_reads_names_the_readers_for_each_kind_of_task(asked: Task, expected: tuple[str, ...]) -> None:
     assert who_reads(asked, "Org1MSP") == expected
 
 
-def test_two_who_act_together_are_told_of_where_several_tasks_leave_three() -> None:
+def test_who_reads_warns_of_collusion_when_several_tasks_leave_a_group_of_three() -> None:
     known = MaskedTasks(MemoryLedger(SIX).client("Org1MSP"), [task(name="earlier", members=6)])
     *_, last = who_reads(task(), "Org1MSP", known)
     assert last == "from several tasks, any two of Org4MSP, Org5MSP, Org6MSP together can read what the third one sends"
@@ -79,7 +79,7 @@ def test_each_regression_says_what_its_exact_totals_reveal_and_so_do_its_initial
     assert EXACT not in who_reads(replace(task("summary"), data=data))
 
 
-def test_a_tasks_page_tells_of_two_who_act_together_where_a_group_has_three() -> None:
+def test_task_page_warns_of_collusion_in_a_group_of_three() -> None:
     told = "In a group of three, any two together can read what the third one sends."
     assert told in sentences(task().to_json())
     assert told not in sentences(task(members=4).to_json())

@@ -1,4 +1,4 @@
-"""What pages say of a study, and what they no longer say: no loss is drawn, and nothing is guessed."""
+"""The pages of an analysis show no loss and no baseline guess, and hide small counts."""
 
 import re
 
@@ -52,6 +52,6 @@ def test_the_page_of_its_data_says_fewer_than_20_and_never_none(pages):
 
 
 @pytest.mark.parametrize(("counting", "holdout"), [("heart-data", " --holdout 0.2"), ("heart-data-2", "")])
-def test_nobody_is_told_to_hold_records_out_for_a_study(counting, holdout):
+def test_run_command_of_an_analysis_has_no_holdout_option(counting, holdout):
     task = {"id": counting, "model": {"kind": "counts"}, "data": "{}"}
     assert run_command(task) == f"fabric-fl participant run heart --data FILE.csv{holdout}"

@@ -1,4 +1,4 @@
-"""The page on which somebody approves what leaves the house."""
+"""The page on which an approver approves what leaves the organisation."""
 
 import base64
 import re
@@ -38,7 +38,7 @@ def fields(page):
     return sent, challenge and base64.urlsafe_b64decode(challenge[1] + "=")
 
 
-def test_an_officer_approves_exactly_the_page_that_she_has_read(pages, desk):
+def test_approver_approves_exactly_the_page_that_was_shown(pages, desk):
     asked, anna = ask(desk), Visitor(pages).come_in("Anna Weber", "approver")
     page = anna.get(PAGE)
     assert all(sentence in page.text for sentence in (STATEMENT.title, *STATEMENT.stays, *STATEMENT.leaves))
@@ -54,7 +54,7 @@ def test_an_officer_approves_exactly_the_page_that_she_has_read(pages, desk):
     assert "Anna Weber has approved this" in anna.get(PAGE).text
 
 
-def test_what_waits_for_an_approval_stands_on_the_first_page_of_who_can_give_it(pages, desk):
+def test_pending_approval_is_on_the_home_page_of_approvers_only(pages, desk):
     asked = ask(desk)
     anna, manager = Visitor(pages).come_in("Anna", "approver"), Visitor(pages).come_in("Max", "data manager")
     assert STATEMENT.title in anna.get("/").text
@@ -64,7 +64,7 @@ def test_what_waits_for_an_approval_stands_on_the_first_page_of_who_can_give_it(
     assert STATEMENT.title not in anna.get("/").text
 
 
-def test_who_asked_reads_on_the_first_page_that_it_was_refused(tmp_path, desk):
+def test_requester_sees_a_declined_request_on_the_home_page(tmp_path, desk):
     scenario = Consortium()
     scenario.play_task("heart", 2, 1)
     asked = ask(desk, by="Max")
@@ -78,7 +78,7 @@ def test_who_asked_reads_on_the_first_page_that_it_was_refused(tmp_path, desk):
         assert "has declined it" not in manager.get("/").text
 
 
-def test_what_was_signed_is_good_for_one_page_and_once(pages, desk):
+def test_approval_signature_is_valid_for_one_request_and_only_once(pages, desk):
     ask(desk)
     anna, berta = Visitor(pages).come_in("Anna", "approver"), Visitor(pages).come_in("Berta", "approver")
     sent, challenge = fields(anna.get(PAGE))
@@ -105,7 +105,7 @@ def test_the_passkey_signs_the_tick_for_newer_exports(pages, desk):
     assert anna.send(PAGE, **sent, newer="on", passkey=anna.device.sign(with_tick)).status == 303
 
 
-def test_who_refuses_says_why_and_may_approve_later(pages, desk):
+def test_approver_must_give_a_reason_to_decline_and_may_approve_later(pages, desk):
     ask(desk)
     anna = Visitor(pages).come_in("Anna", "approver")
     sent, challenge = fields(anna.get(PAGE))
@@ -129,7 +129,7 @@ def test_a_data_manager_reads_the_page_and_does_not_decide(pages, desk):
     assert Visitor(pages).come_in("Sponsor").get(PAGE).status == 403
 
 
-def test_whoever_has_the_organisations_certificate_approves_without_a_passkey(pages, desk):
+def test_holder_of_the_organisations_certificate_approves_without_a_passkey(pages, desk):
     ask(desk)
     owner = Visitor(pages, pages.log_in().token)
     sent, challenge = fields(owner.get(PAGE))
@@ -139,7 +139,7 @@ def test_whoever_has_the_organisations_certificate_approves_without_a_passkey(pa
     assert Approvals(desk).stands("heart").how == "logged in with the organisation's certificate"
 
 
-def test_a_newer_export_shows_what_has_changed_alone(pages, desk):
+def test_request_for_a_newer_export_shows_only_what_has_changed(pages, desk):
     owner = Visitor(pages, pages.log_in().token)
     Approvals(desk).approve("heart", ask(desk).digest, "Anna", "on paper")
     newer = replace(STATEMENT, records=218, about="218 records")
@@ -151,6 +151,6 @@ def test_a_newer_export_shows_what_has_changed_alone(pages, desk):
     assert "Nothing else." in page
 
 
-def test_before_anybody_has_asked_the_page_says_how(pages):
+def test_approval_page_without_a_request_explains_the_first_step(pages):
     owner = Visitor(pages, pages.log_in().token)
     assert "A data manager first adds the table" in owner.get(PAGE).text

@@ -60,7 +60,7 @@ def test_a_cox_model_has_no_calculator_and_the_page_says_why(pages):
     assert 'href="/tasks/risk/calculator"' in pages.get("/tasks/risk").text
 
 
-def test_who_reads_an_answer_is_offered_a_report_and_no_program(pages):
+def test_result_page_offers_a_report_and_folds_the_commands_away(pages):
     answer = pages.get("/tasks/sooner").text
     unfolded = re.sub(r"<summary>Use it in a program.*<h2 id=.actions", "", answer, flags=re.DOTALL)
     assert re.findall(r'class="button ?" href="(.*?)"', unfolded) == ["/tasks/sooner/report"]

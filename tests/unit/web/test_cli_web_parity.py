@@ -1,4 +1,4 @@
-"""Commands ask the contract, and pages ask its copy. Whatever both show of a question is the same."""
+"""Commands query the contract, and pages query its mirror: both must show the same facts."""
 
 import contextlib
 import json
@@ -95,7 +95,7 @@ def groups(pattern, text):
     return re.search(pattern, text).groups()
 
 
-def test_a_running_masked_round(tmp_path, worker, views_of):
+def test_commands_and_pages_agree_on_a_running_masked_round(tmp_path, worker, views_of):
     consortium = Consortium(tmp_path / "consortium", worker=worker)
     scoring = {"rule": "standing", "checking_percent": 25, "cap_percent": 200}
     consortium.create_task(masking={"groups": 1}, k=3, min_updates=3, scoring=scoring, budget=300, patience_s=600)
@@ -155,7 +155,7 @@ def arrests(folder, worker):
     return Study(folder, worker, "{kind: logistic, columns: [fin, age, prio]}", ARRESTS, people)
 
 
-def test_a_finished_analysis(tmp_path, worker, views_of):
+def test_commands_and_pages_agree_on_a_finished_analysis(tmp_path, worker, views_of):
     study = arrests(tmp_path, worker)
     study.create()
     study.run()
@@ -191,7 +191,7 @@ def test_a_finished_analysis(tmp_path, worker, views_of):
     assert api["question"]["progress"]["stage"] == "answered"
 
 
-def test_a_question_that_was_cancelled_before_its_counts(tmp_path, worker, views_of):
+def test_commands_and_pages_agree_on_a_question_cancelled_before_its_counts(tmp_path, worker, views_of):
     study = arrests(tmp_path, worker)
     ledgers, stores = study.consortium.ledgers, study.consortium.stores
     ledgers[ME].init_consortium()

@@ -21,7 +21,7 @@ def text_of(page):
     return " ".join(re.sub(r"<[^>]+>", " ", page).split()).replace("\N{EN DASH}", "-")
 
 
-def test_it_tells_who_is_silent_who_has_a_problem_and_whose_the_last_round_was(tmp_path, organisation, monkeypatch):
+def test_devices_page_shows_silent_devices_problems_and_the_last_round(tmp_path, organisation, monkeypatch):
     with Register(tmp_path / "devices") as register:
         for number in range(6):
             register.add(f"press-{number}")

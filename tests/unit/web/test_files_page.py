@@ -1,4 +1,4 @@
-"""`PUT /files`: who may bring a table, and what becomes of it."""
+"""`PUT /files`: who may add a table, and how it is stored."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def head_only(pages, *lines: str) -> str:
         return connection.recv(4096).decode().split()[1]
 
 
-def test_who_may_not_bring_a_table_is_refused_before_its_first_byte(pages, session):
+def test_unauthorised_table_is_rejected_before_its_body_is_read(pages, session):
     cookie = f"Cookie: {session['Cookie']}"
 
     assert head_only(pages) == "401"
@@ -58,7 +58,7 @@ def test_who_may_not_bring_a_table_is_refused_before_its_first_byte(pages, sessi
     assert head_only(pages, cookie, token, "Sec-Fetch-Site: cross-site") == "403"
 
 
-def test_a_table_that_says_that_it_is_too_large_is_refused_before_its_first_byte(pages, session):
+def test_table_with_an_oversized_content_length_is_rejected_unread(pages, session):
     lines = [f"{name.replace('_', '-')}: {text}" for name, text in session.items()]
     with socket.create_connection(("127.0.0.1", pages.port), timeout=60) as connection:
         head = ["PUT /files HTTP/1.1", f"Host: 127.0.0.1:{pages.port}", f"Content-Length: {MOST_BYTES + 1}", *lines]
@@ -81,5 +81,5 @@ def test_nothing_stays_of_a_table_whose_sender_hangs_up(pages, session):
     assert len(pages.files.all()) == len(before) + 1
 
 
-def test_other_addresses_take_no_more_than_they_did(pages, session):
+def test_other_routes_keep_their_small_body_limit(pages, session):
     assert pages.ask("POST", "/files", bytes(2 << 20), **session).status == 413

@@ -1,4 +1,4 @@
-"""The first page: it says in people's words what waits for them, and sends nobody to a command line."""
+"""The home page says in plain words what waits for the reader, without commands."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def home(scenario, folder, msp_id):
     return " ".join(unescape(re.sub(r"<[^>]+>", " ", page)).split())
 
 
-def test_before_the_first_question_there_is_one_thing_to_do(tmp_path):
+def test_home_page_without_questions_invites_a_table(tmp_path):
     text = home(Consortium(), tmp_path, ORG1)
 
     assert "Drop a table here, or choose a file" in text
     assert "Waiting for you You have nothing to do." in text
 
 
-def test_who_is_asked_reads_the_question(tmp_path):
+def test_home_page_shows_the_question_to_an_invited_organisation(tmp_path):
     scenario = Consortium()
     scenario.play_task("heart", 1, 1)
     heart, described = json.loads(json.dumps(scenario.read("tasks:Read", "heart"))), describe_counts(SCHEMA)
@@ -51,7 +51,7 @@ def test_who_is_asked_reads_the_question(tmp_path):
     assert "soon waits" not in text
 
 
-def test_who_does_not_take_part_is_named(tmp_path):
+def test_home_page_names_an_organisation_that_declined(tmp_path):
     scenario = Consortium()
     scenario.play_task("heart", 1, 1)
     scenario.count("soon")

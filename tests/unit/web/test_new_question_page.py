@@ -1,4 +1,4 @@
-"""A question is written and sent on a page, and its table is for whoever brought it."""
+"""Writing and sending a question in the browser. Its table is visible only to the person who added it."""
 
 import csv
 import html
@@ -131,7 +131,7 @@ def test_the_plan_has_no_record_and_nothing_is_on_the_ledger_before_it_is_sent(p
         assert reading.get("task/therapy-relapse") is None
 
 
-def test_what_the_contract_would_refuse_is_said_before(doctor, question):
+def test_plan_page_reports_what_the_contract_would_reject(doctor, question):
     doctor.answer(question, kind="soon", trial="no")
     doctor.post(f"{question}/plan", ask__Org2MSP="1")
     shown = text(doctor.get(f"{question}/plan"))
@@ -150,7 +150,7 @@ def colleague(organisation):
     return SigningIdentity(Identity(ORG1, certificate_pem(certificate)), key)
 
 
-def test_nobody_else_sees_the_table(pages, organisation, question):
+def test_draft_is_hidden_from_everyone_but_its_author(pages, organisation, question):
     assert pages.get(question).status == 403
     other = Person(pages, colleague(organisation))
     refused = other.get(question)
@@ -158,7 +158,7 @@ def test_nobody_else_sees_the_table(pages, organisation, question):
     assert "another person added this table" in refused.text
 
 
-def test_a_table_that_cannot_be_read_is_told_by_its_name(doctor):
+def test_unreadable_table_is_reported_and_its_draft_can_be_deleted(doctor):
     question = doctor.post("/ask", file=doctor.put("no table at all").json["id"]).headers["Location"]
 
     assert "nothing can be asked about this table" in text(doctor.get(question)).lower()
@@ -166,7 +166,7 @@ def test_a_table_that_cannot_be_read_is_told_by_its_name(doctor):
     assert doctor.get(question).status == 404
 
 
-def test_what_only_people_know_is_asked_before_anybody_has_chosen_columns(doctor):
+def test_open_questions_about_dates_and_codes_block_the_plan_page(doctor):
     lines = [
         f"0{1 + number % 9}/0{1 + number % 7}/2015,0{1 + number % 5}/0{1 + number % 8}/2018,"
         f"{1 + number % 2},{'yn'[number % 3 > 0]}"
@@ -254,7 +254,7 @@ class Organisation:
         self.created.append(draft.spec["id"])
 
 
-def test_a_page_goes_on_with_what_was_sent_before_it_was_ended(pages, doctor, question):
+def test_restarted_web_interface_resumes_questions_that_were_sent(pages, doctor, question):
     doctor.answer(question, kind="soon", trial="no")
     doctor.get(f"{question}/plan")
     drafts, organisation = Drafts(Desk(pages.folder)), Organisation()

@@ -117,7 +117,7 @@ def test_a_coordinator_who_is_logged_in_creates_the_task_and_the_page_takes_it_o
     assert len(pages.store.read(model["initial"], model["size"])) == model["size"]
 
 
-def test_updates_are_masked_unless_people_say_otherwise(pages):
+def test_form_masks_updates_by_default(pages):
     form = dict(Form(pages.get("/tasks/new").text).sent)
     assert (form["updates"], form["min_updates"]) == ("masked", "3")
     assert "Updates are masked in 1 group" in verdict(
@@ -329,7 +329,7 @@ class Form(HTMLParser):
             self.sent.append((self._select, given["value"]))
 
 
-def test_without_the_option_nobody_has_the_organisation_sign(tmp_path):
+def test_creating_a_task_is_forbidden_without_the_sign_option(tmp_path):
     with ServedPages(None, tmp_path, ORGANISATION) as pages:
         session = pages.log_in().token
         refused = pages.post("/tasks", "", Authorization=f"Bearer {session}")

@@ -93,7 +93,7 @@ def test_records_with_a_field_that_is_not_known_yet_are_shown_as_others_are(ledg
     assert shown["member"].declarations[0][NEW] == ["new"]  # the API hands a record on whole
 
 
-def test_a_round_and_its_pay_are_shown_whose_records_have_a_field_that_is_not_known_yet(ledger, tmp_path):
+def test_rounds_and_payments_are_shown_despite_unknown_record_fields(ledger, tmp_path):
     usual, later = copy(ledger, tmp_path / "usual"), newer(copy(ledger, tmp_path / "later"), Settlement)
 
     with usual.reading() as before, later.reading() as after:

@@ -38,7 +38,7 @@ def written(release, tmp_path):
     return paper(release, tmp_path).contents()
 
 
-def test_a_reader_of_the_ledger_writes_all_that_a_journal_asks_for(release, tmp_path):
+def test_paper_has_all_tables_figures_and_methods_from_the_ledger_alone(release, tmp_path):
     study = release("{kind: logistic, columns: [fin, age, prio]}")
     study.create()
     study.run()
@@ -64,7 +64,7 @@ def test_a_reader_of_the_ledger_writes_all_that_a_journal_asks_for(release, tmp_
             assert base64.b64encode(text.encode()).decode() in page  # it stays when the page is sent alone
 
 
-def test_those_who_took_part_are_described_without_another_sum(release, tmp_path):
+def test_paper_describes_the_analysed_people_without_a_further_sum(release, tmp_path):
     """Means, deviations and shares are those of the pooled records, which nobody has."""
     study = release("{kind: cox, time: week, columns: [fin, age, prio]}")
     study.create()

@@ -1,4 +1,4 @@
-"""Taking part in a browser: a table is brought, matched, and a participation begins. Nothing here trains."""
+"""Taking part in a browser: a table is added and matched, and a job is started. Nothing here trains."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def records(pages, kind):
         return list(mirrored_ledger(reading, pages.service.caller).records(kind))
 
 
-def test_somebody_matches_an_own_table_and_takes_part(pages):
+def test_data_manager_matches_a_table_and_takes_part(pages):
     visitor = Visitor(pages)
     text = visitor.read()
     assert "Your table needs these columns" in text
@@ -122,7 +122,7 @@ def test_somebody_matches_an_own_table_and_takes_part(pages):
     assert "80 records" in text  # nothing that was said is lost
 
 
-def test_the_two_ways_out_say_what_comes_of_them(tmp_path):
+def test_decline_pause_and_withdraw_state_their_consequences(tmp_path):
     organisation = Organization.create("org2", ORG2, client_attributes=ATTRIBUTES)
     with ServedPages(consortium().ledger, tmp_path, organisation, desk=Desk(tmp_path), signs=True) as pages:
         visitor, taking = Visitor(pages), pages.taking
@@ -147,7 +147,7 @@ def test_the_two_ways_out_say_what_comes_of_them(tmp_path):
         assert "Drop your table here" in text
 
 
-def test_the_next_table_needs_no_answers(pages):
+def test_saved_answers_apply_to_the_next_table(pages):
     visitor = Visitor(pages)
     visitor.read()
     said = pages.taking.choices.of("stroke").said
@@ -163,7 +163,7 @@ def test_the_next_table_needs_no_answers(pages):
     assert "“entf.” in “Alter” is not a number." in text
 
 
-def test_who_corrects_a_cell_and_brings_the_file_again_answers_nothing_twice(tmp_path):
+def test_corrected_file_keeps_the_earlier_answers(tmp_path):
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
     with ServedPages(consortium().ledger, tmp_path, organisation, desk=Desk(tmp_path), signs=True) as pages:
         visitor = Visitor(pages)
@@ -187,7 +187,7 @@ def test_who_corrects_a_cell_and_brings_the_file_again_answers_nothing_twice(tmp
         assert "What does “w” in “Geschlecht” mean?" in text
 
 
-def test_what_is_no_table_is_said_with_its_own_name(pages):
+def test_unsupported_file_is_reported_under_its_own_name(pages):
     visitor = Visitor(pages)
 
     text = visitor.drop(b"$FL2@(#) SPSS DATA FILE", name="umfrage.sav")
@@ -197,7 +197,7 @@ def test_what_is_no_table_is_said_with_its_own_name(pages):
     assert "Drop your table here" in text
 
 
-def test_who_may_not_bring_tables_does_not_see_them(pages):
+def test_participate_page_needs_the_data_manager_role(pages):
     refused = pages.get(PAGE)
     assert refused.status == 403
     assert "data manager" in refused.text
@@ -210,7 +210,7 @@ def test_a_made_up_table_or_answer_is_refused(pages):
     assert visitor.post(PAGE, **{"means.1": "[1"}).status == 422
 
 
-def test_where_somebody_approves_the_page_asks_before_anything_runs(tmp_path):
+def test_required_approval_is_requested_before_the_job_runs(tmp_path):
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
     with ServedPages(
         consortium().ledger, tmp_path, organisation, desk=Desk(tmp_path), signs=True, approval=True

@@ -1,4 +1,4 @@
-"""What a passkey's answer must say before anybody believes it."""
+"""Verification of passkey (WebAuthn) registrations and signatures."""
 
 import json
 
@@ -20,7 +20,7 @@ HERE = "http://localhost:8686"
     ],
     ids=["ecdsa", "ed25519", "rsa"],
 )
-def test_a_signature_holds_for_its_question_and_key_alone(key):
+def test_passkey_signature_is_valid_only_for_its_challenge_and_key(key):
     device = SoftPasskey(HERE, key)
     passkey = verify_registration(device.make(b"come in"), HERE, b"come in")
 
@@ -34,7 +34,7 @@ def test_a_signature_holds_for_its_question_and_key_alone(key):
 
 
 @pytest.mark.parametrize("origin", ["http://localhost:8687", "https://localhost:8686", "https://evil.example"])
-def test_what_was_signed_at_another_page_is_refused(origin):
+def test_passkey_response_from_another_origin_is_rejected(origin):
     device = SoftPasskey(HERE)
     passkey = verify_registration(device.make(b"x"), HERE, b"x")
 
@@ -49,7 +49,7 @@ def test_what_was_signed_at_another_page_is_refused(origin):
         signed(SoftPasskey(HERE).sign(b"x", crossOrigin=True), passkey, HERE, b"x")
 
 
-def test_the_device_must_have_looked_who_is_there():
+def test_passkey_without_user_verification_is_rejected():
     device = SoftPasskey(HERE)
     device.flags = 0x01  # somebody touched it
 
@@ -58,7 +58,7 @@ def test_the_device_must_have_looked_who_is_there():
     assert "PIN" in refused.value.remedy
 
 
-def test_an_answer_to_make_one_does_not_sign():
+def test_registration_response_is_not_accepted_as_a_signature():
     device = SoftPasskey(HERE)
     passkey = verify_registration(device.make(b"x"), HERE, b"x")
 
@@ -69,7 +69,7 @@ def test_an_answer_to_make_one_does_not_sign():
 @pytest.mark.parametrize(
     "answer", ["", "{", "[]", "null", "{}", '{"id": 1}', json.dumps({"clientDataJSON": letters(b"[]")})]
 )
-def test_what_is_no_answer_is_refused(answer):
+def test_malformed_passkey_response_is_rejected(answer):
     with pytest.raises(PasskeyError):
         verify_registration(answer, HERE, b"x")
 
@@ -85,5 +85,5 @@ def test_what_is_no_answer_is_refused(answer):
         ("http://fl.hospital.example", False),
     ],
 )
-def test_browsers_have_passkeys_for_names_alone(origin, works):
+def test_passkeys_work_only_on_localhost_or_an_https_host_name(origin, works):
     assert works_at(origin) is works

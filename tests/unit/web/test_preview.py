@@ -1,4 +1,4 @@
-"""The page that says what would leave the house."""
+"""The preview page, which shows what would leave the organisation."""
 
 import re
 from dataclasses import replace
@@ -66,27 +66,27 @@ def test_the_page_says_what_is_sent_in_words_and_numbers(page):
     assert "<b>died</b> (to be predicted) no 30" in text
 
 
-def test_counts_are_not_promised_where_nobody_counts(page):
+def test_preview_mentions_no_counts_for_a_task_without_them(page):
     text = text_of(replace(page, counts={}))
     assert "What is sent In each round: an update of the model" in text
     assert "counts" not in text
 
 
-def test_noise_is_told_where_a_task_asks_for_it(page):
+def test_preview_mentions_the_privacy_budget_of_a_task_with_noise(page):
     noisy = specified(purpose="credit", privacy={"batches": 1, "clip": "1", "noise": "8"})
     text = text_of(replace(page, task=noisy))
     assert "About a single record, no more than the organisation's privacy budget for credit allows" in text
     assert "An expert" not in text
 
 
-def test_the_page_says_who_reads_it(page):
+def test_preview_names_who_can_read_the_counts(page):
     assert "The counts of City Hospital: City Hospital, Org2MSP, Org3MSP." in text_of(page)
     masked = specified(masking={"groups": 1}, min_updates=3, scoring={"rule": "standing"})
     assert "The counts of City Hospital: nobody, only the totals" in text_of(replace(page, task=masked))
     assert "Any two of these together can read what the third one sends" in text_of(replace(page, task=masked))
 
 
-def test_the_column_that_tells_patients_apart_is_said_to_stay(page):
+def test_preview_says_that_the_patient_id_column_is_not_sent(page):
     text = text_of(replace(page, schema=replace(page.schema, group=Group("case <no>"))))
     assert "Whose record it is: case <no> only keeps each person's records together, and is not sent." in text
     assert "Whose record it is" not in text_of(page)

@@ -49,7 +49,7 @@ def report(scenario: Scenario) -> PurposeReport:
     return purpose_report(FLLedger(Contract(), patience=0), "credit")
 
 
-def test_a_report_says_who_reads_what_and_what_is_spent(scenario: Scenario) -> None:
+def test_purpose_report_lists_readers_sums_and_spent_budgets(scenario: Scenario) -> None:
     purpose = report(scenario)
     assert [(task.id, task.readers, task.noise) for task in purpose.tasks] == [
         ("masked", (), False),
@@ -73,7 +73,7 @@ def pages(scenario: Scenario, tmp_path_factory: pytest.TempPathFactory) -> Itera
         yield served
 
 
-def test_the_page_can_be_read_and_signed_and_names_whom_tasks_show_together(
+def test_purpose_page_shows_budgets_and_updates_that_tasks_expose_together(
     scenario: Scenario, pages: ServedPages
 ) -> None:
     told = pages.ask("GET", "/purposes/credit").text

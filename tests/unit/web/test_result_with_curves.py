@@ -38,7 +38,7 @@ def read(pages, path):
     return re.sub(r"\s+", " ", unescape(re.sub(r"<[^>]+>", " ", pages.get(path).text)))
 
 
-def test_the_answer_says_it_of_100_people_and_draws_a_curve_for_each_group(pages):
+def test_result_page_states_risks_per_100_and_draws_a_curve_for_each_group(pages):
     text = read(pages, "/tasks/sooner")
 
     assert re.search(r"time of \d+, \d+ in 100 with stage I, \d+ in 100 with stage II and \d+ in 100 with", text)
@@ -46,12 +46,12 @@ def test_the_answer_says_it_of_100_people_and_draws_a_curve_for_each_group(pages
     assert pages.get("/tasks/sooner").text.count("<polyline ") == 3
 
 
-def test_people_see_one_question(pages):
+def test_curves_task_is_listed_as_a_step_of_its_question(pages):
     assert "sooner-curves" not in read(pages, "/tasks")
     assert "This task is one step of sooner" in read(pages, "/tasks/sooner-curves")
 
 
-def test_the_curves_call_the_event_as_people_do(pages):
+def test_curves_caption_names_the_event(pages):
     assert "The risk of diabetes up to each time" in read(pages, "/tasks/sooner")
 
 

@@ -1,4 +1,4 @@
-"""What each role opens."""
+"""`for_role`: endpoints that need a role."""
 
 import asyncio
 
@@ -26,7 +26,7 @@ async def runs(_):
 
 
 @pytest.mark.parametrize("endpoint", [waits, runs])
-def test_who_has_the_role_comes_to_the_endpoint(endpoint):
+def test_user_with_the_role_reaches_the_endpoint(endpoint):
     answer = asyncio.run(for_role("approver", endpoint)(asked({"reader", "approver"})))
     assert answer.body == b"done"
 
@@ -34,13 +34,13 @@ def test_who_has_the_role_comes_to_the_endpoint(endpoint):
     assert asyncio.run(either(asked({"reader", "approver"}))).body == b"done"
 
 
-def test_who_lacks_the_role_reads_which_one():
+def test_missing_role_error_names_the_role():
     with pytest.raises(RoleMissing, match="the role approver, which Anna does not have") as refused:
         asyncio.run(for_role("approver", runs)(asked({"reader", "asker"})))
     assert refused.value.code == "FL-PAGE-ROLE"
 
 
-def test_who_is_not_logged_in_reads_and_no_more():
+def test_anonymous_user_can_only_read():
     assert asyncio.run(for_role("reader", runs)(asked(()))).body == b"done"
     with pytest.raises(RoleMissing, match="you are not logged in") as refused:
         asyncio.run(for_role("data manager", runs)(asked(())))
@@ -48,6 +48,6 @@ def test_who_is_not_logged_in_reads_and_no_more():
     assert "fabric-fl login http://localhost:8686" in refused.value.remedy
 
 
-def test_a_role_that_does_not_exist_is_a_mistake_of_the_program():
+def test_for_role_rejects_an_unknown_role():
     with pytest.raises(ValueError, match="not a role"):
         for_role("manager", runs)

@@ -1,4 +1,4 @@
-"""Who may call which address: all of them stand in one table, and each visitor is refused what he may not do."""
+"""One table lists every route with its roles, and each visitor is denied the routes of other roles."""
 
 import json
 import re
@@ -201,31 +201,31 @@ def call(pages, route, **headers):
     return pages.ask(method, path, None if method == "GET" else "", **headers)
 
 
-def test_each_address_stands_in_the_table_with_who_may_call_it(pages):
-    """Whoever adds an address says here who may call it, and wraps its endpoint in `for_role`."""
+def test_route_table_matches_the_roles_of_every_endpoint(pages):
+    """A new route must be listed in ROUTES, and its endpoint wrapped in `for_role`."""
     assert routes_of(pages) == {route: may - ANYBODY - READS for route, may in ROUTES.items()}
 
 
-def test_each_address_that_takes_a_file_or_a_draft_says_whose_it_is():
+def test_every_route_with_a_file_or_draft_declares_whose_table_it_takes():
     assert {route for route in ROUTES if re.search(r"/files?$|{draft}", route)} - TABLES.keys() == {
         "GET /tasks/new/files"  # a task's own files
     }
     assert TABLES.keys() <= ROUTES.keys()
 
 
-def test_programs_read_and_do_not_write(pages):
+def test_api_has_only_get_routes(pages):
     described = pages.get("/api/v1/openapi.json").json["paths"]
     assert {method for path in described.values() for method in path} == {"get"}
 
 
-def test_the_user_who_runs_the_page_and_a_tunnel_that_looks_like_him_only_read(pages):
+def test_local_user_without_a_login_can_only_read(pages):
     refused = {route for route in NEED_A_ROLE if "FL-PAGE-" in call(pages, route).text}
 
     assert refused == {route for route, may in NEED_A_ROLE.items() if "local" not in may}
 
 
-def test_who_calls_this_machine_by_a_name_that_others_know_gets_the_log_in_page_alone(tmp_path):
-    """Such as through a tunnel that passes TLS on: its certificate names the page, and nothing tells it apart."""
+def test_request_for_a_public_host_name_reaches_only_the_login_routes(tmp_path):
+    """For example, through a tunnel that passes TLS on and is otherwise indistinguishable from a local user."""
     settings(tmp_path)
     with ServedPages(None, tmp_path, ORGANISATION, tls=True, desk=Desk(tmp_path), called="fl.hospital.example") as own:
         through = {"Host": "fl.hospital.example"}
@@ -235,7 +235,7 @@ def test_who_calls_this_machine_by_a_name_that_others_know_gets_the_log_in_page_
     assert let_in == {route for route, may in ROUTES.items() if may == ANYBODY}
 
 
-def test_who_comes_through_a_proxy_without_a_log_in_gets_the_log_in_page_alone(pages):
+def test_proxied_request_without_a_login_reaches_only_the_login_routes(pages):
     through = {"X_Forwarded_For": "192.0.2.1"}
     let_in = {route for route in ROUTES if "FL-PAGE-STRANGER" not in call(pages, route, **through).text}
 
@@ -252,7 +252,7 @@ def test_an_administrator_decides_whether_approvals_are_needed(tmp_path):
             assert ParticipantFile.load(tmp_path / "participant.json").alone == 0  # what else it says stays
 
 
-def test_who_is_not_logged_in_at_a_page_for_others_gets_the_log_in_page_alone(tmp_path):
+def test_anonymous_user_of_a_closed_page_reaches_only_the_login_routes(tmp_path):
     settings(tmp_path)
     with ServedPages(None, tmp_path, ORGANISATION, open_=False, desk=Desk(tmp_path)) as pages:
         let_in = {route for route in ROUTES if call(pages, route).status != 401}
@@ -261,7 +261,7 @@ def test_who_is_not_logged_in_at_a_page_for_others_gets_the_log_in_page_alone(tm
 
 
 @pytest.mark.parametrize("role", ROLES)
-def test_a_colleague_is_refused_what_another_role_does(pages, role):
+def test_colleague_is_denied_the_routes_of_other_roles(pages, role):
     colleague = Visitor(pages).come_in(f"The {role}", role)
     token = {"X_Form_Token": pages.people.form_token(colleague.session), **colleague.headers()}
     others = {route for route, may in NEED_A_ROLE.items() if role not in may}

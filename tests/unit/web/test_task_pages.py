@@ -86,7 +86,7 @@ def read(pages, path: str) -> str:
     return re.sub(r"\s+", " ", Texts(answer.text).text)
 
 
-def test_the_task_says_what_it_waits_for_and_how_it_goes(pages):
+def test_task_page_shows_progress_quality_and_whom_it_waits_for(pages):
     text = read(pages, f"/tasks/{TASK}")
 
     assert "1 of 2 models" in text
@@ -110,7 +110,7 @@ def test_pay_is_shown_with_its_calculation(pages):
     assert "Round 1: 150 tokens" in text
 
 
-def test_what_waits_for_a_person_comes_with_its_command(pages):
+def test_todo_page_shows_each_pending_action_with_its_command(pages):
     text = read(pages, "/todo")
 
     assert "Agree to 7 new tokens for Org3MSP" in text
@@ -128,7 +128,7 @@ def test_a_participants_command_names_the_data_that_its_task_needs():
     assert command(**table) == command(**counting) == "fabric-fl participant run sugar --data FILE.csv --holdout 0.2"
 
 
-def test_everything_that_the_contract_may_ask_for_is_said_in_words():
+def test_every_pending_action_of_the_contract_has_a_description():
     for module in (pending_actions, open_votes):
         functions = re.findall(r'"([a-z]+:[A-Z][A-Za-z]+)"', Path(module.__file__).read_text())
         assert len(functions) > 4
@@ -138,14 +138,14 @@ def test_everything_that_the_contract_may_ask_for_is_said_in_words():
             assert not duty.what.startswith("call "), function
 
 
-def test_commands_name_the_folder_where_the_reader_sits_at_its_machine(played, tmp_path):
+def test_commands_on_pages_name_the_profile_folder(played, tmp_path):
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
     with ServedPages(played.ledger, tmp_path, organisation, profile="/srv/our net/org1") as pages:
         assert "--request-id more --profile '/srv/our net/org1'" in read(pages, "/todo")
 
 
 @pytest.mark.parametrize("path", PATHS)
-def test_what_participants_call_themselves_is_text(pages, path):
+def test_participant_names_are_escaped_on_every_page(pages, path):
     page = Texts(pages.get(path).text)
 
     assert [attributes for tag, attributes in page.tags if tag == "script" and "src" not in attributes] == []
@@ -154,7 +154,7 @@ def test_what_participants_call_themselves_is_text(pages, path):
         assert HOSTILE in page.text
 
 
-def test_what_participants_call_themselves_is_text_in_a_spreadsheet_too(pages):
+def test_participant_names_are_not_formulas_in_spreadsheets(pages):
     answer = pages.get(f"/tasks/{TASK}/pay.csv")
     rows = list(csv.DictReader(io.StringIO(answer.body.decode("utf-8-sig"))))
 
@@ -180,7 +180,7 @@ def test_the_api_answers_what_the_ledger_holds(pages, played):
     assert {part["msp_id"]: part["agrees"] for part in round_["parts"]} == {ORG1: True, ORG2: True, ORG3: False}
 
 
-def test_what_is_not_there_is_said_with_a_remedy(pages):
+def test_unknown_task_round_or_participant_is_a_404_with_a_remedy(pages):
     for path in ("/tasks/none", f"/tasks/{TASK}/rounds/9", "/participants/Org9MSP"):
         assert pages.get(path).status == 404
         answer = pages.get(f"/api/v1{path}")
@@ -214,7 +214,7 @@ def test_a_reader_of_events_misses_none_and_continues_where_it_stopped(pages, pl
     assert again == received[-3:]
 
 
-def test_a_reader_who_was_told_nothing_yet_misses_nothing_either(played, tmp_path):
+def test_event_stream_reader_without_any_event_yet_resumes_without_gaps(played, tmp_path):
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
     whole = played.ledger.blocks
     last = max(index for index, block in enumerate(whole) if block.calls)
@@ -235,14 +235,14 @@ def test_a_reader_who_was_told_nothing_yet_misses_nothing_either(played, tmp_pat
         played.ledger.blocks = whole
 
 
-def test_an_open_page_is_told_once_that_something_is_new(pages):
+def test_changes_stream_notifies_an_open_page(pages):
     number = pages.service.news.number
     assert events(pages, f"/changes?seen={number - 1}", 1)[0]["event"] == "changed"
     pages.service.news.tell()
     assert events(pages, "/changes", 1, Last_Event_ID=str(number))[0]["id"] == str(number + 1)
 
 
-def test_a_deleted_copy_is_said_and_not_a_crash(played, tmp_path):
+def test_deleted_mirror_gives_status_503(played, tmp_path):
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
     with ServedPages(played.ledger, tmp_path, organisation) as pages:
         pages.service.mirror.delete()
@@ -251,7 +251,7 @@ def test_a_deleted_copy_is_said_and_not_a_crash(played, tmp_path):
         assert pages.get("/api/v1/tasks").json["code"] == "FL-COORDINATOR-COPY"
 
 
-def test_changes_that_follow_one_another_are_one_piece_of_news():
+def test_rapid_changes_are_coalesced_into_one_notification():
     news = News(0.5)
     for _ in range(9):
         news.tell()
@@ -270,7 +270,7 @@ def hospitals(tmp_path_factory):
         yield served
 
 
-def test_a_task_begins_with_its_result(hospitals):
+def test_task_page_begins_with_its_result(hospitals):
     text = read(hospitals, "/tasks/heart")
 
     assert "Predicts death from age, sex, systolic pressure and diabetes." in text
@@ -279,7 +279,7 @@ def test_a_task_begins_with_its_result(hospitals):
     assert text.index("right for 86") < text.index("fabric-fl models predict heart") < text.index("Round 39")
 
 
-def test_the_data_is_told_in_words_and_totals(hospitals):
+def test_data_page_describes_each_column_with_its_counts(hospitals):
     text = read(hospitals, "/tasks/heart/data")
 
     assert "died predicted Yes or no no 355 yes 145 Records without it were excluded, and not counted." in text
@@ -307,7 +307,7 @@ def test_rounds_that_paid_the_same_are_one_line(hospitals):
     assert re.findall(r"Round \d+: \d+ tokens", text) == ["Round 2: 91 tokens", "Round 1: 99 tokens"]
 
 
-def test_organisations_that_share_a_name_are_told_apart(tmp_path):
+def test_organisations_with_the_same_name_are_shown_with_their_msp_ids(tmp_path):
     scenario = Consortium({ORG1: "City Hospital", ORG2: "City hospital ", ORG3: "Lakeview"})
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
     with ServedPages(scenario.ledger, tmp_path, organisation) as pages:
@@ -318,7 +318,7 @@ def test_organisations_that_share_a_name_are_told_apart(tmp_path):
     assert "Lakeview Cardiology" in text  # its name alone, then what it does
 
 
-def test_a_report_stands_alone(hospitals):
+def test_downloaded_report_is_self_contained(hospitals):
     answer = hospitals.get("/tasks/heart/report.html")
     text = re.sub(r"\s+", " ", Texts(answer.text).text)
 

@@ -23,6 +23,6 @@ def test_the_time_axis_has_one_unit(times, horizon, labels):
     assert list(_ticks(times, horizon and times[horizon]).values()) == labels
 
 
-def test_only_few_points_are_explained():
+def test_resolution_note_appears_only_for_curves_with_few_points():
     assert "only two times" in _resolution(Curves(after(6, 12), ()), 10)
     assert _resolution(Curves(after(*range(1, 20)), ()), 10) == ""

@@ -55,7 +55,7 @@ def test_the_first_page_asks_and_a_second_person_makes_approvals_required(owner,
 
 
 @pytest.mark.parametrize("way", ["first page", "invitation", "earlier version"])
-def test_an_organisation_keeps_its_choice(owner, tmp_path, way):
+def test_explicit_choice_of_optional_approvals_survives_a_new_approver(owner, tmp_path, way):
     if way == "first page":
         owner.send("/people/approval")
     elif way == "invitation":
@@ -105,7 +105,7 @@ def test_the_holder_of_a_certificate_cannot_approve_through_later_links(pages, o
     assert approvals.approve("heart", asked.digest, "Anna", ON_PAPER).who == "Anna"
 
 
-def test_everyone_who_had_a_hand_in_a_request_stays_recorded(tmp_path):
+def test_everyone_involved_in_a_request_stays_barred_from_approving_it(tmp_path):
     approvals, bob, carol = Approvals(Desk(tmp_path)), Actor("Bob", "b"), Actor("Carol", "c")
     approvals.ask("heart", STATEMENT, BASIS, carol, hands=[bob])
     asked = approvals.ask("heart", STATEMENT, BASIS, Actor("Dan", "d"))

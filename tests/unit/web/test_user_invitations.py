@@ -1,4 +1,4 @@
-"""Colleagues come in by a link of the administrator's, and then by their passkey."""
+"""Colleagues first log in with an administrator's invitation link, and then with their passkey."""
 
 import re
 
@@ -22,7 +22,7 @@ def link_in(page):
     return re.search(r"/login/invited\?word=([\w-]+)", page.text)[1]
 
 
-def test_an_officer_comes_in_by_a_link_once_and_then_by_passkey(pages):
+def test_invited_colleague_logs_in_once_by_link_and_then_by_passkey(pages):
     eve, anna = Visitor(pages, pages.log_in().token), Visitor(pages)
     word = link_in(eve.send("/people", **OFFICER))
     assert "Welcome, Anna Weber" in anna.send("/login/invited", word=word).text
@@ -39,7 +39,7 @@ def test_an_officer_comes_in_by_a_link_once_and_then_by_passkey(pages):
     assert "answered before" in Visitor(pages).enter("/login/passkey", answer).text
 
 
-def test_a_word_that_arrives_in_an_address_is_replaced(pages):
+def test_invitation_token_from_a_url_is_replaced_on_first_use(pages):
     _, word = pages.people.house.invite("Anna Weber", ["approver"], "Eve")
     anna, reader_of_logs = Visitor(pages), Visitor(pages)
     new = re.search(r'name="word" value="([^"]+)"', anna.get(f"/login/invited?word={word}").text)[1]
@@ -49,7 +49,7 @@ def test_a_word_that_arrives_in_an_address_is_replaced(pages):
     assert anna.enter("/login/invited", anna.device.make(anna.challenge()), word=new).status == 303
 
 
-def test_who_is_removed_is_out_at_once(pages):
+def test_removed_colleague_loses_access_at_once(pages):
     eve, anna = Visitor(pages, pages.log_in().token), Visitor(pages)
     anna.enter("/login/invited", anna.device.make(anna.challenge()), word=link_in(eve.send("/people", **OFFICER)))
     number = pages.people.house.colleagues()[0].id
@@ -61,7 +61,7 @@ def test_who_is_removed_is_out_at_once(pages):
     assert anna.enter("/login/passkey", anna.device.sign(anna.challenge())).status == 403
 
 
-def test_a_passkey_that_nobody_let_in_is_none(pages):
+def test_unknown_passkey_and_guessed_invitation_are_rejected(pages):
     stranger = Visitor(pages)
 
     refused = stranger.enter("/login/passkey", stranger.device.sign(stranger.challenge()))
@@ -69,5 +69,5 @@ def test_a_passkey_that_nobody_let_in_is_none(pages):
     assert stranger.enter("/login/invited", stranger.device.make(stranger.challenge()), word="guessed").status == 403
 
 
-def test_a_page_that_is_called_by_a_number_says_where_passkeys_work(pages):
+def test_login_page_at_an_ip_address_links_to_localhost_for_passkeys(pages):
     assert f"http://localhost:{pages.port}/login" in pages.get("/login").text

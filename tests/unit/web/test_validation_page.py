@@ -1,4 +1,4 @@
-"""A model on one's own patients, in the browser: a data manager brings the table, and an approver signs."""
+"""External validation in the browser: a data manager adds the table, and an approver signs the result."""
 
 import re
 from html import unescape
@@ -44,7 +44,7 @@ def follow(visitor, answer):
     return words(visitor.get(answer.headers["Location"]) if answer.status == 303 else answer)
 
 
-def test_what_a_data_manager_finds_is_signed_by_an_approver(pages):
+def test_approver_signs_the_validation_result_of_a_data_manager(pages):
     manager, approver = Visitor(pages).come_in("Ann", "data manager"), Visitor(pages).come_in("Bo", "approver")
     said = bring(manager, patients(9))
     assert "Of 100 pairs of your patients the model ranks" in said

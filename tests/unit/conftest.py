@@ -1,4 +1,4 @@
-"""Commands as organisations call them, on the contract's real rules in memory."""
+"""Fixtures that run commands as an organisation, on the real contract in memory."""
 
 import contextlib
 import json

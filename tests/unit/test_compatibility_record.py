@@ -35,7 +35,7 @@ def test_without_fabrics_programs_the_target_fails_with_one_sentence():
         ('<skipped message="too old"/>', {"outcome": "skipped", "reason": "too old"}),
     ],
 )
-def test_every_outcome_is_told_apart(inside, record):
+def test_junit_outcomes_are_distinguished(inside, record):
     case = ET.fromstring(f'<testcase classname="tests.conformance.test_x" name="test_y">{inside}</testcase>')
 
     assert compatibility.read("suite", case) == {

@@ -1,4 +1,4 @@
-"""What deploy/ has for Kubernetes: valid, as tight as it says, and one thing whether it comes from the chart or not."""
+"""The Kubernetes manifests and Helm chart in deploy/: valid, least privilege, and equal to each other."""
 
 import json
 import re
@@ -76,7 +76,7 @@ def test_helm_makes_the_same_of_the_chart():
     assert documents == {(each["kind"], each["metadata"]["name"]): each for each in base()}
 
 
-def test_values_that_mean_nothing_are_refused():
+def test_values_schema_rejects_invalid_values():
     schema = json.loads((DEPLOY / "chart" / "values.schema.json").read_text())
     jsonschema.validate(VALUES, schema)
     mistakes = {"parts": ["blob"], "run": "cancer", "organisation": "Org1MSP", "storage": "50 GB", "replicas": 2}
@@ -85,7 +85,7 @@ def test_values_that_mean_nothing_are_refused():
             jsonschema.validate({**VALUES, name: value}, schema)
 
 
-def test_every_pod_has_no_right_that_it_does_not_need():
+def test_pods_run_with_least_privilege():
     assert len(pods()) == 2
     for pod in pods():
         assert pod["automountServiceAccountToken"] is False
@@ -120,7 +120,7 @@ def copied(dockerfile: Path) -> set[str]:
 
 
 @pytest.mark.parametrize("folder", ["deploy", "chaincode"])
-def test_an_image_gets_what_it_is_made_of_and_no_keys(folder):
+def test_docker_context_has_only_the_copied_files_and_no_keys(folder):
     names = copied(ROOT / folder / "Dockerfile")
     lines = (ROOT / folder / "Dockerfile.dockerignore").read_text().splitlines()
     ignored, *patterns = [line for line in lines if not line.startswith("#")]

@@ -1,4 +1,4 @@
-"""Every error of the SDK: drawn in one place, with a code and a remedy."""
+"""Every error of the SDK is in the docstring's class tree, and has a code and a remedy."""
 
 import re
 import traceback

@@ -1,4 +1,4 @@
-"""The worked examples' files: each in its organisation's habits, all read in the same terms."""
+"""The worked examples' files, each in its organisation's format, are all read with one schema."""
 
 import pytest
 

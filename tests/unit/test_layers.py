@@ -64,7 +64,7 @@ def parts(imported: Iterable[str], package: str) -> set[str]:
 
 @pytest.mark.text
 @pytest.mark.parametrize("part", sorted(FORBIDDEN))
-def test_a_part_imports_nothing_of_what_stands_above_it(part: str) -> None:
+def test_package_imports_nothing_from_higher_layers(part: str) -> None:
     imported = parts(
         (name for source, name in imports() if source == part and not name.startswith(SHARED)), "fabric_fl"
     )
@@ -110,7 +110,7 @@ def test_no_folder_of_the_product_has_more_than_40_modules() -> None:
 
 @pytest.mark.text
 @pytest.mark.parametrize("part", WITHOUT_FABRIC)
-def test_what_needs_no_ledgers_protocol_takes_files_alone_from_the_kit(part: str) -> None:
+def test_packages_without_fabric_import_only_osutil_from_hlf(part: str) -> None:
     assert parts((name for source, name in imports() if source == part), "hlf") <= {"osutil"}
 
 
@@ -141,7 +141,7 @@ def test_no_modules_import_each_other_in_a_circle() -> None:
 
 
 @pytest.mark.text
-def test_the_kit_knows_nothing_of_federated_learning() -> None:
+def test_hlf_imports_nothing_of_federated_learning() -> None:
     ours = {name.partition(".")[0] for _, name in imports("hlf")} & {
         "fabric_ccaas",
         "fabric_fl",
@@ -154,7 +154,7 @@ def test_the_kit_knows_nothing_of_federated_learning() -> None:
 
 
 @pytest.mark.text
-def test_the_kits_tests_run_where_it_is_installed_alone() -> None:
+def test_hlf_tests_import_nothing_of_federated_learning() -> None:
     support = {path.stem: path for path in (ROOT / "tests" / "support").glob("*.py")}
     todo, read = [*(ROOT / "tests" / "hlf").rglob("*.py")], set()
     while todo:
@@ -168,12 +168,12 @@ def test_the_kits_tests_run_where_it_is_installed_alone() -> None:
 
 
 @pytest.mark.text
-def test_what_goes_into_peers_images_takes_nothing_else_of_the_kit() -> None:
+def test_hlf_chaincode_imports_nothing_else_from_hlf() -> None:
     assert parts((name for source, name in imports("hlf") if source == "chaincode"), "hlf") == {"chaincode"}
 
 
 @pytest.mark.text
-def test_only_the_command_line_the_local_network_and_what_serves_tests_start_networks() -> None:
+def test_only_cli_sdk_and_testing_import_code_that_starts_networks() -> None:
     starting = {
         source
         for source, name in imports()
@@ -184,7 +184,7 @@ def test_only_the_command_line_the_local_network_and_what_serves_tests_start_net
     assert starting == {"cli", "sdk", "testing"}
 
 
-def test_what_runs_on_a_device_imports_the_standard_library_and_numpy_alone() -> None:
+def test_device_package_imports_only_the_standard_library_and_numpy() -> None:
     imported = set()
     for path in (ROOT / "device" / "fl_device").rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text(), feature_version=(3, 9))):
@@ -198,7 +198,7 @@ def test_what_runs_on_a_device_imports_the_standard_library_and_numpy_alone() ->
     assert packages - sys.stdlib_module_names == {"numpy", "fl_device"} & packages
 
 
-def test_what_verifies_an_export_loads_neither_a_ledger_nor_tensorflow() -> None:
+def test_audit_verify_loads_neither_devnet_nor_tensorflow() -> None:
     program = "import sys; from fabric_fl.audit import verify; print(*sys.modules)"
 
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
@@ -208,7 +208,7 @@ def test_what_verifies_an_export_loads_neither_a_ledger_nor_tensorflow() -> None
     assert [name for name in loaded if name.startswith((*heavy, *PLUG_INS))] == []
 
 
-def test_only_the_coordinators_own_command_loads_what_its_pages_need() -> None:
+def test_sdk_and_task_command_load_no_web_libraries() -> None:
     program = (
         "import sys, fabric_fl.participant, fabric_fl.cli.task; from fabric_fl.coordinator import *; "
         "print(*sys.modules)"

@@ -1,4 +1,4 @@
-"""What the repository promises of itself."""
+"""Consistency of the repository: versions, the Makefile, CI, links in the docs, and imports."""
 
 import ast
 import importlib.util
@@ -96,7 +96,7 @@ def test_measured_durations_decide_which_files_are_slow(monkeypatch):
     assert [parts.is_quick(ROOT / "tests" / name) for name in names] == [False, True, True, False, True]
 
 
-def test_a_python_that_is_not_there_is_asked_for_in_one_sentence():
+def test_make_reports_a_missing_python_in_one_sentence():
     looked = subprocess.run(
         ["make", "--silent", "python", "PYTHON=python2.7-of-old"],
         cwd=ROOT,
@@ -113,7 +113,7 @@ def test_a_python_that_is_not_there_is_asked_for_in_one_sentence():
 
 
 @pytest.mark.parametrize("demo", ["demo", "demo-plain", "demo-masked"])
-def test_a_platform_without_tensorflow_federated_is_told_at_once_what_runs_there(demo):
+def test_make_demo_on_a_platform_without_tff_names_an_alternative(demo):
     result = subprocess.run(
         ["make", demo, "PYTHON=python2.7-of-old"],
         cwd=ROOT,
@@ -191,8 +191,8 @@ def test_every_file_that_a_page_names_is_there(page):
     assert missing == []
 
 
-def test_every_name_that_a_program_of_tests_or_benchmarks_imports_is_there():
-    """Many of them run only beside Fabric's own programs, and would tell of a name that moved long after."""
+def test_every_name_that_tests_and_benchmarks_import_exists():
+    """Many of them run only with Fabric's binaries, and would reveal a moved name much later."""
     for folder in ("tests", "bench", "demo", "examples"):
         for file in (ROOT / folder).rglob("*.py"):
             for node in ast.walk(ast.parse(file.read_text())):

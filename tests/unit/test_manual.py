@@ -148,6 +148,6 @@ def test_links_of_the_repository_lead_to_pages_of_the_site():
     assert links.relinked("bench/pay/README.md", "![a](../../docs/pictures/a.png)") == "![a](../../../pictures/a.png)"
 
 
-def test_messages_and_files_stay_text():
+def test_reference_escapes_markdown_in_messages_and_code_blocks():
     assert escaped("<b> *a* |\n`<c_d>`") == "&#60;b&#62; &#42;a&#42; &#124; `<c_d>`"
     assert block("```\n") == "````text\n```\n````"

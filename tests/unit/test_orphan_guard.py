@@ -22,7 +22,7 @@ with guarded() as run:
 """
 
 
-def test_what_a_killed_run_started_is_ended():
+def test_guard_ends_the_processes_of_a_killed_test_run():
     run = subprocess.Popen(
         [sys.executable, "-c", RUN], stdout=subprocess.PIPE, text=True, env={**os.environ, "PYTHONPATH": str(SUPPORT)}
     )

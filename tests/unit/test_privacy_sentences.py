@@ -62,7 +62,7 @@ def texts(path):
 
 
 @pytest.mark.parametrize("row", ROWS, ids=[row[0][:60] for row in ROWS])
-def test_a_sentence_stands_where_the_table_says_and_its_test_exists(row):
+def test_each_privacy_sentence_is_in_its_source_and_its_test_exists(row):
     sentence, where, held = row
     [(_, source)] = LINK.findall(where)
     assert any(plain(sentence) in text for text in texts((TESTS / source).resolve())), f"{source} says it no longer"
@@ -87,7 +87,7 @@ def phrases(path):
 
 
 @pytest.mark.parametrize("path", [*SAID, *PAGES], ids=lambda path: path.stem)
-def test_what_people_are_told_of_reading_and_leaving_stands_in_the_table(path):
+def test_every_privacy_phrase_in_the_sources_is_in_the_table(path):
     said, table = phrases(path), plain(TABLE)
     assert said
     assert [phrase for phrase in said if plain(phrase).strip(".,;") not in table] == []

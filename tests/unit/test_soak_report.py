@@ -1,4 +1,4 @@
-"""What `make soak` writes down, whatever becomes of its tests."""
+"""The report that `make soak` writes, for passed, failed, skipped and interrupted tests."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def test_each_test_is_listed_with_its_count_and_its_seed_and_what_is_skipped_wit
     assert "no such program" in report["tests"]["test_skipped"]["reason"]
 
 
-def test_what_fails_is_reported_with_its_reason_beside_what_passed(tmp_path, processes):
+def test_soak_report_lists_failures_with_their_reason_beside_passes(tmp_path, processes):
     (tmp_path / "test_broken.py").write_text("import nothing_of_that_name")
     status, _, report = soak(tmp_path, processes, SOME_TESTS, A_FAILURE)
     assert status == pytest.ExitCode.TESTS_FAILED
@@ -108,7 +108,7 @@ def test_an_interrupted_run_leaves_a_report_that_says_so(tmp_path, processes):
     assert report["tests"]["test_interrupting"]["outcome"] == ("failed" if processes else "interrupted")
 
 
-def test_a_test_that_says_no_count_fails_the_run(tmp_path, processes):
+def test_soak_test_without_a_count_fails_the_run(tmp_path, processes):
     status, output, report = soak(tmp_path, processes, SOME_TESTS, A_TEST_WITHOUT_A_COUNT)
     assert status == pytest.ExitCode.TESTS_FAILED
     assert report["without_count"] == ["test_some.py::test_uncounted"]

@@ -1,10 +1,10 @@
-"""What tests of other projects ask of `fabric_fl.testing.Network` before anything starts."""
+"""`fabric_fl.testing.Network` before it starts anything: its settings and the paths of scripts."""
 
 from fabric_fl.testing import Network
 from hlf.testing import _from_here
 
 
-def test_the_network_speaks_of_the_channel_that_its_settings_name(tmp_path):
+def test_testing_network_uses_the_channel_from_its_settings(tmp_path):
     assert Network(1, directory=tmp_path, settings={"channel": "mychannel"}).channel == "mychannel"
     assert Network(1, directory=tmp_path).channel == "fl"
 

@@ -1,4 +1,4 @@
-"""Whatever is asked as the API's description allows, or does not, is answered as it says."""
+"""The JSON API answers valid and invalid requests as its OpenAPI description says."""
 
 import json
 import urllib.parse

@@ -1,4 +1,4 @@
-"""What pages write for people."""
+"""The template filters of the web interface."""
 
 from fabric_fl.web.filters import coded
 

@@ -1,4 +1,4 @@
-"""What a table does to the process that reads it, it does to that process alone."""
+"""`run_in_subprocess`: tables are read in a separate process, with limits on memory and time."""
 
 import os
 import subprocess
@@ -17,14 +17,14 @@ def refuse(message):
     raise TableError(message, code="FL-DATA-HEADER", remedy="Write names above the columns.")
 
 
-def test_the_answer_and_the_refusal_of_another_process_are_those_of_the_function():
+def test_subprocess_returns_the_result_or_raises_the_error_of_the_function():
     assert run_in_subprocess(divmod, 17, 5) == (3, 2)
     with pytest.raises(TableError, match="no header") as error:
         run_in_subprocess(refuse, "no header")
     assert (error.value.code, error.value.remedy) == ("FL-DATA-HEADER", "Write names above the columns.")
 
 
-def test_a_process_that_takes_too_much_or_never_ends_is_refused():
+def test_subprocess_is_stopped_at_its_memory_or_time_limit():
     with pytest.raises(TableError, match="too much memory"):
         run_in_subprocess(bytearray, 8 << 30)
     with pytest.raises(TableError, match="it took longer than"):

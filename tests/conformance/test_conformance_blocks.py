@@ -56,7 +56,7 @@ def test_blocks_are_numbered_and_each_names_the_hash_of_the_one_before(chain):
         assert after.header.previous_hash == hashlib.sha256(header_der(before.header)).digest()
 
 
-def test_the_data_hash_is_over_the_envelopes_as_they_stand(chain):
+def test_the_data_hash_covers_the_concatenated_envelopes(chain):
     for block in chain:
         assert block.header.data_hash == hashlib.sha256(b"".join(block.data.data)).digest()
 

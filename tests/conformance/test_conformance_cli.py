@@ -40,12 +40,12 @@ def test_the_cli_invokes_with_several_peers_and_waits_for_the_event(peer, networ
     assert contract.evaluate("Get", key) == b"from the CLI"
 
 
-def test_the_cli_finds_out_that_endorsers_disagree(peer, network):
+def test_the_cli_reports_that_endorsers_disagree(peer, network):
     text = peer.invoke(MAJORITY, "Random", organisations=network.majority, fails=True)
     assert "ProposalResponsePayloads do not match" in text
 
 
-def test_the_cli_learns_why_a_transaction_is_invalid(peer, network, key):
+def test_the_cli_reports_why_a_transaction_is_invalid(peer, network, key):
     text = peer.invoke(MAJORITY, "Put", key, "v", organisations=network.organisations[:1], fails=True)
     assert "transaction invalidated with status (ENDORSEMENT_POLICY_FAILURE)" in text
 
@@ -68,11 +68,11 @@ def test_the_cli_fetches_blocks_by_any_name(peer, network, contract, key, source
     assert envelope.channel_header.type == common_pb2.CONFIG
 
 
-def test_what_qscc_answers_in_hex_is_the_block_as_fetched(peer):
+def test_qscc_returns_the_same_block_as_channel_fetch(peer):
     assert peer.query("qscc", "GetBlockByNumber", CHANNEL, "2", raw=True) == fetched(peer, "2").SerializeToString()
 
 
-def test_qscc_tells_the_height_and_finds_a_block_by_the_hash_of_its_header(peer, network):
+def test_qscc_returns_the_height_and_finds_a_block_by_its_header_hash(peer, network):
     info = ledger_pb2.BlockchainInfo.FromString(peer.query("qscc", "GetChainInfo", CHANNEL, raw=True))
     assert 0 < info.height <= network.organisations[0].network.height()
     tip = fetched(peer, str(info.height - 1))
@@ -82,7 +82,7 @@ def test_qscc_tells_the_height_and_finds_a_block_by_the_hash_of_its_header(peer,
     assert common_pb2.Block.FromString(by_hash) == tip
 
 
-def test_what_became_of_transactions_stands_in_a_peers_block_and_not_in_the_orderers(peer, network, key):
+def test_validation_codes_are_in_the_peers_block_and_not_in_the_orderers(peer, network, key):
     peer.invoke(MAJORITY, "Put", key, "v", organisations=network.organisations[:1], fails=True)
     number = network.organisations[0].network.height() - 1
     theirs = fetched(peer, str(number))

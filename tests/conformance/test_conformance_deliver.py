@@ -70,12 +70,12 @@ def test_several_requests_are_answered_on_one_stream(peer):
     ],
     ids=["start behind stop", "a start of no kind", "beyond the tip", "unknown channel"],
 )
-def test_a_wrong_request_for_blocks_gets_a_status(peer, start, stop, options, expected):
+def test_an_invalid_seek_gets_an_error_status(peer, start, stop, options, expected):
     assert seek(peer, start, stop, **options) == [("status", expected)]
 
 
 @pytest.mark.parametrize("missing", ["start", "stop"])
-def test_a_request_for_blocks_needs_both_ends(peer, missing):
+def test_a_seek_needs_a_start_and_a_stop(peer, missing):
     info = ab_pb2.SeekInfo(start=NEWEST, stop=NEWEST)
     info.ClearField(missing)
     envelope = protoutil.create_signed_envelope(common_pb2.DELIVER_SEEK_INFO, CHANNEL, peer.identity, info)
@@ -88,12 +88,12 @@ def test_a_wrong_signature_is_forbidden(peer):
     assert deliver(peer.deliver_stub.Deliver, envelope) == [("status", "FORBIDDEN")]
 
 
-def test_a_malformed_request_for_blocks_is_bad(peer):
+def test_a_malformed_seek_is_a_bad_request(peer):
     assert deliver(peer.deliver_stub.Deliver, common_pb2.Envelope(payload=b"\xff\xff")) == [("status", "BAD_REQUEST")]
 
 
 @pytest.mark.parametrize("minutes", [-20, 20])
-def test_a_request_with_a_clock_that_is_20_minutes_off_is_bad(peer, minutes):
+def test_a_seek_with_20_minutes_of_clock_skew_is_a_bad_request(peer, minutes):
     header = common_pb2.Header(
         channel_header=protoutil.channel_header(
             common_pb2.DELIVER_SEEK_INFO, CHANNEL, timestamp=Timestamp(seconds=int(time.time()) + 60 * minutes)
@@ -114,7 +114,7 @@ def test_a_block_that_is_not_there_yet_is_waited_for(peer, contract, key):
     assert submitted.transaction_id in ids
 
 
-def test_filtered_blocks_tell_ids_types_and_codes_and_no_contents(network, peer, contract, key):
+def test_filtered_blocks_have_ids_types_and_codes_but_no_payloads(network, peer, contract, key):
     start = peer.network.height()
     contract.submit("Put", key, "1")
     stale = Invocation(network, "EmitReading", "stale", key)
@@ -162,7 +162,7 @@ def test_the_orderer_delivers_the_same_blocks(network, peer):
         assert theirs.data == ours.data
 
 
-def test_the_orderer_refuses_strangers_to_the_channel(network, peer):
+def test_the_orderer_rejects_a_seek_with_an_unknown_channel_or_a_bad_signature(network, peer):
     request = protoutil.seek_envelope("elsewhere", peer.identity, NEWEST, NEWEST)
     assert deliver(network.orderer_stub.Deliver, request) == [("status", "NOT_FOUND")]
     forged = protoutil.seek_envelope(CHANNEL, peer.identity, NEWEST, NEWEST)
@@ -170,7 +170,7 @@ def test_the_orderer_refuses_strangers_to_the_channel(network, peer):
     assert deliver(network.orderer_stub.Deliver, forged) == [("status", "FORBIDDEN")]
 
 
-def test_broadcast_takes_a_transaction_and_says_so_before_it_is_committed(network, key):
+def test_broadcast_accepts_a_transaction_that_is_then_committed(network, key):
     put = Invocation(network, "Put", key, "v")
     answer = broadcast(network, protoutil.sign_envelope(put.transaction(), put.identity))
     assert common_pb2.Status.Name(answer.status) == "SUCCESS"
@@ -185,7 +185,7 @@ def test_broadcast_does_not_look_at_endorsements(network, key):
     assert network.organisations[0].network.commit(put.tx_id).status(timeout=60).name == "ENDORSEMENT_POLICY_FAILURE"
 
 
-def test_broadcast_refuses_what_it_must(network, key):
+def test_broadcast_rejects_forged_malformed_and_misaddressed_envelopes(network, key):
     put = Invocation(network, "Put", key, "v")
     envelope = put.transaction()
     forged = common_pb2.Envelope(payload=envelope.payload, signature=b"x")

@@ -93,7 +93,7 @@ def test_a_key_that_was_not_there_is_read_without_a_version(network, key):
     assert not rwset.reads[0].HasField("version")
 
 
-def test_the_last_write_of_a_key_is_the_one(network, key):
+def test_the_write_set_lists_each_written_key_in_order(network, key):
     rwset = Layers(Invocation(network, "PutMany", key, "1", "3").transaction()).namespace()
     assert [write.key for write in rwset.writes] == [f"{key}0000{number}" for number in (1, 2, 3)]
 

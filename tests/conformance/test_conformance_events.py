@@ -60,14 +60,14 @@ def test_events_are_replayed_from_the_first_block(channel, emit, network):
     assert numbers == sorted(numbers)
 
 
-def test_without_a_start_block_only_what_comes_is_seen(channel, emit):
+def test_without_a_start_block_only_new_events_are_delivered(channel, emit):
     emit("before")
     with channel.chaincode_events(MAJORITY) as stream:
         tx_id, _ = emit("after")
         assert next(stream).transaction_id == tx_id
 
 
-def test_the_servers_own_notion_of_next_is_the_height(network, channel, emit):
+def test_next_commit_delivers_only_events_after_the_request(network, channel, emit):
     emit("before")
     stub = network.organisations[0].gateway_stub
     call = stub.ChaincodeEvents(_request(network, start=ab_pb2.SeekPosition(next_commit=ab_pb2.SeekNextCommit())))
@@ -131,7 +131,7 @@ def test_events_of_one_block_keep_their_order_and_resume_within_it(network, chan
             assert next(stream).transaction_id == events[position + 1].transaction_id
 
 
-def test_the_last_event_that_a_transaction_sets_is_the_one(channel, emit):
+def test_only_the_last_event_that_a_transaction_sets_is_delivered(channel, emit):
     tx_id, block = emit("first", "second")
     with channel.chaincode_events(MAJORITY, start_block=block) as stream:
         event = next(stream)
@@ -170,7 +170,7 @@ def test_an_invalid_transactions_event_is_never_seen(network, channel, contract,
         assert next(stream).transaction_id == tx_id
 
 
-def test_every_organisations_peer_tells_the_same(network, emit):
+def test_every_organisations_peer_delivers_the_same_events(network, emit):
     sent = [emit(name) for name in ("one", "two")]
     for organisation in network.organisations:
         with organisation.network.chaincode_events(MAJORITY, start_block=sent[0][1]) as stream:
@@ -199,7 +199,7 @@ def _request(network, *, start=None, channel=CHANNEL, signature=None, after=""):
     ],
     ids=["bad signature", "unknown channel", "oldest", "newest"],
 )
-def test_a_request_for_events_is_checked(network, changes, code):
+def test_an_invalid_request_for_events_is_rejected(network, changes, code):
     call = network.organisations[0].gateway_stub.ChaincodeEvents(_request(network, **changes), timeout=60)
     with pytest.raises(grpc.RpcError) as caught:
         next(iter(call))
@@ -214,7 +214,7 @@ def test_an_empty_request_for_events_is_refused(network):
     assert caught.value.details() == "a chaincode events request is required"
 
 
-def test_an_unknown_transaction_in_a_checkpoint_leaves_the_start_position(network, emit):
+def test_a_checkpoint_with_an_unknown_transaction_skips_all_events(network, emit):
     """Events up to that transaction are skipped, and it never comes."""
     _, block = emit("one")
     start = ab_pb2.SeekPosition(specified=ab_pb2.SeekSpecified(number=block))
@@ -225,7 +225,7 @@ def test_an_unknown_transaction_in_a_checkpoint_leaves_the_start_position(networ
     assert caught.value.code() in (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
 
 
-def test_a_refused_stream_of_the_client_is_an_error_of_its_own(network):
+def test_a_rejected_event_stream_raises_events_error(network):
     stranger = network.organisations[0].gateway.network("elsewhere")
     with stranger.chaincode_events(MAJORITY, start_block=0) as stream, pytest.raises(EventsError):
         next(stream)

@@ -1,4 +1,4 @@
-"""An expired certificate: refused at every entrance, and nowhere else."""
+"""An expired certificate is rejected by endorser, gateway, orderer and deliver service, but not for a commit status."""
 
 import grpc
 import pytest
@@ -21,13 +21,15 @@ def expired(network):
     return SigningIdentity.from_msp_dir(folder, own.msp_id)
 
 
-def test_a_proposal_is_refused_by_the_endorser(network, expired, key):
+def test_the_endorser_rejects_an_expired_certificate(network, expired, key):
     with pytest.raises(grpc.RpcError, match="expired") as caught:
         Invocation(network, "Put", key, "v", identity=expired).process(network.organisations[0])
     assert caught.value.code() is grpc.StatusCode.UNKNOWN
 
 
-def test_a_gateway_endorses_nothing_and_evaluates_nothing_since_fabric_3(network, expired, key, fabric_version):
+def test_the_gateway_does_not_endorse_for_an_expired_certificate_nor_evaluate_since_fabric_3(
+    network, expired, key, fabric_version
+):
     contract = Gateway(network.organisations[0].channel, expired).network(CHANNEL).contract("kv")
     with pytest.raises(EndorseError, match="expired"):
         contract.submit("Put", key, "v")
@@ -36,7 +38,7 @@ def test_a_gateway_endorses_nothing_and_evaluates_nothing_since_fabric_3(network
         contract.evaluate("Get", key)
 
 
-def test_an_envelope_is_refused_by_the_orderer(network, expired):
+def test_the_orderer_rejects_an_expired_certificate(network, expired):
     envelope = protoutil.create_signed_envelope(common_pb2.ENDORSER_TRANSACTION, CHANNEL, expired, b"x")
     answer = broadcast(network, envelope)
     assert common_pb2.Status.Name(answer.status) == "BAD_REQUEST"
@@ -44,14 +46,14 @@ def test_an_envelope_is_refused_by_the_orderer(network, expired):
 
 
 @pytest.mark.parametrize("source", ["peer", "orderer"])
-def test_blocks_are_not_delivered(network, expired, source):
+def test_deliver_rejects_an_expired_certificate(network, expired, source):
     newest = protoutil.seek_newest()
     request = protoutil.seek_envelope(CHANNEL, expired, newest, newest)
     method = network.organisations[0].deliver_stub.Deliver if source == "peer" else network.orderer_stub.Deliver
     assert deliver(method, request) == [("status", "FORBIDDEN")]
 
 
-def test_a_commit_status_is_still_told(network, contract, expired, key):
+def test_commit_status_accepts_an_expired_certificate(network, contract, expired, key):
     """Whoever has sent a transaction in time may ask for its status later, which lets nobody else in."""
     submitted = contract.submit_async("Put", key, "v")
     late = Gateway(network.organisations[0].channel, expired).network(CHANNEL)

@@ -18,7 +18,7 @@ def code_of(caught):
     return caught.value.code()
 
 
-def test_what_was_submitted_is_evaluated_at_once_through_the_same_gateway(contract, key):
+def test_a_submitted_write_is_visible_at_once_through_the_same_gateway(contract, key):
     assert contract.submit("Put", key, "value") == b""
     assert contract.evaluate("Get", key) == b"value"
 
@@ -66,7 +66,7 @@ def test_a_refused_transaction_names_the_peer_and_what_the_contract_said(network
 
 
 @pytest.mark.parametrize("status", ["400", "404", "500", "999"])
-def test_a_refused_query_is_unknown_and_carries_the_contracts_words(contract, status):
+def test_a_rejected_query_has_grpc_code_unknown_and_the_contracts_message(contract, status):
     with pytest.raises(EvaluateError) as caught:
         contract.evaluate("Refuse", status, "because")
     assert caught.value.grpc_code is grpc.StatusCode.UNKNOWN
@@ -121,7 +121,7 @@ def test_an_organisation_without_a_peer_cannot_be_named(contract, key):
     assert "failed to find any endorsing peers for org(s): NobodyMSP" in caught.value.message
 
 
-def test_too_few_named_organisations_are_found_out_at_the_commit(contract, key, network):
+def test_too_few_named_endorsers_fail_the_endorsement_policy_at_commit(contract, key, network):
     with pytest.raises(CommitError) as caught:
         contract.submit("Put", key, "v", endorsing_organizations=[network.organisations[0].msp_id])
     assert caught.value.status.name == "ENDORSEMENT_POLICY_FAILURE"
@@ -283,7 +283,7 @@ def _status_request(network, tx_id, *, channel=CHANNEL, identity=None, signature
     ],
     ids=["no transaction", "no channel", "unknown channel", "bad signature", "bad identity"],
 )
-def test_a_request_for_a_status_is_checked(network, changes, code, text, before_fabric_3, fabric_version):
+def test_an_invalid_commit_status_request_is_rejected(network, changes, code, text, before_fabric_3, fabric_version):
     if fabric_version < (3, 0) and before_fabric_3:  # it took what is missing for a name, and looked for it
         code, text = before_fabric_3, ""
     request = _status_request(network, **{"tx_id": "ab" * 32} | changes)
@@ -319,7 +319,7 @@ def test_the_creators_organisation_need_not_be_the_gateways(network, key):
     assert invocation.submit() == "VALID"
 
 
-def test_a_megabyte_travels_there_and_back(contract, key):
+def test_a_value_of_one_megabyte_round_trips(contract, key):
     text = "x" * 2**20
     contract.submit("Put", key, text)
     assert contract.evaluate("Get", key) == text.encode()

@@ -1,4 +1,4 @@
-"""Bytes that are not a message, to every method: INTERNAL, in the words of gRPC for Go."""
+"""Every gRPC method answers unparsable bytes with INTERNAL and the message of gRPC for Go."""
 
 import grpc
 import pytest
@@ -23,7 +23,7 @@ STREAM = "grpc: failed to unmarshal the received message: "
 @pytest.mark.parametrize(
     "data", [b"\xff\xff", b"\x0b" * 10_000, b"\x0a\x80\x80\x80\x80\x08"], ids=["noise", "groups", "length"]
 )
-def test_what_cannot_be_parsed_is_an_internal_error(network, path, text, data):
+def test_an_unparsable_request_is_an_internal_error(network, path, text, data):
     call = network.organisations[0].channel.stream_stream(path)(iter([data]), timeout=60)
     with pytest.raises(grpc.RpcError) as refused:
         list(call)

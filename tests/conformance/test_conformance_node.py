@@ -1,4 +1,4 @@
-"""The official Node gateway client on the network under test: a program that nobody here wrote."""
+"""The official Node gateway client against the network under test."""
 
 import json
 import secrets
@@ -48,7 +48,7 @@ def test_node_takes_each_step_and_learns_the_commit_status(answers):
     assert steps["again"] == status  # submitted twice, valid once
 
 
-def test_node_sees_each_peers_words_when_a_transaction_is_refused(answers, network):
+def test_node_gets_each_peers_error_details_for_a_rejected_transaction(answers, network):
     error = answers["refusals"]["endorse"]
     assert (error["name"], error["code"]) == ("EndorseError", ABORTED)
     own = network.organisations[0]
@@ -58,19 +58,19 @@ def test_node_sees_each_peers_words_when_a_transaction_is_refused(answers, netwo
     assert len(error["transactionId"]) == 64
 
 
-def test_node_sees_each_peers_words_when_a_query_is_refused(answers):
+def test_node_gets_the_peers_error_details_for_a_rejected_query(answers):
     error = answers["refusals"]["evaluate"]
     assert (error["name"], error["code"]) == ("GatewayError", UNKNOWN)
     assert error["details"][0]["message"] == "chaincode response 400, not now"
 
 
-def test_node_is_told_that_results_do_not_match(answers):
+def test_node_gets_an_endorse_error_if_results_differ(answers):
     error = answers["refusals"]["mismatch"]
     assert (error["name"], error["code"]) == ("EndorseError", ABORTED)
     assert {detail["message"] for detail in error["details"]} == {"ProposalResponsePayloads do not match"}
 
 
-def test_node_is_told_why_a_commit_failed(answers):
+def test_node_gets_the_validation_code_of_a_failed_commit(answers):
     error = answers["refusals"]["policy"]
     assert (error["name"], error["code"]) == ("CommitError", 10)
     assert answers["conflict"]["codes"] == [0, 11]

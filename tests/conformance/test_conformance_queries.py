@@ -63,7 +63,7 @@ def test_a_transaction_is_found_by_its_id_with_its_code(network, contract, qscc,
         ("GetNothing", "x"),
     ],
 )
-def test_what_qscc_does_not_have_is_an_error(qscc, function, argument):
+def test_qscc_returns_an_error_for_an_unknown_block_or_transaction(qscc, function, argument):
     with pytest.raises(EvaluateError):
         qscc(function, argument)
 
@@ -112,7 +112,7 @@ def test_an_undefined_chaincode_is_not_found(network):
         network.contract("_lifecycle").evaluate("QueryChaincodeDefinition", arguments)
 
 
-def test_installed_packages_are_for_administrators_alone(network):
+def test_only_administrators_can_list_installed_packages(network):
     arguments = lifecycle_pb2.QueryInstalledChaincodesArgs().SerializeToString()
     own = network.organisations[0]
 

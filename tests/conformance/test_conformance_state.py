@@ -104,7 +104,7 @@ def test_simple_ranges_hold_no_composite_keys(contract, key):
     assert not [each for each in listed(contract, "Range", "", "") if each.startswith("\0")]
 
 
-def test_history_is_newest_first_and_tells_of_deletions(contract, key):
+def test_history_is_newest_first_and_includes_deletions(contract, key):
     ids = []
     for call in (("Put", key, "1"), ("Put", key, "2"), ("Delete", key), ("Put", key, "3")):
         submitted = contract.submit_async(*call)
@@ -121,7 +121,7 @@ def test_history_is_newest_first_and_tells_of_deletions(contract, key):
     assert all(each["time"] > 0 for each in history)
 
 
-def test_history_knows_nothing_of_invalid_transactions(network, contract, key):
+def test_history_omits_invalid_transactions(network, contract, key):
     contract.submit("Put", key, "1")
     one, two = (contract.new_proposal("Increment", key).endorse() for _ in range(2))
     assert one.submit().status().successful
@@ -129,11 +129,11 @@ def test_history_knows_nothing_of_invalid_transactions(network, contract, key):
     assert [each["value"] for each in listed(contract, "History", key)] == ["2", "1"]
 
 
-def test_history_of_a_key_that_never_was_is_empty(contract, key):
+def test_history_of_an_unknown_key_is_empty(contract, key):
     assert listed(contract, "History", key) == []
 
 
-def test_rich_queries_need_another_database_or_answer(contract):
+def test_rich_queries_fail_on_leveldb_or_are_answered(contract):
     """Peers with LevelDB refuse them, peers with CouchDB answer: nothing in between."""
     try:
         answer = listed(contract, "RichQuery", '{"selector":{"never":"there"}}')
@@ -180,7 +180,7 @@ def test_a_contract_cannot_call_qscc(contract):
         contract.evaluate("Call", "qscc", "GetChainInfo", "fl")
 
 
-def test_the_contract_knows_who_calls(network):
+def test_the_contract_sees_the_callers_msp_id(network):
     for organisation in network.organisations:
         assert organisation.network.contract(MAJORITY).evaluate("Caller") == organisation.msp_id.encode()
 

@@ -1,4 +1,4 @@
-"""Validation codes: what a committer finds in transactions that were tampered with, and in honest ones that collide."""
+"""Validation codes of transactions that were tampered with, and of honest ones that conflict."""
 
 import secrets
 
@@ -39,14 +39,14 @@ def test_a_client_cannot_endorse(put, network):
     assert put.submit(layers.envelope()) == "ENDORSEMENT_POLICY_FAILURE"
 
 
-def test_a_transaction_without_endorsements_is_found_out(put):
+def test_a_transaction_without_endorsements_fails_the_policy(put):
     layers = Layers(put.transaction())
     del layers.action.action.endorsements[:]
     layers.seal_action()
     assert put.submit(layers.envelope()) == "ENDORSEMENT_POLICY_FAILURE"
 
 
-def test_a_value_changed_after_endorsement_is_found_out(put):
+def test_a_value_changed_after_endorsement_fails_the_policy(put):
     layers = Layers(put.transaction())
     rwset = layers.namespace()
     rwset.writes[0].value = b"forged"
@@ -62,7 +62,7 @@ def test_a_broken_endorsement_beside_enough_good_ones_does_no_harm(network, put)
     assert put.submit(layers.envelope()) == "VALID"
 
 
-def test_another_response_than_the_endorsed_one_is_found_out(put):
+def test_a_response_changed_after_endorsement_fails_the_policy(put):
     layers = Layers(put.transaction())
     layers.chaincode_action.response.payload = b"forged"
     layers.seal_response()
@@ -104,7 +104,7 @@ def test_a_proposal_hash_that_does_not_match_is_refused(put):
     assert put.submit(layers.envelope()) == "INVALID_ENDORSER_TRANSACTION"
 
 
-def test_arguments_changed_after_endorsement_are_found_out(put, network, key):
+def test_arguments_changed_after_endorsement_are_invalid(put, network, key):
     layers = Layers(put.transaction())
     other = Invocation(network, "Put", key, "other").proposal.payload
     layers.action.chaincode_proposal_payload = protoutil.strip_transient(other)
@@ -325,7 +325,7 @@ def test_large_ranges_travel_as_a_merkle_summary_and_small_ones_as_reads(network
     assert query.itr_exhausted
 
 
-def test_what_lies_behind_the_part_of_a_range_that_was_fetched_may_change(network, contract, key):
+def test_only_changes_within_the_fetched_part_of_a_range_are_phantom_reads(network, contract, key):
     contract.submit("PutMany", key, "1", "250")
     first = Invocation(network, "FirstInto", key, key + "~", "first-" + key)
     envelope = first.transaction()

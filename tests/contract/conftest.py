@@ -1,4 +1,4 @@
-"""The contract's properties are what `make soak` scales."""
+"""Mark the contract's property tests, whose counts `make soak` increases."""
 
 from __future__ import annotations
 

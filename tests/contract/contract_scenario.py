@@ -1,4 +1,4 @@
-"""Organisations that play a task on the ledger in memory: what honest ones do, with every step open to deviation."""
+"""Simulated organisations that run a task on the in-memory ledger. They are honest, but a test can alter each step."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Four organisations that analyse columns of each other: what they exchange on the ledger in memory."""
+"""Four organisations that exchange the messages of a linked analysis on the in-memory ledger."""
 
 from __future__ import annotations
 

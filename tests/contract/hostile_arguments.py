@@ -1,4 +1,4 @@
-"""Arguments that somebody could send to a function: right ones, nasty ones, and what must come of them."""
+"""Valid and malformed arguments for every contract function, and the check of the contract's response."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whether a world state is what the model says, kind of record by kind of record."""
+"""Compare a world state with the reference model, one record type at a time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What holds after every transaction, whatever it was: read from the world state before and after it, without a model.
+"""Invariants that every transaction must keep, checked on the world state before and after it, without a model.
 
 Each invariant is a function of one change of the world state, `INVARIANTS` is all of them. `Books` follows a ledger.
 """

@@ -1,4 +1,4 @@
-"""A deliberately simple model of the ledger: plain dictionaries, no keys, no records; this file is money and deals.
+"""A simple reference model of the ledger, made of plain dictionaries. This file covers tokens and the market.
 
 Written from the protocol and the documentation, not from the rules, of which it imports nothing but the hash H. `apply`
 takes a call as the walk makes it and changes the model, or raises `RefusedError` and leaves it as it was.

@@ -1,4 +1,4 @@
-"""A walk over the ledger: blocks of calls that were endorsed on one state, checked against a model of the ledger.
+"""Model-based testing: apply blocks of calls that were endorsed on one state, and compare ledger and model.
 
 Of every block: the ledger has refused what the model refuses and accepted the rest; exactly those transactions are
 invalid that have read what an earlier one wrote; a call wrote exactly if the model changed; the invariants hold over

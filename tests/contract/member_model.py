@@ -1,4 +1,4 @@
-"""The part of the simple model that is about organisations: who takes part, who decides, on which data they train."""
+"""The reference model's membership: registration, motions and data declarations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Walk over the ledger with each of the mutants, in a process of its own, and print what became of them as JSON.
+"""Mutation testing: run the random walk against each mutant in a separate process, and print the results as JSON.
 
 The processes are forks of one that has imported everything; in a fork, the functions of one module get the mutant's
 code, wherever they are imported. After the mutants come the right rules.

@@ -1,4 +1,4 @@
-"""Ways to get the rules wrong; `mutant_runner.py` shows that the state machine finds them.
+"""Mutants of the contract's rules. `mutant_runner.py` shows that the state machine test detects them.
 
 A mutant is one text of one file of the rules, replaced by another.
 """

@@ -1,4 +1,4 @@
-"""Organisations that play on a network, each through its own gateway; what they send together meets in one block."""
+"""Simulated organisations on a network, each with its own gateway. Calls that are sent together share a block."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The part of the simple model that is about what a round was worth: scores, pay, and when a task has learnt enough."""
+"""The reference model's scores, payments and early stopping."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The part of the simple model that is about privacy budgets: how much noisy training has told of a record."""
+"""The reference model's privacy budgets."""
 
 from __future__ import annotations
 

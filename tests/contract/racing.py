@@ -1,4 +1,4 @@
-"""Calls that the SDK makes at once: their transactions meet in one block, and what fails there is tried again."""
+"""Concurrent SDK calls whose transactions share a block. Those that conflict are retried."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The part of the simple model that is about tasks and their rounds; ledger_model.py names the others.
+"""The reference model's tasks and rounds. ledger_model.py names the other parts of the model.
 
 What stands for an attestation here is what was summed (`included`, and a word for a wrong sum), whose updates are
 called invalid, and which can be served; hashes are looked at only to know who is selected.

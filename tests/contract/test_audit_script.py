@@ -103,7 +103,7 @@ def play(scenario, draw, number, rule, largest):
     ("rule", "groups"),
     [("merit", 0), ("merit", 3), ("standing", 0), ("standing", 1), ("leave-one-out", 0), ("none", 0)],
 )
-def test_the_script_gets_the_contracts_payments_to_the_last_token(tmp_path, rule, groups, largest):
+def test_audit_script_recomputes_the_contracts_payments_exactly(tmp_path, rule, groups, largest):
     for seed in range(times(1, 12)):
         save(tmp_path, TASK, played(random.Random(f"{rule} {largest} {seed}"), rule, largest, groups).read)
 
@@ -119,7 +119,7 @@ def change(file, old, new):
     file.write_text(text.replace(old, new, 1))
 
 
-def test_the_script_finds_what_was_altered(consortium, tmp_path):
+def test_audit_script_detects_altered_records_and_files(consortium, tmp_path):
     consortium.create_task(rounds=1, k=3, min_updates=3, budget=900, scoring={"rule": "merit"})
     consortium.run()
     ledger, sound = consortium.ledgers[ORG1], tmp_path / "sound"

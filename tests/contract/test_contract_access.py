@@ -1,4 +1,4 @@
-"""Who may call what: every function against every kind of caller, as one table."""
+"""Access control: every function against every kind of caller, as one table."""
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, Scenario, caller
@@ -46,7 +46,7 @@ def scenario() -> Scenario:
     return scenario
 
 
-def test_every_function_has_a_row_and_every_row_a_function():
+def test_access_table_has_one_row_for_every_function():
     assert all(row_of(function) for function in FUNCTIONS)
     assert set(ROWS) == set(FUNCTIONS)
 
@@ -66,7 +66,7 @@ def answer(scenario: Scenario, who: Caller, function: str, *arguments: object) -
     return OK
 
 
-def test_anybody_reads_everything(scenario):
+def test_every_caller_may_call_every_query(scenario):
     assert len(CALLERS) >= 10
     for function in [name for name in FUNCTIONS if name not in WRITING]:
         row = row_of(function)
@@ -74,7 +74,7 @@ def test_anybody_reads_everything(scenario):
         assert answers == [row.answer] * len(CALLERS), function
 
 
-def test_renewing_a_certificate_changes_nothing(scenario):
+def test_a_renewed_certificate_makes_the_same_writes(scenario):
     before = caller(ORG1)
     after = type(before)(ORG1, "a new name", "client", before.attributes)
     first = scenario.endorse(before, "updates:Submit", TASK, 1, H("c"))

@@ -1,4 +1,4 @@
-"""Allowances: what an owner lets another spend, without ERC-20's race."""
+"""Token allowances: an owner lets another organisation spend its tokens, without ERC-20's approval race."""
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, Scenario
@@ -36,7 +36,7 @@ def test_a_spender_pays_from_the_owners_entries_and_the_owner_gets_the_change(sc
     assert scenario.all_tokens() == (10, 10)
 
 
-def test_nobody_spends_more_than_what_is_left_of_the_allowance(scenario):
+def test_a_spender_cannot_exceed_the_remaining_allowance(scenario):
     entries = [scenario.mint(ORG1, 10, "a"), scenario.mint(ORG1, 10, "b")]
     scenario.call(ORG1, "tokens:Approve", approval(7))
     scenario.refused("FL-TOKEN-ALLOWANCE", ORG2, "tokens:TransferFrom", spending(entries, 8))
@@ -57,7 +57,7 @@ def test_an_allowance_is_for_one_spender_and_of_one_owner(scenario):
     scenario.refused("FL-TOKEN-FUNDS", ORG2, "tokens:TransferFrom", spending([scenario.mint(ORG1, 1, "c")], 2))
 
 
-def test_a_spender_who_was_faster_than_a_lower_allowance_does_not_get_both(scenario):
+def test_a_spender_that_front_runs_a_lower_allowance_does_not_get_both(scenario):
     entry = scenario.mint(ORG1, 20)
     scenario.call(ORG1, "tokens:Approve", approval(10))
     lower = scenario.endorse(ORG1, "tokens:Approve", approval(5, expected=10, request="a2"))
@@ -67,7 +67,7 @@ def test_a_spender_who_was_faster_than_a_lower_allowance_does_not_get_both(scena
     assert allowance(scenario) == 0
 
 
-def test_an_allowance_is_replaced_by_who_knows_it_and_taken_away_with_zero(scenario):
+def test_replacing_an_allowance_needs_its_current_value_and_zero_removes_it(scenario):
     scenario.call(ORG1, "tokens:Approve", approval(10))
     scenario.refused("FL-TOKEN-EXPECTED", ORG1, "tokens:Approve", approval(20, expected=0, request="a2"))
     scenario.call(ORG1, "tokens:Approve", approval(20, expected=10, request="a2"))
@@ -92,7 +92,7 @@ def test_repetitions_are_answered_from_the_record_and_act_once(scenario):
     scenario.refused("FL-CONFLICT", ORG2, "tokens:TransferFrom", spending([entry], 3, owner=ORG3))
 
 
-def test_nothing_moves_for_an_owner_that_is_suspended_nor_to_who_is_not_registered(scenario):
+def test_spending_is_rejected_for_a_suspended_owner_or_an_unregistered_recipient(scenario):
     entry = scenario.mint(ORG1, 10)
     scenario.call(ORG1, "tokens:Approve", approval(10))
     scenario.refused("FL-PARTICIPANT-UNKNOWN", ORG2, "tokens:TransferFrom", spending([entry], 1, to="Org1Msp"))

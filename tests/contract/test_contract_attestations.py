@@ -71,12 +71,12 @@ def test_only_a_validators_certificate_attests(scenario):
 
 
 @pytest.mark.parametrize("attempt", [2, 99_999_999])
-def test_another_attempt_is_refused(scenario, attempt):
+def test_an_attestation_of_another_attempt_is_rejected(scenario, attempt):
     scenario.submit_and_reveal(1)
     refused(scenario, "FL-ATTESTATION-ATTEMPT", {**scenario.claim(ORG1, 1), "attempt": attempt})
 
 
-def test_corrections_count_up_so_that_a_delayed_repetition_brings_nothing_back(scenario):
+def test_attestation_versions_count_up_so_a_delayed_retry_cannot_undo_a_correction(scenario):
     scenario.submit_and_reveal(1)
     refused(scenario, "FL-ATTESTATION-VERSION", scenario.claim(ORG1, 1, version=2))
     first = scenario.claim(ORG1, 1, wrong="bit flip")
@@ -94,7 +94,7 @@ def test_a_result_that_is_not_the_hash_of_its_own_fields_is_refused(scenario, fi
     refused(scenario, "FL-ATTESTATION-RESULT", {**scenario.claim(ORG1, 1), field: change})
 
 
-def test_the_order_in_which_lists_are_written_means_nothing(scenario):
+def test_the_order_of_an_attestations_lists_does_not_matter(scenario):
     scenario.submit_and_reveal(1)
     claim = scenario.claim(ORG1, 1)
     backwards = {**claim, "included": claim["included"][::-1], "fetched": claim["fetched"][::-1]}
@@ -111,7 +111,7 @@ def test_a_participant_is_not_both_included_and_refused(scenario):
 
 
 @pytest.mark.parametrize("place", ["included", "refused"])
-def test_only_those_who_submitted_and_revealed_are_included_or_refused(scenario, place):
+def test_only_revealed_updates_can_be_included_or_refused(scenario, place):
     for organisation in (ORG1, ORG2):
         scenario.submit(organisation, 1)
     scenario.vote("close", 1, 0, ORG1, ORG2)
@@ -128,7 +128,7 @@ def test_only_those_who_submitted_and_revealed_are_included_or_refused(scenario,
     refused(scenario, "FL-ATTESTATION-INCLUDED", naming(ORG4))  # is not even selected
 
 
-def test_whatever_is_included_was_fetched_and_will_be_served(scenario):
+def test_every_included_update_must_be_listed_as_fetched(scenario):
     scenario.submit_and_reveal(1)
     refused(scenario, "FL-ATTESTATION-FETCHED", scenario.claim(ORG1, 1, fetched=[ORG1, ORG2]))
 
@@ -174,7 +174,7 @@ def test_a_task_without_scoring_takes_no_score_commitment():
     scenario.attest(ORG1, 1)
 
 
-def test_openings_of_earlier_rounds_ride_along_and_once(scenario):
+def test_an_attestation_carries_score_openings_of_earlier_rounds_idempotently(scenario):
     scores = dict.fromkeys(scenario.organisations, 5)
     scenario.play(1, scores=scores)
     scenario.submit_and_reveal(2)
@@ -231,7 +231,7 @@ def test_a_bad_opening_refuses_the_whole_attestation(scenario):
         ("aggregate", H("A"), "FL-JSON-FIELD"),
     ],
 )
-def test_a_field_out_of_its_form_is_refused(scenario, field, value, code):
+def test_a_malformed_attestation_field_is_rejected(scenario, field, value, code):
     scenario.submit_and_reveal(1)
     refused(scenario, code, {**scenario.claim(ORG1, 1), field: value})
 

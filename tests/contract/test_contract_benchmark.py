@@ -1,4 +1,4 @@
-"""What bench/contract.py submits: accepted by the rules, all of it, and every writing function is among it."""
+"""The calls of bench/contract.py: the contract accepts them all, and they cover the functions that write."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Callers: what a certificate says."""
+"""Reading a caller's organisation, name and roles from its certificate."""
 
 import datetime
 import json
@@ -65,6 +65,6 @@ def test_malformed_attributes_are_an_error(attributes):
 
 
 @pytest.mark.parametrize("creator", [b"", b"\xff\xff", b"\n\x07Org1MSP\x12\x01x"])
-def test_what_is_no_x509_identity_is_an_error(creator):
+def test_a_creator_that_is_not_an_x509_identity_is_an_error(creator):
     with pytest.raises(ValueError, match="creator is no"):
         Caller.from_creator(creator)

@@ -72,7 +72,7 @@ def test_an_abort_ends_a_cancelled_task_and_returns_the_budget_at_once(scenario)
     assert scenario.all_tokens() == (300, 300)
 
 
-def test_a_round_that_nobody_has_begun_ends_without_votes(scenario):
+def test_an_unstarted_round_of_a_cancelled_task_is_aborted_without_votes(scenario):
     scenario.refused("FL-ROUND-VOTES", ORG1, "rounds:Abort", TASK, 1)
     scenario.call(ORG1, "tasks:Cancel", TASK)
     scenario.call(ORG1, "rounds:Abort", TASK, 1)
@@ -96,7 +96,7 @@ def test_q_validators_cancel_and_fewer_do_not(scenario):
     assert scenario.head()["status"] == "cancelled"
 
 
-def test_cancelling_asks_for_the_sponsors_coordinator_or_a_validators_validator(scenario):
+def test_cancelling_needs_the_creators_coordinator_role_or_a_validators_validator_role(scenario):
     scenario.refused("FL-CALLER-ROLE", caller(ORG1, "validator"), "tasks:Cancel", TASK)
     scenario.refused("FL-CALLER-ROLE", caller(ORG2, "coordinator"), "tasks:Cancel", TASK)
     scenario.call(ORG4, "participants:Register", {"name": "x"})
@@ -106,7 +106,7 @@ def test_cancelling_asks_for_the_sponsors_coordinator_or_a_validators_validator(
     assert not scenario.wrote
 
 
-def test_what_has_ended_is_not_cancelled(scenario):
+def test_a_finished_task_cannot_be_cancelled(scenario):
     for number in (1, 2, 3):
         scenario.play(number)
     scenario.refused("FL-TASK-ENDED", ORG1, "tasks:Cancel", TASK)

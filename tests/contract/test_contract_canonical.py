@@ -1,4 +1,4 @@
-"""Canonical JSON and H: one meaning, one sequence of bytes."""
+"""Canonical JSON and the hash function H: each value has exactly one encoding."""
 
 import hashlib
 import json
@@ -31,14 +31,14 @@ def test_keys_are_sorted_and_nothing_is_spaced():
 
 @examples(100)
 @given(VALUES)
-def test_what_is_encoded_decodes_to_itself_and_encodes_to_the_same_bytes(value):
+def test_canonical_json_round_trips_to_the_same_value_and_bytes(value):
     data = encode(value)
     assert decode(data) == value
     assert encode(decode(data)) == data
     assert json.loads(data) == value
 
 
-def test_people_may_type_arguments_in_any_order_and_spacing():
+def test_decode_accepts_any_key_order_and_whitespace():
     assert decode(' { "b" : 1 ,\n "a" : [ ] } ') == {"a": [], "b": 1}
 
 
@@ -75,7 +75,7 @@ def test_people_may_type_arguments_in_any_order_and_spacing():
         '{"a":' * 100_000,
     ],
 )
-def test_text_with_more_than_one_reading_is_refused(text):
+def test_decode_rejects_ambiguous_json(text):
     assert refusal(text) == "FL-JSON-INVALID"
 
 
@@ -85,12 +85,12 @@ def test_bytes_that_are_not_utf8_are_refused(data):
 
 
 @pytest.mark.parametrize("text", ["9007199254740991", "-9007199254740991", "[" * 16 + "]" * 16, '"\\ud83d\\ude00"'])
-def test_the_limits_themselves_are_accepted(text):
+def test_decode_accepts_values_at_the_limits(text):
     assert decode(encode(decode(text))) == json.loads(text)
 
 
 @pytest.mark.parametrize("value", [1.5, {1: 2}, "\ud800", {"\ud800": 1}, b"x", 2**53, {"a": object()}, float("nan")])
-def test_what_is_no_canonical_json_is_not_encoded(value):
+def test_encode_rejects_values_outside_canonical_json(value):
     with pytest.raises(FLError, match="FL-JSON-INVALID"):
         encode(value)
 

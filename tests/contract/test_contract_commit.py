@@ -1,4 +1,4 @@
-"""Commit: a proven quorum on one result, or nothing."""
+"""Committing a round needs a quorum of proven attestations of one result."""
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, TASK, Scenario
@@ -99,7 +99,7 @@ def test_the_last_model_finishes_the_task():
     scenario.refused("FL-ROUND-UNKNOWN", ORG1, "rounds:Read", TASK, 2)
 
 
-def test_one_liar_does_not_stop_two_honest_validators_and_its_dissent_stays(scenario):
+def test_one_dishonest_validator_does_not_block_the_commit_and_its_dissent_is_kept(scenario):
     scenario.attest(ORG1, 1, wrong="a flipped bit")
     scenario.attest(ORG2, 1)
     undecided(scenario, scenario.aggregate(1))
@@ -110,7 +110,7 @@ def test_one_liar_does_not_stop_two_honest_validators_and_its_dissent_stays(scen
     assert dissent["result"] != scenario.read("models:Latest", TASK)["result"]
 
 
-def test_a_liar_cannot_commit_its_own_result_with_its_own_aggregate(scenario):
+def test_a_dishonest_validator_cannot_commit_its_own_result(scenario):
     scenario.attest(ORG1, 1, wrong="mine")
     scenario.attest(ORG2, 1)
     undecided(scenario, H("a wrong sum", "mine"))
@@ -142,7 +142,7 @@ def test_equal_models_with_different_included_sets_are_different_results(scenari
     undecided(scenario, scenario.aggregate(1))
 
 
-def test_a_refused_update_is_part_of_the_result_and_did_not_miss(scenario):
+def test_a_refused_update_is_part_of_the_result_and_not_counted_as_missed(scenario):
     for organisation in (ORG1, ORG2):
         scenario.attest(organisation, 1, included=[ORG1, ORG2], refused={ORG3: "FL-NAN"})
     answer = commit(scenario, scenario.aggregate(1, [ORG1, ORG2]))
@@ -150,7 +150,7 @@ def test_a_refused_update_is_part_of_the_result_and_did_not_miss(scenario):
     assert scenario.read("models:Latest", TASK)["refused"] == {ORG3: "FL-NAN"}
 
 
-def test_a_blob_that_only_one_can_read_is_left_out_when_the_others_are_a_quorum(scenario):
+def test_an_update_that_only_one_validator_fetched_is_excluded_by_the_quorum(scenario):
     scenario.attest(ORG3, 1, included=[ORG1, ORG2, ORG3])
     for organisation in (ORG1, ORG2):
         scenario.attest(organisation, 1, included=[ORG1, ORG2])
@@ -170,7 +170,7 @@ def test_an_open_or_aborted_round_is_not_committed():
 # b: different updates could be fetched
 
 
-def test_stuck_over_different_fetched_lists_fixes_what_a_quorum_can_serve():
+def test_different_fetched_lists_fix_the_included_set_to_what_a_quorum_can_serve():
     scenario = of(3, q=3)
     scenario.attest(ORG1, 1, included=[ORG1, ORG2])
     undecided(scenario)
@@ -213,7 +213,7 @@ def test_attestations_of_the_first_attempt_do_not_count_in_the_second():
     undecided(scenario, scenario.aggregate(1, [ORG1, ORG2]))
 
 
-def test_once_fixed_a_result_with_another_set_counts_nobody():
+def test_attestations_of_another_set_do_not_count_once_the_set_is_fixed():
     scenario = of(4, q=3)
     scenario.attest(ORG1, 1, included=[ORG1, ORG2, ORG3])
     scenario.attest(ORG2, 1, included=[ORG1, ORG2, ORG3])
@@ -230,7 +230,7 @@ def test_once_fixed_a_result_with_another_set_counts_nobody():
     assert commit(scenario, scenario.aggregate(1, [ORG1, ORG2]))["status"] == "committed"
 
 
-def test_what_is_included_is_not_fixed_before_everybody_has_listed_what_he_could_fetch():
+def test_the_included_set_is_not_fixed_until_all_validators_have_attested():
     scenario = of(3, q=3)
     scenario.attest(ORG1, 1, included=[ORG1, ORG2])
     scenario.attest(ORG2, 1, included=[ORG1, ORG2, ORG3])
@@ -239,7 +239,7 @@ def test_what_is_included_is_not_fixed_before_everybody_has_listed_what_he_could
     assert commit(scenario)["included"] == [ORG1, ORG2]
 
 
-def test_nobody_is_blamed_when_fewer_than_q_lists_could_fix_nothing():
+def test_an_abort_with_fewer_than_q_attestations_marks_no_trainer_as_missed():
     scenario = of(3, q=3)
     scenario.attest(ORG1, 1, included=[ORG1, ORG2])
     scenario.attest(ORG2, 1, included=[ORG1, ORG2, ORG3])
@@ -248,7 +248,7 @@ def test_nobody_is_blamed_when_fewer_than_q_lists_could_fix_nothing():
     assert (answer["status"], answer["missed"]) == ("aborted", [])
 
 
-def test_aborting_after_the_set_was_fixed_moves_those_who_are_not_in_it():
+def test_aborting_after_the_set_was_fixed_moves_excluded_trainers_to_the_end():
     scenario = of(3, q=3)
     scenario.attest(ORG1, 1, included=[ORG1, ORG2])
     scenario.attest(ORG2, 1, included=[ORG1, ORG2])
@@ -273,7 +273,7 @@ def test_fixing_fewer_than_min_updates_aborts_and_moves_the_unfetched():
     assert scenario.head()["round"] == 2
 
 
-def test_a_silent_validator_counts_as_possible_until_q_close_votes_of_this_attempt():
+def test_commit_waits_for_a_silent_validator_until_q_close_votes_of_this_attempt():
     scenario = of(3)
     scenario.attest(ORG1, 1, included=[ORG1, ORG2])
     scenario.attest(ORG2, 1)

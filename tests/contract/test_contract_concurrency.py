@@ -1,4 +1,4 @@
-"""Calls that meet in one block, and what their reads and writes touch."""
+"""Concurrent calls in one block, and the in-memory ledger's reads, writes and conflicts."""
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario, caller, specification
@@ -60,7 +60,7 @@ def test_several_commits_in_one_block_commit_once():
     assert scenario.head()["round"] == 2
 
 
-def test_a_submission_that_meets_the_seal_in_a_block_either_counts_or_fails():
+def test_a_submission_in_the_same_block_as_the_seal_either_counts_or_fails():
     for seal_first in (True, False):
         scenario = Scenario()
         scenario.create()

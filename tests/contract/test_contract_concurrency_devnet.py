@@ -1,4 +1,4 @@
-"""Calls that meet on devnet: sixty-four organisations, of which three endorse.
+"""Concurrent calls on devnet: sixty-four organisations, of which three endorse.
 
 Every organisation has its own MSP, certificate and gateway. Three run the chaincode, and all three of them execute and
 sign every transaction; the others' gateways ask these.
@@ -98,7 +98,7 @@ def submission(scenario: NetworkScenario, task: str) -> Act:
 
 
 @pytest.mark.parametrize("seal_first", [True, False])
-def test_a_submission_that_meets_the_seal_is_in_or_refused(crowd, seal_first):
+def test_a_submission_that_races_the_seal_is_included_or_rejected(crowd, seal_first):
     task = f"seal-{seal_first}".lower()
     crowd.create(id=task)
     for who in (ORG1, ORG2):
@@ -114,7 +114,7 @@ def test_a_submission_that_meets_the_seal_is_in_or_refused(crowd, seal_first):
     assert crowd.round(1, task)["set"] == list(THREE if not seal_first else THREE[:2])
 
 
-def test_a_vote_that_meets_the_seal_is_no_reason_for_it_to_fail_in_the_end(crowd):
+def test_a_seal_that_races_a_vote_succeeds_on_retry(crowd):
     crowd.create(id="vote")
     for who in (ORG1, ORG2):
         crowd.submit(who, 1, "vote")
@@ -126,7 +126,7 @@ def test_a_vote_that_meets_the_seal_is_no_reason_for_it_to_fail_in_the_end(crowd
 
 
 @pytest.mark.parametrize("commit_first", [True, False])
-def test_a_revelation_that_meets_the_commit_that_fixes_what_is_included_is_in_or_refused(crowd, commit_first):
+def test_a_reveal_that_races_the_fixing_of_the_included_set_is_recorded_or_rejected(crowd, commit_first):
     task = f"fix-{commit_first}".lower()
     crowd.create(id=task, min_updates=1)
     for who in THREE:
@@ -149,7 +149,7 @@ def test_a_revelation_that_meets_the_commit_that_fixes_what_is_included_is_in_or
 
 
 @pytest.mark.parametrize("commit_first", [True, False])
-def test_an_attestation_that_meets_the_commit_is_counted_or_kept_as_evidence(crowd, commit_first):
+def test_an_attestation_that_races_the_commit_is_counted_or_kept_as_evidence(crowd, commit_first):
     task = f"commit-{commit_first}".lower()
     crowd.create(id=task)
     crowd.submit_and_reveal(1, task)

@@ -39,7 +39,7 @@ def test_a_newer_declaration_replaces_the_one_before_and_has_the_next_number(sce
     assert scenario.round(1)["declarations"] == {ORG1: 2, ORG2: 1, ORG3: 1}
 
 
-def test_purposes_are_numbered_apart(scenario):
+def test_declarations_are_numbered_separately_for_each_purpose(scenario):
     scenario.declare(ORG1, purpose="stroke")
     assert [
         (declaration["purpose"], declaration["number"]) for declaration in scenario.read("declarations:List", ORG1)
@@ -71,7 +71,7 @@ def test_a_revoked_declaration_is_refused_for_new_tasks_until_there_is_another(s
     scenario.create(purpose="sepsis")
 
 
-def test_only_its_own_participant_revokes_a_declaration_and_once_is_for_ever(scenario):
+def test_only_the_owner_revokes_a_declaration_and_revocation_is_final(scenario):
     scenario.refused("FL-DECLARATION-UNKNOWN", ORG3, "declarations:Revoke", "sepsis", 2)
     scenario.call(ORG3, "declarations:Revoke", "sepsis", 1)
     assert not scenario.read("declarations:Read", ORG2, "sepsis", 1)["revoked"]
@@ -81,7 +81,7 @@ def test_only_its_own_participant_revokes_a_declaration_and_once_is_for_ever(sce
 
 
 @pytest.mark.parametrize("leave", ["participants:Suspend", "participants:Withdraw"])
-def test_who_is_suspended_or_has_withdrawn_still_revokes(scenario, leave):
+def test_a_suspended_or_withdrawn_organisation_can_still_revoke(scenario, leave):
     scenario.call(ORG3, leave)
     assert scenario.call(ORG3, "declarations:Revoke", "sepsis", 1)["revoked"]
     scenario.refused("FL-PARTICIPANT-INACTIVE", ORG3, "declarations:Submit", declaration(number=2))
@@ -100,7 +100,7 @@ def test_a_declaration_is_selected_up_to_its_last_round_and_not_in_the_next():
     assert scenario.round(3)["declarations"] == {ORG1: 1}
 
 
-def test_who_has_revoked_is_not_selected_until_it_declares_anew(scenario):
+def test_a_trainer_that_revoked_is_not_selected_until_it_declares_again(scenario):
     scenario.create(purpose="sepsis", rounds=4)
     scenario.call(ORG3, "declarations:Revoke", "sepsis", 1)
     scenario.play_as(1, ORG1, ORG2, sealed_by_votes=True)
@@ -194,7 +194,7 @@ def test_an_update_that_was_refused_leaves_no_mark(scenario):
     assert revoked(scenario, 1) == [mark(ORG1, 1, 1)]
 
 
-def test_a_mark_names_the_declaration_of_the_tasks_own_purpose_alone(scenario):
+def test_revoking_a_declaration_for_another_purpose_marks_no_model(scenario):
     scenario.declare(ORG1, purpose="stroke")
     scenario.create(purpose="sepsis")
     scenario.play(1)
@@ -213,5 +213,5 @@ def test_a_mark_names_the_declaration_of_the_tasks_own_purpose_alone(scenario):
         {"last_round": 10**8},
     ],
 )
-def test_a_declaration_of_another_form_is_refused(scenario, changes):
+def test_a_malformed_declaration_is_rejected(scenario, changes):
     scenario.refused("FL-ARGUMENT-INVALID", ORG1, "declarations:Submit", declaration(**changes))

@@ -1,4 +1,4 @@
-"""fl:Describe: what it says is what the contract does."""
+"""fl:Describe: the contract's description of itself matches its behaviour."""
 
 import json
 import re
@@ -136,9 +136,7 @@ def texts(arguments: list[Any]) -> list[str]:
 
 
 @pytest.mark.parametrize("function", accepted())
-def test_what_a_function_decodes_fits_its_description_and_what_lacks_a_field_or_has_another_does_not(
-    described, function
-):
+def test_argument_schemas_accept_exactly_what_the_decoders_accept(described, function):
     components = described["components"]["schemas"]
     schemas = [parameter["schema"] for parameter in functions(described)[function]["parameters"]]
     decoders = list(FUNCTIONS[function].arguments.items())
@@ -215,7 +213,7 @@ def test_every_answer_fits_its_description(described):
 # How a decoder is asked
 
 
-def test_a_choice_that_leads_to_other_fields_is_described_once_for_each():
+def test_schema_probe_describes_each_variant_of_a_choice_once():
     def decode(what: str, text: str) -> Any:
         with Fields.of(what, text) as fields:
             rule = fields.take("rule", args.one_of("none", "median", "trim"))
@@ -229,7 +227,7 @@ def test_a_choice_that_leads_to_other_fields_is_described_once_for_each():
     ]
 
 
-def test_a_decoder_that_looks_at_its_argument_by_itself_cannot_be_described():
+def test_schema_probe_rejects_a_decoder_that_inspects_its_argument_directly():
     def decode(what: str, text: str) -> Any:
         if not isinstance(text, str):
             raise args.invalid(what, "a text")

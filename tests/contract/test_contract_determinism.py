@@ -1,4 +1,4 @@
-"""Determinism: the same bytes in every process, and rules that could not do otherwise."""
+"""Determinism: every process reads and writes the same bytes, and the rules use nothing that could differ."""
 
 import ast
 import os

@@ -1,4 +1,4 @@
-"""The stop rule: which metrics end a task, and in which transaction."""
+"""Early stopping: which metrics end a task, and in which transaction."""
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario, examples, specification
@@ -55,7 +55,7 @@ def test_a_target_that_model_2_reaches_ends_the_task_in_the_transaction_that_com
 
 
 @pytest.mark.parametrize(("version", "best"), [({}, 1), ({"v": 2}, 2)])
-def test_only_a_rule_with_a_version_reads_digits(version, best, monkeypatch):
+def test_only_a_versioned_stop_rule_reads_the_metrics_extra_digits(version, best, monkeypatch):
     scenario = Scenario()
     falling = {number: {"loss": CAP, "loss.digits": encode_digits((9 - number) * 10**6, 10)} for number in range(4)}
     monkeypatch.setattr(scenario, "metrics_of", lambda _who, number: falling[number])
@@ -66,7 +66,7 @@ def test_only_a_rule_with_a_version_reads_digits(version, best, monkeypatch):
     assert scenario.head()["best_j"] == best
 
 
-def test_a_settlement_of_its_own_ends_the_task_with_the_round_that_runs():
+def test_a_target_reached_in_a_separate_settlement_ends_the_task_after_the_current_round():
     scenario = Scenario()
     scenario.create(rounds=9, stop=TARGET)
     play(scenario, 1, 10)
@@ -151,7 +151,7 @@ def test_the_maximum_of_rounds_ends_a_task_whatever_its_rule():
     assert standing(scenario) == ("finished", 2, None, 40, 2)
 
 
-def test_more_is_better_where_the_rule_says_so():
+def test_direction_max_stops_when_the_metric_rises_to_the_target():
     scenario = Scenario()
     scenario.create(rounds=9, stop={**TARGET, "direction": "max"})
     play(scenario, 1, 49)
@@ -203,7 +203,7 @@ def oracle(losses: list[int | None], target: int | None, patience: int | None, d
     patience=st.none() | st.integers(1, 4),
     delta=st.integers(0, 5),
 )
-def test_the_judgement_one_by_one_is_that_of_the_whole_list_in_either_direction(losses, target, patience, delta):
+def test_judge_matches_a_reference_over_the_whole_history_in_both_directions(losses, target, patience, delta):
     expected = oracle(losses, target, patience, delta)
     for sign, direction in ((1, "min"), (-1, "max")):
         rule = StopSpec("loss", direction, None if target is None else sign * target, patience, delta)

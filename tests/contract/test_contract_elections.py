@@ -79,7 +79,7 @@ def test_fewer_than_q_votes_or_votes_that_differ_change_nothing(scenario):
     assert electorate(scenario, 3) == ([ORG1, ORG2, ORG3, ORG4], 4, 1)
 
 
-def test_a_vote_is_taken_back_by_one_for_the_present_validators(scenario):
+def test_a_vote_for_the_current_validators_replaces_an_earlier_vote(scenario):
     elect(scenario, [ORG1, ORG2, ORG4], 2, ORG1)
     elect(scenario, [ORG1, ORG2, ORG3], 2, ORG1)
     elect(scenario, [ORG1, ORG2, ORG4], 2, ORG2)
@@ -87,7 +87,7 @@ def test_a_vote_is_taken_back_by_one_for_the_present_validators(scenario):
     assert electorate(scenario, 2) == ([ORG1, ORG2, ORG3], 2, 0)
 
 
-def test_a_vote_of_an_earlier_term_says_nothing_about_later_validators(scenario):
+def test_a_vote_of_an_earlier_term_does_not_count(scenario):
     elect(scenario, [ORG1, ORG2, ORG4], 2, ORG1, ORG2)
     elect(scenario, [ORG3, ORG4, ORG5], 2, ORG3)
     scenario.play(1)
@@ -111,7 +111,7 @@ def test_only_active_members_of_the_consortium_with_a_majority_quorum_are_electe
     refused("FL-PARTICIPANT-INACTIVE", [ORG1, ORG4], 2)
 
 
-def test_whoever_was_suspended_or_removed_since_the_votes_is_waited_for(scenario):
+def test_an_election_waits_while_an_elected_validator_is_suspended_or_removed(scenario):
     elect(scenario, [ORG1, ORG2, ORG4], 2, ORG1, ORG2)
     scenario.call(ORG4, "participants:Suspend")
     scenario.play(1)
@@ -125,7 +125,7 @@ def test_whoever_was_suspended_or_removed_since_the_votes_is_waited_for(scenario
     assert electorate(scenario, 4) == ([ORG1, ORG2, ORG4], 2, 1)
 
 
-def test_nobody_votes_about_the_validators_of_a_task_that_is_over(scenario):
+def test_an_election_vote_on_an_ended_task_is_rejected(scenario):
     scenario.call(ORG1, "tasks:Cancel", TASK)
     scenario.call(ORG1, "rounds:Abort", TASK, 1)
     election = {"term": 0, "validators": [ORG1, ORG2], "q": 2}

@@ -1,4 +1,4 @@
-"""Refusals: every code has a help text, and a call that earns it."""
+"""The contract's errors: every code has a help text, and a call that raises it."""
 
 import json
 import pickle
@@ -472,12 +472,12 @@ CALLS = {
 }
 
 
-def test_every_code_has_a_call_that_earns_it():
+def test_every_error_code_has_a_call_that_raises_it():
     assert list(CALLS) == list(HELP)
 
 
 @pytest.mark.parametrize("code", CALLS)
-def test_the_call_is_refused_with_its_code_and_a_remedy(code):
+def test_each_error_carries_its_code_and_help_text(code):
     scenario, *call = CALLS[code]()
     error = scenario.refused(code, *call)
     assert error.help == HELP[code]
@@ -500,7 +500,7 @@ def test_a_refusal_survives_pickling_between_processes():
     assert (error.code, error.message, str(error)) == ("FL-CONFLICT", "taken", "FL-CONFLICT: taken")
 
 
-def test_a_refusal_is_found_in_what_a_gateway_says():
+def test_parse_finds_the_code_in_a_gateways_error_message():
     text = "endorse call to endorser returned error: chaincode response 400, FL-ROUND-SEALED: round 3 is sealed"
     assert parse(text) == ("FL-ROUND-SEALED", "round 3 is sealed")
     assert parse("FL-FROM-THE-FUTURE: a sentence") == ("FL-FROM-THE-FUTURE", "a sentence")

@@ -1,4 +1,4 @@
-"""A fuzzer over every function: right arguments, as the text that they are sent as, broken in a few places."""
+"""Fuzz every contract function with valid arguments whose text is mutated in a few places."""
 
 from __future__ import annotations
 

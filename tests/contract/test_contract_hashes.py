@@ -19,7 +19,7 @@ def by_hand(*fields: str | bytes) -> str:
 DIGEST, NONCE, BASE = "d" * 64, "0" * 64, "b" * 64
 
 
-def test_an_update_is_committed_to_with_all_that_identifies_it():
+def test_update_commitment_covers_every_field_that_identifies_the_update():
     expected = by_hand("fl/update/v1", "t1", "3", ORG1, BASE, "426", DIGEST, NONCE)
     assert hashes.update_commitment("t1", 3, ORG1, BASE, 426, DIGEST, NONCE) == expected
 

@@ -1,4 +1,4 @@
-"""Hostile arguments: whatever is thrown at a function, it answers or refuses with a code."""
+"""Malformed arguments: every function either answers or rejects the call with an error code."""
 
 import copy
 import json
@@ -30,7 +30,7 @@ def scenario() -> Scenario:
 
 
 @pytest.mark.parametrize("function", FUNCTIONS)
-def test_nasty_texts_in_every_place_are_answered_or_refused(scenario, function):
+def test_malformed_text_in_any_argument_is_answered_or_rejected(scenario, function):
     right = [argument(value) for value in well_formed(scenario, function)]
     for place in range(len(FUNCTIONS[function].arguments)):
         for nasty in NASTY:
@@ -59,7 +59,7 @@ def test_missing_and_surplus_arguments_are_refused(scenario, function):
 
 
 @pytest.mark.parametrize("function", [name for name in FUNCTIONS if not name.startswith("consortium")])
-def test_the_lower_case_function_is_another_one(scenario, function):
+def test_function_names_are_case_sensitive(scenario, function):
     contract, name = function.split(":")
     scenario.refused("FL-FUNCTION-UNKNOWN", ORG1, f"{contract}:{name[0].lower()}{name[1:]}")
 
@@ -86,6 +86,6 @@ def test_a_valid_argument_changed_in_one_place_is_answered_or_refused(scenario, 
     answers(scenario, function, [argument(value) for value in arguments])
 
 
-def test_the_valid_arguments_are_valid(scenario):
+def test_the_contract_accepts_the_unmodified_test_arguments(scenario):
     for function, arguments in valid(scenario).items():
         scenario.endorse(ORG1, function, *arguments)

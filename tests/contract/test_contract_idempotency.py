@@ -1,4 +1,4 @@
-"""The same call twice, in one block and across blocks, acts once: every function that writes."""
+"""Idempotency of every function that writes: the same call twice, in one block or in two, takes effect once."""
 
 from __future__ import annotations
 

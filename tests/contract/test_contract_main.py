@@ -1,3 +1,5 @@
+"""The chaincode's command line and its settings."""
+
 import pytest
 
 from fl_chaincode.__main__ import main

@@ -1,4 +1,4 @@
-"""Every writing call of tokens and of the market, made twice: in one block and one after the other it acts once."""
+"""Idempotency of token and market calls: the same call twice, in one block or in two, takes effect once."""
 
 from collections.abc import Callable
 from typing import Any

@@ -48,7 +48,7 @@ def test_an_organisation_suspends_and_reinstates_itself(scenario):
     scenario.submit(ORG1, 1)
 
 
-def test_whom_the_consortium_suspended_it_alone_reinstates(scenario):
+def test_only_the_consortium_can_lift_a_suspension_that_it_imposed(scenario):
     scenario.carry("suspend", ORG3, "s")
     assert scenario.read("participants:Read", ORG3)["suspended_by"] == "consortium"
     scenario.refused("FL-PARTICIPANT-STATUS", ORG3, "participants:Reinstate")
@@ -70,7 +70,7 @@ def test_the_consortium_takes_over_a_suspension_and_may_end_any(scenario):
     assert scenario.read("participants:Read", ORG3)["status"] == "active"
 
 
-def test_a_withdrawal_is_final_for_everybody(scenario):
+def test_a_withdrawal_cannot_be_undone_by_the_member_or_the_consortium(scenario):
     scenario.call(ORG3, "participants:Suspend")
     answer = scenario.call(ORG3, "participants:Withdraw")
     assert (answer["status"], answer["suspended_by"]) == ("withdrawn", None)

@@ -1,4 +1,4 @@
-"""The rule merit: an example worked out by hand, the rule as docs/protocol.md writes it, and what liars cannot do."""
+"""The scoring rule `merit`: a worked example, the formula in docs/protocol.md, and dishonest scorers."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def refusal(call: Any) -> str:
     return refused.value.code
 
 
-def test_the_worked_example_to_the_last_unit():
+def test_merit_matches_the_worked_example_exactly():
     scenario = hospitals()
     first = play(scenario, 1, LEARNS, LEARNS)
     assert first["scores"] == {A: 160_000, B: 150_000, C: 120_000}
@@ -94,7 +94,7 @@ def test_harm_lowers_a_contribution():
     assert play(scenario, 2, harms, harms)["grades"][C] == pytest.approx(637_300, abs=100)
 
 
-def test_harm_that_all_do_alike_changes_nothing():
+def test_equal_harm_by_all_trainers_leaves_contributions_unchanged():
     scenario = hospitals()
     first = play(scenario, 1, LEARNS, LEARNS)
     overfits = points(*[(-50, -50, -50)] * 3)
@@ -115,21 +115,21 @@ def test_a_commit_settles_the_rounds_before_it_in_their_order():
     assert [item["record"]["helped"]["own"] for item in stored] == [320_000, 300_000, 240_000]
 
 
-def test_a_scorer_that_leaves_out_what_was_new_is_neither_counted_nor_paid_for_checking():
+def test_a_scorer_that_omits_novelty_scores_is_neither_counted_nor_paid_for_checking():
     first = play(hospitals(), 1, LEARNS, {A: LEARNS[A], B: LEARNS[B]})
     assert first["scores"] == {A: 0, B: 0, C: 120_000}  # only C has two scorers
     assert first["payments"] == {A: 25 + 75, B: 25 + 75, C: 75}
 
 
 @pytest.mark.parametrize("opened", [{}, points((1, 2, 3), (1, 2, 3), (1, 2, 3))])
-def test_what_was_new_is_part_of_the_commitment(opened):
+def test_novelty_scores_are_part_of_the_commitment(opened):
     scenario = hospitals()
     commit(scenario, 1, LEARNS, LEARNS)
     assert refusal(lambda: open_scores(scenario, A, 1, LEARNS, opened)) == "FL-SCORE-OPENING"
 
 
 @pytest.mark.parametrize(("rule", "new"), [("standing", LEARNS), ("merit", {A: {"Org9MSP": 1}})])
-def test_what_was_new_is_refused_under_another_rule_and_for_an_outsider(rule, new):
+def test_novelty_scores_are_rejected_under_another_rule_and_for_an_outsider(rule, new):
     scenario = hospitals(rule)
     commit(scenario, 1, LEARNS, new)
     assert refusal(lambda: open_scores(scenario, A, 1, LEARNS, new)) == "FL-SCORE-OPENING"
@@ -142,13 +142,13 @@ def assessed(helped: Scores, new: Scores, held: dict[str, Merit], records: dict[
     return assess({name: (name,) for name in helped}, openings, before)
 
 
-def test_a_friends_wild_scores_do_not_lift_a_useless_update_to_average():
+def test_one_colluding_scorer_cannot_lift_a_useless_update():
     honest = points(*[(0, 100, 100, 100)] * 4)
     wild = honest | {B: honest[B] | {A: MAX_INTEGER}}
     assert assessed(wild, wild, {}).grades[A] == 0
 
 
-def test_a_scorer_with_very_few_records_causes_no_doubt():
+def test_a_scorer_with_very_few_records_adds_no_uncertainty():
     scores = points((0, 80, 80, 2), (-14, 80, 80, 2), (-15, 80, 80, 2), (-290, 300, -90, 9))
     records = {A: 90, B: 90, C: 90}
     assert assessed(scores, scores, {}, records | {"Org4MSP": 23}).grades[A] > 10**6
@@ -167,7 +167,7 @@ def rounds(draw: Any, largest: int = 10**7) -> tuple[Scores, Scores]:
     st.dictionaries(st.sampled_from([f"Org{number}MSP" for number in range(1, 8)]), st.sampled_from([1, 2, 8, 9])),
 )
 @examples(60)
-def test_the_rule_as_the_page_writes_it_gives_the_same_accounts_and_grades(history, records):
+def test_the_documented_formula_gives_the_same_accounts_and_grades(history, records):
     held: dict[str, Merit] = {}
     account: dict[str, Any] = {}
     for helped, new in history:

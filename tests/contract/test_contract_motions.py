@@ -1,4 +1,4 @@
-"""Motions: the consortium's members, and whom it suspends, by majority."""
+"""Motions: the consortium adds, removes and suspends members by majority vote."""
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, Scenario
@@ -45,7 +45,7 @@ def test_a_carried_motion_acts_once_and_a_repeated_vote_writes_nothing(scenario)
     assert members(scenario) == [ORG1, ORG2, ORG3]
 
 
-def test_who_says_no_is_heard_and_decides_nothing_alone(scenario):
+def test_an_opposing_vote_is_recorded_and_does_not_block_a_majority(scenario):
     written = scenario.call(ORG1, "consortium:Vote", order("add", ORG4))
     assert "against" not in written  # as ever, while nobody says no
     scenario.call(ORG2, "consortium:Vote", order("remove", ORG3, "out"))
@@ -62,13 +62,13 @@ def test_who_says_no_is_heard_and_decides_nothing_alone(scenario):
     assert scenario.call(ORG2, "consortium:Retract", "out")["votes"] == []
 
 
-def test_a_request_is_for_one_thing(scenario):
+def test_a_request_id_cannot_be_reused_for_another_motion(scenario):
     scenario.call(ORG1, "consortium:Vote", order("add", ORG4))
     scenario.refused("FL-CONFLICT", ORG2, "consortium:Vote", order("remove", ORG4))
     scenario.refused("FL-CONFLICT", ORG2, "consortium:Vote", order("add", ORG5))
 
 
-def test_the_vote_of_who_has_left_the_consortium_does_not_count(scenario):
+def test_the_vote_of_a_removed_member_does_not_count(scenario):
     scenario.carry("add", ORG4, "in")
     scenario.call(ORG4, "consortium:Vote", order("suspend", ORG3, "s"))
     scenario.carry("remove", ORG4, "out")
@@ -87,12 +87,12 @@ def test_a_vote_can_be_taken_back_until_the_motion_is_carried(scenario):
     scenario.refused("FL-MOTION-VOID", ORG2, "consortium:Retract", "m")
 
 
-def test_a_member_is_registered_first_so_that_no_misspelt_name_counts_in_majorities(scenario):
+def test_an_unregistered_organisation_cannot_be_added(scenario):
     scenario.call(ORG1, "consortium:Vote", order("add", ORG5))
     scenario.refused("FL-PARTICIPANT-UNKNOWN", ORG2, "consortium:Vote", order("add", ORG5))
 
 
-def test_two_members_remain_so_that_nobody_is_the_majority_alone():
+def test_the_consortium_cannot_shrink_below_two_members():
     scenario = Scenario()
     scenario.carry("remove", ORG3)
     scenario.call(ORG1, "consortium:Vote", order("remove", ORG2, "n"))
@@ -110,7 +110,7 @@ def test_two_members_remain_so_that_nobody_is_the_majority_alone():
         ("cancel", "t9", "FL-TASK-UNKNOWN"),
     ],
 )
-def test_what_cannot_be_carried_out_is_refused_to_the_deciding_vote_and_stays_open(scenario, kind, subject, code):
+def test_an_infeasible_motion_rejects_the_deciding_vote_and_stays_open(scenario, kind, subject, code):
     scenario.call(ORG1, "consortium:Vote", order(kind, subject))
     scenario.refused(code, ORG2, "consortium:Vote", order(kind, subject))
     assert scenario.read("consortium:Motion", "m")["votes"] == [ORG1]
@@ -161,19 +161,19 @@ def test_signatures_of_the_channels_change_are_collected_until_the_channel_has_e
     assert not scenario.wrote
 
 
-def test_who_takes_back_a_vote_takes_back_the_signature(scenario):
+def test_retracting_or_opposing_removes_the_members_signature(scenario):
     signed = order("dismiss", ORG3) | {"signature": "one"}
     for back in ("consortium:Retract", "consortium:Oppose"):
         scenario.call(ORG1, "consortium:Vote", signed)
         assert "signatures" not in scenario.call(ORG1, back, "m")
 
 
-def test_only_the_channels_members_are_decided_with_signatures(scenario):
+def test_only_motions_on_channel_membership_take_signatures_and_attachments(scenario):
     for name in ("attachment", "signature"):
         scenario.refused("FL-JSON-FIELD", ORG1, "consortium:Vote", order("add", ORG4) | {name: "x"})
 
 
-def test_who_is_admitted_decides_with_the_others_once_it_has_registered(scenario):
+def test_an_admitted_organisation_becomes_a_member_when_it_registers(scenario):
     admitted = {"name": "St. Lukas", "admission": "m"}
     scenario.call(ORG1, "consortium:Vote", order("admit", ORG5))
     scenario.refused("FL-MOTION-VOID", ORG5, "participants:Register", admitted)
@@ -188,14 +188,14 @@ def test_who_is_admitted_decides_with_the_others_once_it_has_registered(scenario
     assert members(scenario) == [ORG1, ORG2, ORG3]
 
 
-def test_an_admission_is_for_whom_it_names(scenario):
+def test_an_admission_is_valid_only_for_the_organisation_that_it_names(scenario):
     scenario.carry("admit", ORG5)
     scenario.carry("suspend", ORG4, "s")
     for request in ("m", "s", "nothing"):
         scenario.refused("FL-MOTION-VOID", "Org6MSP", "participants:Register", {"name": "x", "admission": request})
 
 
-def test_who_is_dismissed_neither_trains_nor_decides(scenario):
+def test_a_dismissed_organisation_is_removed_and_suspended(scenario):
     scenario.carry("add", ORG4)
     scenario.carry("dismiss", ORG4, "out")
     assert members(scenario) == [ORG1, ORG2, ORG3]

@@ -1,4 +1,4 @@
-"""Exchanges of a cross-industry task: nobody goes on while somebody is missing, or after a lie."""
+"""Message exchanges of a linked analysis: no party continues while one is missing or their digests differ."""
 
 import pytest
 from contract_scenario import ORG1, TASK, Scenario, specification
@@ -20,18 +20,18 @@ from fl_chaincode.canonical import H
         {"trainers": [*FOUR[1:], "Org5MSP"], "validators": FOUR[:3]},
     ],
 )
-def test_a_task_that_does_not_fit_four_seats_is_refused(wrong):
+def test_a_task_that_does_not_fit_four_parties_is_rejected(wrong):
     scenario = Scenario(5)
     scenario.refused("FL-TASK-CROSSING", ORG1, "tasks:Create", specification(**crossing(**wrong)))
 
 
-def test_a_task_without_masks_has_no_keys_for_its_exchanges():
+def test_a_linked_analysis_without_masking_is_rejected():
     spec = specification(**crossing())
     del spec["masking"]
     Scenario(4).refused("FL-TASK-CROSSING", ORG1, "tasks:Create", spec)
 
 
-def test_each_posts_the_messages_that_its_seat_writes():
+def test_a_party_posts_the_digests_of_its_messages_once():
     scenario = Crossed()
     posted = scenario.post(1, sums_01="a", sums_123="b", key10_1="c")
     assert posted["organisation"] == seats()[1]
@@ -42,7 +42,7 @@ def test_each_posts_the_messages_that_its_seat_writes():
 
 
 @pytest.mark.parametrize("name", ["sums_02", "sums_10", "sums_011", "Sums_01", "sums", "sums_", "a1b_1", "sums_14"])
-def test_a_name_that_is_not_of_its_author_is_refused(name):
+def test_a_message_name_that_does_not_belong_to_its_author_is_rejected(name):
     scenario = Crossed()
     scenario.refused("FL-ARGUMENT-INVALID", seats()[1], "exchanges:Post", TASK, 1, 1, messages(**{name: "a"}))
 
@@ -54,7 +54,7 @@ def test_a_digest_without_a_size_and_a_number_beyond_999_are_refused():
     scenario.refused("FL-ARGUMENT-INVALID", seats()[0], "exchanges:Post", TASK, 1, 1000, messages())
 
 
-def test_nobody_begins_the_next_exchange_while_one_is_missing():
+def test_the_next_exchange_waits_until_all_parties_have_posted():
     scenario = Crossed()
     assert scenario.told(0) == ["exchanges:Post"]
     for seat in (0, 1, 2):
@@ -78,7 +78,7 @@ def test_the_newest_exchange_is_found_among_hundreds():
     assert scenario.read("tasks:Status", TASK)["exchange"]["number"] == 71
 
 
-def test_after_a_lie_nobody_goes_on_and_both_authors_are_named():
+def test_different_digests_of_a_message_stop_all_parties_and_name_both_authors():
     scenario = Crossed()
     for seat, told in enumerate(("a", "b", "c", "c")):
         others = {"x_01": told} if seat < 2 else {"x_23": told}
@@ -90,7 +90,7 @@ def test_after_a_lie_nobody_goes_on_and_both_authors_are_named():
         assert "x.01" in refusal.message
 
 
-def test_another_size_is_a_lie_too():
+def test_different_sizes_of_a_message_name_both_authors():
     scenario = Crossed()
     for seat in (0, 1, 2):
         scenario.post(seat)
@@ -99,14 +99,14 @@ def test_another_size_is_a_lie_too():
     assert scenario.read("exchanges:Read", TASK, 1, 1)["differs"] == {"x.23": seats()[2:]}
 
 
-def test_who_leaves_a_message_out_is_named_alone():
+def test_a_missing_message_names_only_the_party_that_omitted_it():
     scenario = Crossed()
     scenario.post(0, x_01="a", y_0="b")
     scenario.post(1, z_1="c")
     assert scenario.read("exchanges:Read", TASK, 1, 1)["differs"] == {"x.01": [seats()[1]]}
 
 
-def test_who_has_published_an_update_exchanges_nothing_more():
+def test_a_party_cannot_post_after_publishing_its_update():
     scenario = Crossed()
     scenario.post_all()
     scenario.call(seats()[0], "updates:Publish", TASK, 1, {"digest": H("u"), "size": 9})
@@ -116,7 +116,7 @@ def test_who_has_published_an_update_exchanges_nothing_more():
     assert "exchange" not in scenario.read("tasks:Status", TASK)
 
 
-def test_the_next_round_seats_everybody_anew_and_begins_with_the_first_exchange():
+def test_the_next_round_reorders_the_parties_and_starts_at_the_first_exchange():
     scenario = Crossed()
     scenario.post_all()
     for who in scenario.read("rounds:Read", TASK, 1)["validators"]:
@@ -127,7 +127,7 @@ def test_the_next_round_seats_everybody_anew_and_begins_with_the_first_exchange(
     scenario.refused("FL-ROUND-SEALED", ORG1, "exchanges:Post", TASK, 1, 2, messages())
 
 
-def test_a_task_without_crossing_reads_no_exchange():
+def test_a_task_that_is_not_linked_reads_no_exchange():
     scenario = Scenario(4)
     spec = crossing()
     del spec["crossing"]

@@ -1,4 +1,4 @@
-"""Mutants of the rules: the walk finds wrong rules, so that what it says about the right ones is worth something."""
+"""Mutation testing: the random walk detects wrong rules, and finds no fault in the real ones."""
 
 from __future__ import annotations
 

@@ -82,7 +82,7 @@ def test_a_delayed_take_does_not_take_again_what_was_cancelled(market):
     assert not market.wrote
 
 
-def test_both_cancel_together_and_one_alone_does_not(market):
+def test_cancelling_a_taken_offer_needs_both_seller_and_buyer(market):
     market.taken(ORG2, INVOICE)
     assert market.call(ORG2, "offers:Cancel", ORG1, "s")["status"] == "taken"
     market.call(ORG2, "offers:Cancel", ORG1, "s")
@@ -97,7 +97,7 @@ def test_both_cancel_together_and_one_alone_does_not(market):
         assert not market.wrote
 
 
-def test_who_has_asked_to_cancel_can_still_confirm(market):
+def test_a_seller_that_asked_to_cancel_can_still_confirm(market):
     market.taken(ORG2, INVOICE)
     market.call(ORG1, "offers:Cancel", ORG1, "s")
     market.call(ORG1, "offers:Confirm", "s", INVOICE)
@@ -129,7 +129,7 @@ def test_only_taken_offers_are_voted_on_and_only_by_the_consortium(market):
     market.refused("FL-MARKET-VOTES", ORG2, "offers:Decide", ORG1, "s", "settle")
 
 
-def test_votes_of_who_has_left_the_consortium_do_not_count(market):
+def test_votes_of_a_removed_member_do_not_count(market):
     market = Market(organisations=4)  # a majority is 3; of three members it is 2
     market.taken(ORG2, INVOICE)
     vote(market, "settle", ORG4, ORG3)
@@ -171,7 +171,7 @@ def test_an_offer_has_a_price_in_a_currency(market, change):
     market.refused("FL-ARGUMENT-INVALID", ORG1, "offers:Make", market.sale(**change))
 
 
-def test_a_take_and_a_withdrawal_in_one_block_do_one_of_both(market):
+def test_of_a_take_and_a_withdrawal_in_one_block_only_the_first_is_valid(market):
     for first, second in ((0, 1), (1, 0)):
         market = Market()
         made(market)
@@ -188,7 +188,7 @@ def test_two_takes_in_one_block_take_once(market):
     assert market.read("offers:Read", ORG1, "s")["buyer"] == ORG2
 
 
-def test_a_suspended_seller_is_not_bought_from_and_one_that_has_withdrawn_is(market):
+def test_an_offer_can_be_taken_from_a_withdrawn_seller_but_not_a_suspended_one(market):
     made(market)
     market.suspend(ORG1)
     market.refused("FL-PARTICIPANT-INACTIVE", ORG2, "offers:Take", ORG1, "s", INVOICE)

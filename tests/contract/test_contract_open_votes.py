@@ -1,4 +1,4 @@
-"""'What may I vote on now?': the part of tasks:Todo that others have begun."""
+"""Open votes in tasks:Todo: the votes that other members have started and that the caller may join."""
 
 import json
 
@@ -43,13 +43,13 @@ def test_members_are_asked_for_a_motion_until_they_have_voted_or_it_is_carried(m
     assert nobody(market)
 
 
-def test_who_has_said_no_is_not_asked_again(market):
+def test_a_member_that_opposed_a_motion_is_not_asked_again(market):
     market.call(ORG1, "consortium:Vote", {"request_id": "out", "kind": "remove", "subject": ORG4})
     market.call(ORG2, "consortium:Oppose", "out")
     assert asked(market, "consortium:Vote", ORG3, ORG4)["request_id"] == "out"
 
 
-def test_a_motion_that_everybody_has_retracted_is_no_question(market):
+def test_a_motion_whose_votes_were_all_retracted_is_not_listed(market):
     market.call(ORG1, "consortium:Vote", {"request_id": "out", "kind": "remove", "subject": ORG4})
     market.call(ORG1, "consortium:Retract", "out")
     assert nobody(market)
@@ -86,7 +86,7 @@ def test_members_are_asked_about_a_disputed_order_and_offer_until_it_ends(market
     assert choices(market, ORG2) == []  # it wants another outcome
 
 
-def test_validators_are_asked_for_other_validators_once_for_each_proposal(market):
+def test_validators_are_asked_once_for_each_proposed_election(market):
     market.create()
     market.call(ORG1, "validators:Vote", TASK, {"term": 0, "validators": [ORG1, ORG2], "q": 2})
     proposal = {"task": TASK, "round": 1, "term": 0, "validators": [ORG1, ORG2], "q": 2}

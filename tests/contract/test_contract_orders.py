@@ -70,7 +70,7 @@ def test_an_order_that_was_placed_keeps_its_price(market):
     assert market.balance(ORG2) == 12
 
 
-def test_what_is_not_listed_cannot_be_ordered_nor_from_oneself_nor_from_who_is_not_active(market):
+def test_an_order_needs_a_listed_service_of_another_active_organisation(market):
     market.refused("FL-PRICE-UNKNOWN", ORG1, "orders:Place", market.job(service="tpu-hour"))
     market.refused("FL-PRICE-UNKNOWN", ORG1, "orders:Place", market.job(provider=ORG3))
     market.refused("FL-MARKET-SELF", ORG1, "orders:Place", market.job(provider=ORG1))
@@ -79,7 +79,7 @@ def test_what_is_not_listed_cannot_be_ordered_nor_from_oneself_nor_from_who_is_n
     market.refused("FL-PARTICIPANT-INACTIVE", ORG1, "orders:Place", market.job())
 
 
-def test_a_price_beyond_all_integers_is_refused(market):
+def test_an_order_whose_total_overflows_or_is_zero_is_rejected(market):
     market.publish(ORG2, "second", {"gpu-hour": 2**53 - 1})
     market.refused("FL-ARGUMENT-INVALID", ORG1, "orders:Place", market.job(version=2, quantity=2))
     market.refused("FL-ARGUMENT-INVALID", ORG1, "orders:Place", market.job(quantity=0))
@@ -120,7 +120,7 @@ def test_the_provider_refunds_the_buyer(market):
     market.check_conserved()
 
 
-def test_nobody_else_confirms_or_refunds(market):
+def test_only_the_buyer_confirms_and_only_the_provider_refunds(market):
     market.ordered()
     for who in (ORG2, ORG3):
         market.refused("FL-ORDER-UNKNOWN", who, "orders:Confirm", "o")
@@ -199,7 +199,7 @@ def test_votes_and_orders_of_one_provider_in_one_block_do_not_conflict(market):
     market.check_conserved()
 
 
-def test_who_has_withdrawn_still_confirms_and_refunds_and_who_is_suspended_does_not(market):
+def test_a_withdrawn_organisation_can_confirm_and_refund_but_a_suspended_one_cannot(market):
     market.ordered()
     market.ordered(request_id="o2")
     for who, call in ((ORG1, ("orders:Confirm", "o")), (ORG2, ("orders:Refund", ORG1, "o2"))):

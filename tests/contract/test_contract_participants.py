@@ -11,7 +11,7 @@ def scenario() -> Scenario:
     return Scenario()
 
 
-def test_whom_to_call_is_said_once_and_stays_until_somebody_takes_it_back(scenario):
+def test_a_contact_is_kept_until_it_is_cleared(scenario):
     scenario.call(ORG1, "participants:Register", {"name": "Hospital 1"})
     assert "contact" not in scenario.read("participants:Read", ORG1)  # as ever, while nobody is named
     called = "Ward 3, +49 30 1234"

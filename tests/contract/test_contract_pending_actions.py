@@ -1,4 +1,4 @@
-"""'What am I to do now?': the answers, and that following them is enough."""
+"""Pending actions: what the contract asks each organisation to do next, and that doing so completes a task."""
 
 import json
 
@@ -31,7 +31,7 @@ def named(scenario: Scenario, who: str) -> list[tuple]:
     return [(action["function"], action.get("kind"), action["when"]) for action in actions(scenario, who)]
 
 
-def test_everybody_is_told_the_next_step_of_a_round_without_failures(scenario):
+def test_status_lists_each_organisations_next_action_in_a_round_without_failures(scenario):
     submit, close = ("updates:Submit", None, "now"), ("rounds:Vote", "close", "patience")
     assert actions(scenario, ORG1) == [
         {"task": TASK, "round": 1, "function": "updates:Submit", "when": "now"},
@@ -60,7 +60,7 @@ def test_everybody_is_told_the_next_step_of_a_round_without_failures(scenario):
     assert [named(scenario, organisation) for organisation in scenario.organisations] == [[]] * 4
 
 
-def test_one_query_answers_for_all_tasks(scenario):
+def test_todo_lists_the_actions_of_all_running_tasks(scenario):
     scenario.create(id="t2", k=1, min_updates=1)
     due = todo(scenario, ORG1)
     assert {action["task"] for action in due} == {TASK, "t2"}
@@ -72,12 +72,12 @@ def test_one_query_answers_for_all_tasks(scenario):
     assert {action["task"] for action in due} == {TASK}
 
 
-def test_the_answer_is_the_organisations_whatever_its_certificate(scenario):
+def test_status_is_the_same_for_every_certificate_of_an_organisation(scenario):
     first = scenario.endorse(ORG1, "tasks:Status", TASK).outcome.payload
     assert scenario.endorse(caller(ORG1, "", "peer"), "tasks:Status", TASK).outcome.payload == first
 
 
-def test_who_is_suspended_is_told_to_do_nothing(scenario):
+def test_a_suspended_organisation_has_no_pending_actions(scenario):
     scenario.call(ORG1, "participants:Suspend")
     assert actions(scenario, ORG1) == []
     assert todo(scenario, ORG1) == []
@@ -93,7 +93,7 @@ def test_a_trainer_whose_declaration_was_revoked_is_not_asked_for_an_update():
     assert named(scenario, ORG2) == [("rounds:Vote", "close", "patience")]
 
 
-def test_nobody_trains_for_a_round_that_too_few_were_selected_for():
+def test_no_update_is_requested_if_too_few_trainers_were_selected():
     scenario = Scenario()
     scenario.create(min_updates=2)
     scenario.call(ORG2, "participants:Suspend")
@@ -204,7 +204,7 @@ def test_honest_followers_finish_a_task_and_are_paid():
 
 @examples(25)
 @given(data=st.data())
-def test_followers_finish_though_two_of_five_are_silent_lie_or_do_not_reveal(data):
+def test_followers_finish_although_two_of_five_are_silent_dishonest_or_do_not_reveal(data):
     scenario = Scenario(5)
     everybody = list(scenario.organisations)
     scenario.create(rounds=2, budget=300, trainers=everybody, validators=everybody, q=3, k=4, min_updates=2)

@@ -1,4 +1,4 @@
-"""Reading records: pages that neither repeat nor lose any, by their fields, and histories."""
+"""Record queries: pagination without gaps or repeats, filters by field, and histories."""
 
 import json
 
@@ -80,7 +80,7 @@ def test_every_kind_is_read_in_pages_of_any_size(everything, kind):
         assert KINDS[kind].from_json(record["record"]).key == record["key"]
 
 
-def test_no_kind_of_record_lies_among_the_keys_of_another():
+def test_no_record_kinds_key_prefix_contains_another():
     for kind in KINDS:
         assert not any(other != kind and (other + "/").startswith(kind + "/") for other in KINDS)
 
@@ -89,7 +89,7 @@ def keys(scenario: Scenario, kind: str, **where: str | int) -> list[str]:
     return [record["key"] for each in pages(scenario, kind, 2, **where) for record in each["records"]]
 
 
-def test_fields_narrow_a_page_down(market):
+def test_a_page_can_be_filtered_by_fields(market):
     assert keys(market, "update", task=TASK, round=2) == [f"update/t1/00000002/Org{i}MSP" for i in (1, 2, 3)]
     assert keys(market, "update", participant=ORG2) == ["update/t1/00000001/Org2MSP", "update/t1/00000002/Org2MSP"]
     assert keys(market, "update", task=TASK, participant=ORG2, round=1) == ["update/t1/00000001/Org2MSP"]
@@ -121,17 +121,17 @@ def test_a_field_that_a_kind_does_not_have_or_of_another_type_is_refused(market,
         {"bookmark": "a\u0000"},
     ],
 )
-def test_a_query_of_another_form_is_refused(market, change):
+def test_a_malformed_page_query_is_rejected(market, change):
     market.refused("FL-ARGUMENT-INVALID", ORG1, "records:Page", {"kind": "round", "size": 1, **change})
 
 
 @pytest.mark.parametrize("bookmark", ["round0", "round", "update/t1", "task/t1", "round/t2"])
-def test_a_bookmark_leads_nowhere_but_into_its_own_query(market, bookmark):
+def test_a_bookmark_outside_its_query_is_rejected(market, bookmark):
     query = {"kind": "round", "size": 1, "where": {"task": TASK}, "bookmark": bookmark}
     market.refused("FL-RECORD-BOOKMARK", ORG1, "records:Page", query)
 
 
-def test_a_page_ends_when_it_has_looked_at_enough(market, monkeypatch):
+def test_a_page_ends_at_the_limit_of_compared_records(market, monkeypatch):
     monkeypatch.setattr(queries, "MAX_COMPARED", 2)
     seen = pages(market, "update", 5, participant=ORG3)
     assert [len(page["records"]) for page in seen] == [0, 1, 1]
@@ -144,7 +144,7 @@ def test_a_page_ends_when_it_has_looked_at_enough(market, monkeypatch):
     come=st.sets(st.integers(31, 60)),
     size=st.integers(1, 4),
 )
-def test_what_stays_is_seen_once_whatever_is_written_and_deleted_between_two_pages(before, gone, come, size):
+def test_pagination_returns_each_remaining_record_once_despite_concurrent_writes(before, gone, come, size):
     """Offers are made; while somebody turns the pages some entries are spent and others arise."""
     scenario = Scenario()
     ids = {number: scenario.mint(ORG1, 1, f"m{number:02d}") for number in sorted(before)}
@@ -198,7 +198,7 @@ def test_a_history_is_read_in_pages_that_newer_versions_do_not_move():
     assert names == ["name 4", "name 3", "name 2", "name 1", "name 0", ORG1]
 
 
-def test_a_history_of_nothing_and_one_from_nowhere_are_refused():
+def test_an_unknown_key_or_history_bookmark_is_rejected():
     scenario = Scenario()
     scenario.refused("FL-RECORD-UNKNOWN", ORG1, "records:History", {"key": "task/none", "size": 1})
     scenario.refused("FL-RECORD-UNKNOWN", ORG1, "records:Read", "task/none")

@@ -1,4 +1,4 @@
-"""The decision about a round, against exhaustive search."""
+"""The quorum decision about a round, compared with an exhaustive search."""
 
 import itertools
 
@@ -41,7 +41,7 @@ def attestation(organisation: str, result: str, attempt: int, fetched: str, hone
     fixed=st.sampled_from([None, "A B"]),
     named=st.sampled_from([None, RIGHT, H("false")]),
 )
-def test_a_round_waits_exactly_as_long_as_somebody_silent_could_still_complete_a_quorum(
+def test_decide_waits_exactly_while_silent_validators_could_still_complete_a_quorum(
     size, data, silence_counts, fixed, named
 ):
     validators = VALIDATORS[:size]

@@ -1,4 +1,4 @@
-"""No call skips the look at what allows it: when that changes in the same block, the call is invalid."""
+"""Every call reads the records that authorise it, so it is invalid if they change earlier in the same block."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Overtaken(Market):
             self.failed[function].add(kind)
 
 
-def test_a_call_whose_ground_changes_in_the_same_block_is_invalid():
+def test_a_call_is_invalid_if_a_record_that_authorises_it_changes_in_the_same_block():
     market = Overtaken()
     call_everything(market)
     assert market.failed == {name: expected(name) for name in WRITING}

@@ -1,4 +1,4 @@
-"""A query that is asked again asks the peer at once for all that it has read before, and answers as ever."""
+"""A repeated query prefetches the keys of its previous run in one request to the peer, and gives the same answer."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_a_repeated_query_asks_once_and_answers_the_same_through_a_whole_task() 
     assert usual.keys() != set(remembered)  # those of the first round are no longer asked for
 
 
-def test_a_query_that_may_become_a_transaction_reads_what_it_needs_whatever_was_asked_before(
+def test_a_call_that_may_become_a_transaction_reads_only_the_keys_that_it_needs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(server, "_caller", lambda _creator: caller(ORG1))

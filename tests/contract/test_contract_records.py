@@ -1,4 +1,4 @@
-"""Records: their JSON, their keys, and the law that unknown ones are refused."""
+"""Records: their JSON, their keys, and the rejection of unknown schemas and fields."""
 
 import dataclasses
 import json
@@ -126,7 +126,7 @@ def test_a_played_task_leaves_a_record_of_every_kind(state):
     assert {kind_of(key) for key in state} == set(ALL)
 
 
-def test_every_record_in_the_state_is_canonical_and_lies_under_its_own_key(state):
+def test_every_stored_record_is_canonical_and_stored_under_its_key(state):
     for key, data in state.items():
         record = kind_of(key).decode(data)
         assert record.encode() == data
@@ -161,7 +161,7 @@ def test_a_record_that_lacks_a_field_is_refused(state):
 
 
 @pytest.mark.parametrize("kind", LATER, ids=lambda kind: kind.__name__)
-def test_a_record_from_before_a_field_was_added_reads_as_it_was_meant(state, kind):
+def test_a_record_from_before_a_field_was_added_gets_its_default(state, kind):
     data = next(data for key, data in state.items() if kind_of(key) is kind)
     for field in LATER[kind]:
         old = kind.from_json(without(data, field))
@@ -169,19 +169,19 @@ def test_a_record_from_before_a_field_was_added_reads_as_it_was_meant(state, kin
 
 
 @pytest.mark.parametrize("value", [None, [], 1, "x", {}])
-def test_a_part_that_is_not_of_its_form_is_refused(state, value):
+def test_a_record_with_a_malformed_nested_field_is_rejected(state, value):
     task = json.loads(state[f"task/{TASK}"])
     with pytest.raises(FLError, match="FL-RECORD-SCHEMA"):
         Task.from_json({**task, "model": value})
 
 
 @pytest.mark.parametrize("value", [None, [], 1, "x"])
-def test_what_is_no_object_is_no_record(value):
+def test_a_record_that_is_not_a_json_object_is_rejected(value):
     with pytest.raises(FLError, match="FL-RECORD-SCHEMA"):
         Consortium.from_json(value)
 
 
-def test_records_do_not_change():
+def test_records_are_immutable():
     with pytest.raises(dataclasses.FrozenInstanceError):
         Consortium(("A",)).organisations = ()  # type: ignore[misc]
 
@@ -198,7 +198,7 @@ def test_records_do_not_change():
         (Entry.key_of("Org1MSP", "ab"), "token/entry/Org1MSP/ab"),
     ],
 )
-def test_keys_have_the_form_of_the_design(key, expected):
+def test_record_keys_have_the_expected_format(key, expected):
     assert key == expected
 
 

@@ -1,4 +1,4 @@
-"""The arithmetic of scores and pay, against slow oracles in fractions."""
+"""The arithmetic of scores and payments, compared with slow reference implementations that use fractions."""
 
 from fractions import Fraction
 
@@ -71,7 +71,7 @@ def test_payments_are_those_of_the_slow_oracle(share, scores, cap_percent):
     st.dictionaries(st.sampled_from("ABCDEFG"), INTEGERS, min_size=1, max_size=7),
     st.integers(100, 100_000),
 )
-def test_no_more_is_paid_than_the_share_and_nobody_more_than_the_cap(share, scores, cap_percent):
+def test_payments_stay_within_the_rounds_share_and_the_cap(share, scores, cap_percent):
     paid = payments(share, scores, cap_percent)
     assert sum(paid.values()) <= share
     assert all(0 < amount <= Fraction(share * cap_percent, 100 * len(scores)) for amount in paid.values())
@@ -91,7 +91,7 @@ def test_no_more_is_paid_than_the_share_and_nobody_more_than_the_cap(share, scor
         (0, {"A": 5}, {}),
     ],
 )
-def test_payments_worked_out_by_hand(share, scores, paid):
+def test_payments_match_examples_worked_out_by_hand(share, scores, paid):
     assert payments(share, scores, 200) == paid
 
 

@@ -1,4 +1,4 @@
-"""Rounds under stress: silence, suspension in the middle, invalid content, disputes, late dissent."""
+"""Failures in a round: silence, suspension, invalid content, disputes and late dissent."""
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, Scenario
@@ -36,7 +36,7 @@ def abort(scenario: Scenario, number: int) -> dict:
 # Nobody answers
 
 
-def test_a_round_in_which_nobody_submits_is_run_again_with_others_until_somebody_does():
+def test_a_round_without_submissions_is_rerun_with_other_trainers():
     scenario = five(k=2)
     seen = []
     for number in (1, 2):
@@ -65,7 +65,7 @@ def test_a_round_in_which_nobody_attests_is_aborted_and_blames_nobody(scenario):
     assert (answer["missed"], answer["refused"], scenario.round(2)["moved"]) == ([], {}, [])
 
 
-def test_a_round_without_anybody_to_select_is_run_again_until_one_returns(scenario):
+def test_a_round_without_active_trainers_is_rerun_until_one_returns(scenario):
     for organisation in (ORG1, ORG2, ORG3):
         scenario.call(organisation, "participants:Suspend")
     for organisation in (ORG1, ORG2):
@@ -126,7 +126,7 @@ def test_a_validator_suspended_before_it_attests_is_declared_silent(scenario):
     assert scenario.read("models:Read", TASK, 1)["attested_by"] == [ORG1, ORG2]
 
 
-def test_what_a_validator_attested_and_voted_before_its_suspension_counts(scenario):
+def test_an_attestation_from_before_a_validators_suspension_counts(scenario):
     scenario.submit_and_reveal(1)
     scenario.attest(ORG3, 1)
     scenario.carry("suspend", ORG3)
@@ -135,7 +135,7 @@ def test_what_a_validator_attested_and_voted_before_its_suspension_counts(scenar
     assert scenario.read("models:Read", TASK, 1)["attested_by"] == [ORG1, ORG3]
 
 
-def test_scores_that_a_suspended_validator_cannot_open_are_voted_away(scenario):
+def test_q_votes_settle_without_the_scores_of_a_suspended_validator(scenario):
     scenario.play(1, scores=SCORES)
     scenario.carry("suspend", ORG3)
     for organisation in (ORG1, ORG2):
@@ -150,7 +150,7 @@ def test_scores_that_a_suspended_validator_cannot_open_are_voted_away(scenario):
 
 
 @pytest.mark.parametrize("code", [INVALID, NORM])
-def test_q_votes_to_abort_name_whose_content_was_invalid_and_it_comes_last_in_the_re_run(code):
+def test_a_trainer_that_q_abort_votes_blame_for_invalid_content_comes_last_in_the_rerun(code):
     scenario = five(k=2, min_updates=2)
     bad, good = scenario.round(1)["selected"]
     scenario.submit_and_reveal(1)
@@ -175,7 +175,7 @@ def test_fewer_than_q_votes_or_another_code_blame_nobody():
     assert scenario.round(2)["moved"] == []
 
 
-def test_who_never_submitted_cannot_be_blamed_for_content():
+def test_a_trainer_that_never_submitted_cannot_be_blamed_for_content():
     scenario = five(k=2, min_updates=2)
     first, second = scenario.round(1)["selected"]
     scenario.submit(first, 1)
@@ -185,7 +185,7 @@ def test_who_never_submitted_cannot_be_blamed_for_content():
     assert (answer["refused"], answer["missed"]) == ({}, [second])
 
 
-def test_who_did_not_reveal_has_missed_the_round_whatever_the_votes_say():
+def test_a_trainer_that_did_not_reveal_counts_as_missed_despite_blaming_votes():
     scenario = five(k=2, min_updates=2)
     first, second = scenario.round(1)["selected"]
     for organisation in (first, second):
@@ -197,7 +197,7 @@ def test_who_did_not_reveal_has_missed_the_round_whatever_the_votes_say():
     assert scenario.round(2)["moved"] == [second]
 
 
-def test_a_rules_choice_among_valid_updates_blames_nobody():
+def test_exclusion_by_a_robust_rule_does_not_move_the_trainer_to_the_end():
     scenario = five(k=2, min_updates=2)
     trainer = scenario.round(1)["selected"][0]
     scenario.submit_and_reveal(1)
@@ -206,12 +206,12 @@ def test_a_rules_choice_among_valid_updates_blames_nobody():
     assert scenario.round(2)["moved"] == []
 
 
-def test_only_a_vote_to_abort_has_something_to_say_about_content(scenario):
+def test_only_an_abort_vote_may_name_refused_updates(scenario):
     scenario.refused("FL-ARGUMENT-INVALID", ORG1, "rounds:Vote", TASK, 1, "close", 0, {"refused": {ORG2: INVALID}})
     scenario.refused("FL-JSON-FIELD", ORG1, "rounds:Vote", TASK, 1, "abort", 0, {})
 
 
-def test_whose_update_the_quorum_refused_comes_last_for_the_next_model_and_only_for_that():
+def test_a_trainer_with_a_refused_update_comes_last_for_the_next_model_only():
     scenario = five(k=3, min_updates=2, rounds=3)
     bad, *good = scenario.round(1)["selected"]
     scenario.submit_and_reveal(1)
@@ -225,7 +225,7 @@ def test_whose_update_the_quorum_refused_comes_last_for_the_next_model_and_only_
     assert scenario.round(3)["moved"] == []
 
 
-def test_a_task_with_k_equal_to_min_updates_goes_on_without_who_keeps_revealing_nonsense():
+def test_a_task_that_needs_every_update_finishes_despite_a_trainer_with_invalid_updates():
     scenario = five(k=3, min_updates=3, rounds=4)
     bad = scenario.round(1)["selected"][0]
     reruns = 0
@@ -274,7 +274,7 @@ def test_a_dispute_ends_with_the_correction_of_one_side_or_with_an_abort(scenari
     assert (scenario.round(3)["j"], scenario.round(3)["base"]) == (2, scenario.round(2)["base"])
 
 
-def test_a_late_dissent_stays_on_the_ledger_changes_nothing_and_scores_nobody(scenario):
+def test_a_late_dissent_is_recorded_but_changes_nothing_and_its_scores_do_not_count(scenario):
     scenario.submit_and_reveal(1)
     for organisation in (ORG1, ORG2):
         scenario.attest(organisation, 1, scores=SCORES)

@@ -105,7 +105,7 @@ def test_an_aborted_round_is_not_sealed(scenario):
     scenario.refused("FL-ROUND-FINAL", ORG1, "rounds:Seal", TASK, 1)
 
 
-def test_anybody_may_seal_commit_and_abort_without_a_role_or_a_registration(scenario):
+def test_sealing_needs_no_role_or_registration(scenario):
     scenario.submit(ORG1, 1)
     scenario.submit(ORG2, 1)
     scenario.vote("close", 1, 0, ORG1, ORG2)
@@ -187,7 +187,7 @@ def test_a_rerun_moves_those_who_failed_to_reveal_to_the_end():
     assert scenario.round(2)["selected"] == [b, d, e]
 
 
-def test_a_rerun_moves_those_whom_no_quorum_could_fetch_to_the_end():
+def test_a_rerun_moves_trainers_whose_update_no_quorum_fetched_to_the_end():
     scenario = Scenario(5)
     scenario.create(trainers=list(scenario.organisations), k=3, min_updates=1)
     a, b, c, _, _ = sorted(scenario.organisations, key=lambda organisation: rank(1, H("blob"), organisation))
@@ -198,14 +198,14 @@ def test_a_rerun_moves_those_whom_no_quorum_could_fetch_to_the_end():
     assert scenario.call(ORG1, "rounds:Abort", TASK, 1)["missed"] == [b]
 
 
-def test_nobody_is_blamed_for_not_being_fetched_while_fewer_than_q_have_attested(scenario):
+def test_no_unfetched_update_counts_as_missed_while_fewer_than_q_have_attested(scenario):
     scenario.submit_and_reveal(1)
     scenario.attest(ORG1, 1, included=[ORG1, ORG2])
     scenario.vote("abort", 1, 1, ORG1, ORG2)
     assert scenario.call(ORG1, "rounds:Abort", TASK, 1)["missed"] == []
 
 
-def test_the_next_model_is_made_in_a_fresh_order():
+def test_selection_order_is_reset_for_the_next_model():
     scenario = Scenario(5)
     scenario.create(trainers=list(scenario.organisations), k=3)
     scenario.vote("abort", 1, 0, ORG1, ORG2)
@@ -251,7 +251,7 @@ def awaited(scenario, number=1):
     return scenario.read("rounds:Awaited", TASK, number)
 
 
-def test_a_round_waits_for_those_without_whom_another_run_would_ask_the_same():
+def test_a_round_awaits_trainers_that_a_rerun_would_need_again():
     scenario = Scenario(4)
     scenario.create(k=3, min_updates=3)
     assert awaited(scenario) == [ORG1, ORG2, ORG3]
@@ -267,7 +267,7 @@ def test_a_round_waits_for_those_without_whom_another_run_would_ask_the_same():
 
 
 @pytest.mark.parametrize("changes", [{"k": 3, "min_updates": 1}, {"k": 1, "min_updates": 1}], ids=["enough", "another"])
-def test_nobody_is_waited_for_where_votes_help(changes):
+def test_a_round_awaits_no_trainer_if_votes_can_resolve_it(changes):
     scenario = Scenario()
     scenario.create(**changes)
     if changes["k"] == 3:
@@ -275,7 +275,7 @@ def test_nobody_is_waited_for_where_votes_help(changes):
     assert awaited(scenario) == []
 
 
-def test_a_round_waits_for_nobody_once_the_task_is_to_end_or_others_are_to_validate():
+def test_a_round_awaits_no_trainer_after_a_cancellation_or_an_election():
     for function, *arguments in (
         ("tasks:Cancel",),
         ("validators:Vote", {"term": 0, "validators": [ORG1, ORG2], "q": 2}),
@@ -289,7 +289,7 @@ def test_a_round_waits_for_nobody_once_the_task_is_to_end_or_others_are_to_valid
         assert awaited(scenario) == []
 
 
-def test_a_round_does_not_wait_for_who_needs_another_one_to_train_on_other_data():
+def test_a_round_awaits_no_trainer_after_one_has_replaced_its_revoked_declaration():
     scenario = Scenario()
     for organisation in scenario.organisations:
         scenario.declare(organisation)

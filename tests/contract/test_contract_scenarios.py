@@ -11,7 +11,7 @@ def openings(scenario: Scenario, who: str, number: int) -> list[dict]:
     return [{"round": number, **scenario.score_opening(who, number, SCORES)}]
 
 
-def test_a_task_in_which_everybody_is_honest_takes_the_promised_transactions():
+def test_a_task_of_honest_organisations_takes_the_documented_number_of_transactions():
     scenario = Scenario()
     scenario.create(budget=1000, rounds=4, k=2)
     start, last = scenario.ledger.height, {}
@@ -40,7 +40,7 @@ def test_a_task_in_which_everybody_is_honest_takes_the_promised_transactions():
     }
 
 
-def test_a_task_with_a_liar_a_copier_a_dropout_and_an_abort_ends_like_any_other():
+def test_a_task_finishes_despite_a_wrong_attestation_a_copied_one_a_dropout_and_an_abort():
     scenario = Scenario()
     scenario.create(budget=900, rounds=3)
 

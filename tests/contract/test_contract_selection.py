@@ -1,4 +1,4 @@
-"""Who trains when not everybody can: in tasks that pay by standing, the least often selected."""
+"""Trainer selection: tasks that pay by standing prefer the trainers that were selected least often."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def by_hash(scenario: Scenario, number: int) -> list[str]:
     )
 
 
-def test_after_five_rounds_of_two_everybody_has_trained_twice():
+def test_five_rounds_of_two_select_each_of_five_trainers_twice():
     scenario = five()
     trained = Counter[str]()
     for number in range(1, 6):
@@ -39,7 +39,7 @@ def test_after_five_rounds_of_two_everybody_has_trained_twice():
     assert set(trained.values()) == {2}
 
 
-def test_a_run_that_was_aborted_counts_for_those_alone_who_failed_in_it():
+def test_an_aborted_round_counts_as_a_turn_only_for_trainers_that_failed():
     scenario = five()
     present, absent = scenario.round(1)["selected"]
     scenario.submit(present, 1)
@@ -53,7 +53,7 @@ def test_a_run_that_was_aborted_counts_for_those_alone_who_failed_in_it():
     ]
 
 
-def test_who_was_moved_comes_last_however_rarely_selected():
+def test_a_trainer_that_failed_comes_last_however_rarely_it_was_selected():
     scenario = five(k=4, min_updates=1)
     failed = scenario.round(1)["selected"][0]
     others = [organisation for organisation in scenario.round(1)["selected"] if organisation != failed]

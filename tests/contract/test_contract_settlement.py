@@ -9,7 +9,7 @@ def settle(scenario: Scenario, number: int = 1) -> dict:
     return scenario.call(ORG3, "rounds:Settle", TASK, number)
 
 
-def test_a_vote_on_ones_own_update_does_not_count():
+def test_a_validators_score_of_its_own_update_does_not_count():
     scenario = scored({
         ORG1: {ORG1: 900, ORG2: 10, ORG3: 30},
         ORG2: {ORG1: 20, ORG2: 900, ORG3: 31},
@@ -70,7 +70,7 @@ def withheld() -> Scenario:
     return scenario
 
 
-def test_scores_that_stay_closed_hold_the_settlement_until_q_votes_settle_without_them():
+def test_unopened_scores_delay_the_settlement_until_q_validators_vote_to_settle():
     scenario = withheld()
     scenario.refused("FL-SCORE-UNOPENED", ORG1, "rounds:Settle", TASK, 1)
     scenario.vote("settle", 1, 1, ORG1)
@@ -102,7 +102,7 @@ def test_a_dissenters_scores_neither_count_nor_hold_the_settlement():
     assert settle(scenario)["scorers"] == [ORG1, ORG2]
 
 
-def test_the_scores_of_whoever_copied_an_attestation_do_not_count():
+def test_scores_of_a_validator_that_copied_an_attestation_do_not_count():
     scenario = Scenario()
     scenario.create(budget=200)
     scenario.submit_and_reveal(1)
@@ -117,7 +117,7 @@ def test_the_scores_of_whoever_copied_an_attestation_do_not_count():
     assert (answer["scorers"], answer["scores"]) == ([ORG1, ORG2], {ORG1: 4, ORG2: 4, ORG3: 0})
 
 
-def test_the_scores_of_whoever_summed_rightly_but_attested_another_model_do_not_count():
+def test_scores_of_a_validator_with_the_right_sum_but_another_model_do_not_count():
     scenario = Scenario()
     scenario.create(budget=200)
     scenario.submit_and_reveal(1)
@@ -132,7 +132,7 @@ def test_the_scores_of_whoever_summed_rightly_but_attested_another_model_do_not_
     assert settle(scenario)["scorers"] == [ORG1, ORG2]
 
 
-def test_whoever_did_not_score_does_not_hold_the_settlement():
+def test_a_validator_without_scores_does_not_delay_the_settlement():
     scenario = Scenario()
     scenario.create(budget=200)
     scenario.submit_and_reveal(1)
@@ -143,7 +143,7 @@ def test_whoever_did_not_score_does_not_hold_the_settlement():
     assert scenario.escrow() == 200
 
 
-def test_a_settlement_rides_along_with_the_next_commit_when_nothing_more_can_come_in():
+def test_the_next_commit_settles_a_round_whose_scores_are_all_opened():
     scenario = scored({organisation: dict.fromkeys((ORG1, ORG2, ORG3), 1) for organisation in (ORG1, ORG2, ORG3)})
     assert scenario.head()["unsettled"] == [1]
     scenario.play(2)
@@ -152,7 +152,7 @@ def test_a_settlement_rides_along_with_the_next_commit_when_nothing_more_can_com
     assert sum(scenario.balance(organisation) for organisation in scenario.organisations) == 100
 
 
-def test_all_settlements_that_are_ready_ride_along_with_one_commit():
+def test_one_commit_settles_all_rounds_that_are_ready():
     scores = dict.fromkeys((ORG1, ORG2, ORG3), 1)
     scenario = Scenario()
     scenario.create(budget=300, rounds=3)
@@ -168,14 +168,14 @@ def test_all_settlements_that_are_ready_ride_along_with_one_commit():
     assert scenario.all_tokens() == (300, 300)
 
 
-def test_a_settlement_does_not_ride_along_while_a_validator_may_still_attest_or_open():
+def test_a_commit_does_not_settle_a_round_with_unopened_scores():
     scenario = withheld()
     scenario.play(2)
     assert scenario.head()["unsettled"] == [1, 2]
     assert scenario.escrow() == 200
 
 
-def test_a_settlement_does_not_ride_along_while_a_validator_has_not_attested():
+def test_a_commit_does_not_settle_a_round_that_a_validator_has_not_attested():
     scenario = Scenario()
     scenario.create(budget=200)
     scenario.submit_and_reveal(1)
@@ -186,7 +186,7 @@ def test_a_settlement_does_not_ride_along_while_a_validator_has_not_attested():
     assert scenario.head()["unsettled"] == [1, 2]
 
 
-def test_at_the_end_of_the_task_what_nobody_earned_returns_to_the_sponsor():
+def test_unearned_tokens_return_to_the_creator_when_the_task_ends():
     opened = {organisation: {ORG1: 0, ORG2: 1, ORG3: 0} for organisation in (ORG1, ORG2, ORG3)}
     scenario = scored(opened, budget=100, rounds=1)
     assert (scenario.head()["status"], scenario.escrow(), scenario.balance(ORG1)) == ("finished", 100, 0)
@@ -233,7 +233,7 @@ def committed() -> Scenario:
     return scenario
 
 
-def test_scores_are_opened_once_by_whoever_committed_to_them():
+def test_scores_are_opened_once_and_only_after_a_commitment_to_them():
     scenario = committed()
     answer = scenario.open(ORG1, 1, {ORG2: 1})
     assert answer["scores"] == {ORG2: 1}
@@ -260,7 +260,7 @@ def test_scores_of_an_update_that_is_not_included_cannot_be_opened():
     scenario.refused("FL-SCORE-OPENING", ORG1, "scores:Open", TASK, 1, scenario.score_opening(ORG1, 1, {ORG3: 1}))
 
 
-def test_nothing_is_opened_before_the_commit_or_by_others_than_validators():
+def test_scores_cannot_be_opened_before_the_commit_or_by_non_validators():
     scenario = Scenario(4)
     scenario.create()
     scenario.submit_and_reveal(1)
@@ -270,7 +270,7 @@ def test_nothing_is_opened_before_the_commit_or_by_others_than_validators():
     scenario.refused("FL-VALIDATOR-OUTSIDE", ORG4, "scores:Open", TASK, 1, opening)
 
 
-def test_the_scores_of_a_task_list_rounds_settlements_and_what_became_of_each_trainers_updates():
+def test_scores_list_has_rounds_settlements_and_totals_for_each_trainer():
     scenario = scored({organisation: {ORG1: 1, ORG2: 1, ORG3: 1} for organisation in (ORG1, ORG2, ORG3)})
     settle(scenario)
     for organisation in (ORG1, ORG2):

@@ -1,4 +1,4 @@
-"""`sending: sealed`: an update takes one transaction, within the same limits as in two."""
+"""Single-step updates (`sending: sealed`): one transaction, with the same limits as commit and reveal."""
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario, specification
@@ -23,7 +23,7 @@ def actions(scenario, who):
     return [action["function"] for action in scenario.call(who, "tasks:Status", TASK)["actions"]]
 
 
-def test_a_round_is_committed_after_three_transactions_that_follow_one_another():
+def test_a_round_takes_three_steps_publish_attest_and_commit():
     scenario = sealed()
     before = len(scenario.ledger.events)
     for who in scenario.organisations:
@@ -40,7 +40,7 @@ def test_a_round_is_committed_after_three_transactions_that_follow_one_another()
     assert scenario.round(2)["sending"] == "sealed"
 
 
-def test_a_task_without_the_field_has_it_in_no_record_and_takes_no_update_in_one_step():
+def test_a_task_without_sealed_sending_stores_no_such_field_and_rejects_single_step_updates():
     scenario = Scenario()
     assert "sending" not in scenario.create()
     assert "sending" not in scenario.round(1)
@@ -64,7 +64,7 @@ def test_the_same_update_can_be_sent_again_and_no_other(other):
     scenario.refused("FL-CONFLICT", ORG1, "updates:Publish", TASK, 1, claim(scenario, ORG1, **other))
 
 
-def test_no_update_is_taken_once_the_files_can_be_read():
+def test_no_update_is_accepted_after_the_round_is_sealed():
     scenario = sealed()
     for who in ORG1, ORG2:
         scenario.call(who, "updates:Publish", TASK, 1, claim(scenario, who))

@@ -94,33 +94,33 @@ def test_a_robust_rule_with_other_parameters_than_it_has_is_refused(scenario, co
     scenario.refused(code, ORG1, "tasks:Create", specification(aggregation=rule, min_updates=3))
 
 
-def test_what_the_columns_mean_is_stored_as_it_was_given_and_read_by_no_rule(scenario):
+def test_the_data_schema_is_stored_as_given(scenario):
     text = '{"columns":"größer"}'
     assert scenario.create(data=text)["data"] == text
     assert scenario.read("tasks:Read", TASK)["data"] == text
 
 
-def test_what_validators_measure_is_stored_and_read_by_no_rule(scenario):
+def test_metric_names_are_stored_sorted(scenario):
     made = scenario.create(metrics=["recall.1", "auc"], worst=3)
     assert (made["metrics"], made["worst"]) == (["auc", "recall.1"], 3)
 
 
 @pytest.mark.parametrize("changes", [{"metrics": []}, {"metrics": ["a b"]}, {"metrics": ["a", "a"]}, {"worst": 1}])
-def test_what_nobody_could_measure_is_refused(scenario, changes):
+def test_invalid_metric_settings_are_rejected(scenario, changes):
     scenario.refused("FL-ARGUMENT-INVALID", ORG1, "tasks:Create", specification(**changes))
 
 
-def test_a_task_without_that_keeps_the_bytes_that_it_always_had(scenario):
+def test_a_task_without_a_data_schema_stores_no_such_field(scenario):
     assert "data" not in scenario.create(data=None)
     assert "data" not in scenario.read("tasks:Read", TASK)
 
 
 @pytest.mark.parametrize("data", ["", "x" * (256 * 1024 + 1), {"columns": []}, 1])
-def test_what_the_columns_mean_is_text_of_a_limited_length(scenario, data):
+def test_the_data_schema_must_be_text_of_limited_length(scenario, data):
     scenario.refused("FL-ARGUMENT-INVALID", ORG1, "tasks:Create", specification(data=data))
 
 
-def test_liars_are_a_minority_of_the_fewest_updates_that_a_round_may_have(scenario):
+def test_byzantine_must_be_a_minority_of_min_updates(scenario):
     rule = {"rule": "krum", "byzantine": 1}
     scenario.refused("FL-TASK-SPEC", ORG1, "tasks:Create", specification(aggregation=rule, min_updates=2))
 
@@ -145,7 +145,7 @@ def test_krum_may_choose_one_of_enough_updates_and_the_round_is_committed():
     assert (model["included"], model["refused"]) == ([ORG1], OUTVOTED)
 
 
-def test_an_update_that_krum_leaves_out_is_served_too():
+def test_an_update_that_krum_excludes_must_still_be_listed_as_fetched():
     scenario = sealed({"rule": "krum", "byzantine": 1})
     claim = scenario.claim(ORG1, 1, included=[ORG1], refused=OUTVOTED, fetched=[ORG1, ORG2])
     scenario.refused("FL-ATTESTATION-FETCHED", ORG1, "attestations:Submit", TASK, 1, claim)
@@ -161,13 +161,13 @@ def test_an_update_that_krum_leaves_out_is_served_too():
         ({"rule": "norm-bound", "norm": "1"}, {ORG2: "FL-RULE-NORM", ORG3: "FL-RULE-NORM"}),
     ],
 )
-def test_only_what_krum_has_compared_counts_beside_what_is_included(rule, refused):
+def test_only_included_updates_and_those_that_krum_compared_count_towards_min_updates(rule, refused):
     scenario = sealed(rule)
     claim = scenario.claim(ORG1, 1, included=[ORG1], refused=refused)
     scenario.refused("FL-ROUND-MIN-UPDATES", ORG1, "attestations:Submit", TASK, 1, claim)
 
 
-def test_a_choice_of_none_is_refused():
+def test_a_krum_attestation_that_includes_no_update_is_rejected():
     scenario = sealed({"rule": "krum", "byzantine": 1})
     claim = scenario.claim(ORG1, 1, included=[], refused={ORG1: "FL-RULE-DISTANCE", **OUTVOTED})
     scenario.refused("FL-ROUND-MIN-UPDATES", ORG1, "attestations:Submit", TASK, 1, claim)

@@ -1,4 +1,4 @@
-"""Pay by standing: the worked example to the last unit, and what no minority of liars can do."""
+"""The scoring rule `standing`: a worked example, and the limits of what a dishonest minority can do."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def standings(scenario: Scenario) -> dict[str, tuple[int, int, int]]:
 # The worked example
 
 
-def test_the_first_round_of_the_worked_example_to_the_last_unit():
+def test_standing_matches_the_first_round_of_the_worked_example_exactly():
     scenario = hospitals()
     first = play(scenario, 1, LEARNS)
     assert first["scores"] == {A: 160_000, B: 150_000, C: 120_000}  # the higher of the others' marks
@@ -107,7 +107,7 @@ def b_gives_the_worst_marks(marks: Marks) -> Marks:
     [(honest, (324, 309, 267)), (c_sends_nothing, (422, 403, 75)), (b_gives_the_worst_marks, (297, 309, 294))],
     ids=lambda case: getattr(case, "__name__", ""),
 )
-def test_the_worked_example_over_the_whole_task(case, paid):
+def test_standing_matches_the_worked_examples_total_payments(case, paid):
     scenario = hospitals()
     for number, marks in enumerate((LEARNS, GAINS_LITTLE, GAINS_NOTHING), start=1):
         play(scenario, number, case(marks))
@@ -118,7 +118,7 @@ def test_the_worked_example_over_the_whole_task(case, paid):
 # Who is paid for checking
 
 
-def test_who_attests_after_the_commit_is_heard_and_not_paid_for_checking():
+def test_a_late_attester_counts_as_a_scorer_but_is_not_paid_for_checking():
     scenario = hospitals()
     first = play(scenario, 1, LEARNS, late=(C,))
     assert first["scorers"] == [A, B, C]
@@ -127,7 +127,7 @@ def test_who_attests_after_the_commit_is_heard_and_not_paid_for_checking():
     assert scenario.escrow() == 600 + 25
 
 
-def test_who_leaves_one_out_is_heard_for_the_metrics_alone():
+def test_a_scorer_that_omits_an_update_counts_only_for_the_metrics():
     scenario = hospitals()
     scenario.losses = {1: {A: 5, B: 6, C: 1}}
     partial = LEARNS | {C: {A: LEARNS[C][A], B: LEARNS[C][B]}}
@@ -138,7 +138,7 @@ def test_who_leaves_one_out_is_heard_for_the_metrics_alone():
     assert standings(scenario) == {C: (120_000, 146_666, 10_000)}
 
 
-def test_without_opened_scores_the_old_grades_pay():
+def test_a_round_without_opened_scores_pays_by_the_previous_grades():
     scenario = hospitals(rounds=3)
     grades = play(scenario, 1, LEARNS)["grades"]
     before = standings(scenario)
@@ -150,7 +150,7 @@ def test_without_opened_scores_the_old_grades_pay():
     assert standings(scenario) == before
 
 
-def test_who_was_never_marked_has_the_average_grade():
+def test_a_trainer_that_was_never_scored_has_the_average_grade():
     scenario = hospitals()
     commit(scenario, 1, LEARNS)
     scenario.vote("settle", 1, 1, A, B)
@@ -224,7 +224,7 @@ def limited(score: int) -> int:
 
 @given(st.lists(rounds_with_liars(), min_size=1, max_size=4))
 @examples(100)
-def test_the_rule_as_the_page_writes_it_gives_the_same_standings(history):
+def test_the_documented_formula_gives_the_same_standings(history):
     held = untouched(ORGANISATIONS)
     credit, mean, doubt = (dict.fromkeys(ORGANISATIONS, 0) for _ in range(3))
     for marks, _ in history:
@@ -246,7 +246,7 @@ def test_the_rule_as_the_page_writes_it_gives_the_same_standings(history):
 
 @given(rounds_with_liars())
 @examples(300)
-def test_no_minority_lowers_an_outsider_or_raises_a_member(case):
+def test_a_colluding_minority_cannot_lower_others_scores_or_raise_its_own(case):
     marks, liars = case
     assessment = assess({mark: (mark,) for mark in marks}, marks, untouched(marks))
     honest = {
@@ -281,7 +281,7 @@ def test_grades_stay_in_their_range_and_payments_within_the_share(history, share
             assert Standing.decode(standing.encode()) == standing, "no record can hold this"
 
 
-def test_endless_extremes_make_a_standing_that_a_record_can_hold():
+def test_extreme_scores_give_standings_that_a_record_can_hold():
     everybody = ORGANISATIONS[:3]
     full = {
         member: Standing(TASK, member, credit=MAX_INTEGER, mean=MAX_INTEGER, doubt=MAX_INTEGER) for member in everybody
@@ -296,7 +296,7 @@ def test_endless_extremes_make_a_standing_that_a_record_can_hold():
 # Other tasks
 
 
-def test_a_task_of_the_old_rule_reads_and_writes_no_standing():
+def test_a_leave_one_out_task_reads_and_writes_no_standing():
     scenario = hospitals(scoring={"rule": "leave-one-out", "cap_percent": 200})
     settled = play(scenario, 1, LEARNS)
     assert {"gain", "grades"}.isdisjoint(settled)
@@ -312,7 +312,7 @@ def test_a_task_of_the_old_rule_reads_and_writes_no_standing():
         ({"rule": "leave-one-out"}, {"rule": "leave-one-out", "cap_percent": 200}),
     ],
 )
-def test_what_a_task_says_of_its_scoring_is_completed(given, stored):
+def test_scoring_settings_are_completed_with_defaults(given, stored):
     assert hospitals(scoring=given).read("tasks:Read", TASK)["scoring"] == stored
 
 
@@ -323,5 +323,5 @@ def test_what_a_task_says_of_its_scoring_is_completed(given, stored):
         ("FL-JSON-FIELD", {"rule": "leave-one-out", "checking_percent": 25}),
     ],
 )
-def test_other_parts_for_checking_are_refused(code, given):
+def test_an_invalid_checking_percentage_is_rejected(code, given):
     Scenario().refused(code, ORG1, "tasks:Create", specification(scoring=given))

@@ -1,7 +1,8 @@
-"""Concurrent callers, honest and not, over all that the ledger decides, against an independent model of it.
+"""Model-based test of the contract with concurrent callers, honest and dishonest.
 
-`ledger_model.Model` says what every call must do, `walk_machine` draws the calls and orders them in blocks that were
-endorsed on one state, `ledger_walk.Walk` compares after every block, `ledger_invariants` says what holds in any case.
+`ledger_model.Model` predicts every call. `walk_machine` draws the calls and orders them in blocks that were endorsed
+on one state. `ledger_walk.Walk` compares ledger and model after every block, and `ledger_invariants` checks the
+invariants.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ SOON = ("round committed", "round aborted", "round paid", "task finished", "offe
 
 
 @pytest.mark.soak
-def test_any_walk_of_concurrent_callers_leaves_what_the_model_says(record_property, pytestconfig):
+def test_the_ledger_matches_the_model_after_any_walk_of_concurrent_calls(record_property, pytestconfig):
     wanted = times(1500, 100_000)
     done = explore(worlds=times(11, 520))
     record_property("count", done["steps"])
@@ -80,7 +81,7 @@ class Generous(MemoryLedger):
         return transaction
 
 
-def test_what_fails_is_shrunk_to_a_few_calls(monkeypatch, capsys):
+def test_a_failing_walk_is_shrunk_to_a_few_calls(monkeypatch, capsys):
     init = Walk.__init__
     monkeypatch.setattr(Walk, "__init__", lambda self: init(self, Generous(FOUNDERS)))
     with pytest.raises(AssertionError) as failure:
@@ -91,7 +92,7 @@ def test_what_fails_is_shrunk_to_a_few_calls(monkeypatch, capsys):
     assert 1 <= reported.count("state.order(") <= 5
 
 
-def test_a_walk_is_the_same_for_the_same_numbers():
+def test_a_walk_is_reproducible_from_its_seed():
     def walked(seed):
         walk = seeded(seed, 100)
         return dict(walk.ledger.state().scan(" ", "~")), walk.count()
@@ -117,7 +118,7 @@ def test_transactions_that_read_what_another_has_written_since_are_invalid_in_an
         assert walk.model.deals["offer", ORG1, "o"]["other"] == ORG2
 
 
-def test_the_model_is_compared_with_what_is_written():
+def test_the_walk_detects_a_difference_between_model_and_ledger():
     walk = Walk()
     walk.model.coins = {name: (owner, amount + 1) for name, (owner, amount) in walk.model.coins.items()}
     with pytest.raises(AssertionError):
@@ -127,7 +128,7 @@ def test_the_model_is_compared_with_what_is_written():
         walk.block(Block(((ORG1, "tokens:Approve", {"request_id": "a", "spender": ORG2, "expected": 0, "amount": 1}),)))
 
 
-def test_what_no_valid_transaction_wrote_is_found():
+def test_the_walk_detects_a_record_that_no_valid_transaction_wrote():
     walk = Walk()
     planted = walk.ledger.endorse(caller("AuditorMSP"), "consortium:Read")
     planted.state.put("token/entry/x/y", b'{"amount":1,"cause":"x","id":"y","owner":"x","schema":1}')
@@ -159,7 +160,7 @@ VIOLATIONS = {
 
 
 @pytest.mark.parametrize("invariant", INVARIANTS, ids=lambda invariant: invariant.__name__)
-def test_each_invariant_finds_what_breaks_it(invariant):
+def test_each_invariant_detects_its_violation(invariant):
     before, writes = VIOLATIONS[invariant.__name__]
     with pytest.raises(AssertionError):
         invariant(Change(ORG1, "tokens:Transfer", ({"amount": 5},), before, writes))
@@ -169,7 +170,7 @@ def test_each_invariant_finds_what_breaks_it(invariant):
 @pytest.mark.parametrize(
     "name", [*(f"{part}_model" for part in ("ledger", "member", "round", "pay", "privacy")), "ledger_invariants"]
 )
-def test_the_model_and_the_invariants_know_no_rule(name):
+def test_the_model_and_the_invariants_import_no_contract_rules(name):
     tree = ast.parse((Path(__file__).parent / f"{name}.py").read_text())
     imports = [
         node for node in ast.walk(tree) if isinstance(node, ast.ImportFrom) and "fl_chaincode" in str(node.module)

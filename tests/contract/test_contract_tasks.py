@@ -1,4 +1,4 @@
-"""Tasks: the whole specification is validated once, and what comes with it."""
+"""Creating tasks: validation of the specification, the first round, the escrow and the status."""
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, TASK, Scenario, caller, specification
@@ -86,7 +86,7 @@ def test_a_quorum_is_a_majority_of_the_validators_and_at_most_all(validators, q,
         scenario.refused("FL-TASK-QUORUM", ORG1, "tasks:Create", spec)
 
 
-def test_a_sum_that_could_leave_signed_64_bits_is_refused(scenario):
+def test_a_task_whose_sum_could_overflow_64_bits_is_rejected(scenario):
     below = {"k": 1, "min_updates": 1, "max_examples": 2**36, "quantisation": {"f": 24, "bound": 2**27 - 1}}
     scenario.create(**below)
     at = {**below, "id": "t2", "quantisation": {"f": 24, "bound": 2**27}}
@@ -101,7 +101,7 @@ def test_more_updates_than_selected_or_more_selected_than_trainers_are_refused(s
     scenario.refused("FL-TASK-SPEC", ORG1, "tasks:Create", spec)
 
 
-def test_a_budget_that_nobody_could_earn_is_refused(scenario):
+def test_a_reward_budget_without_scoring_is_rejected(scenario):
     spec = specification(scoring={"rule": "none"}, budget=1)
     scenario.refused("FL-TASK-SPEC", ORG1, "tasks:Create", spec, {"inputs": []})
 
@@ -158,7 +158,7 @@ def test_a_budget_that_nobody_could_earn_is_refused(scenario):
         {"scoring__cap_percent": 99},
     ],
 )
-def test_a_value_out_of_its_form_is_refused(scenario, changes):
+def test_a_malformed_task_field_is_rejected(scenario, changes):
     scenario.refused("FL-ARGUMENT-INVALID", ORG1, "tasks:Create", specification(**changes))
 
 
@@ -176,7 +176,7 @@ def test_a_missing_or_surplus_field_is_refused_in_every_part(scenario, part):
     scenario.refused("FL-JSON-FIELD", ORG1, "tasks:Create", spec)
 
 
-def test_validators_are_of_the_consortium(scenario):
+def test_validators_must_be_members_of_the_consortium(scenario):
     scenario.call(ORG4, "participants:Register", {"name": "outside"})
     spec = specification(validators=[ORG1, ORG2, ORG4])
     scenario.refused("FL-CONSORTIUM-OUTSIDE", ORG1, "tasks:Create", spec)

@@ -1,4 +1,4 @@
-"""Tokens: issued by a majority, moved by their holder, never lost and never made."""
+"""Tokens: a majority issues them, their holder transfers them, and the total is conserved."""
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, Scenario, caller
@@ -31,7 +31,7 @@ def test_the_vote_that_completes_a_majority_makes_the_tokens(scenario):
     assert scenario.read("tokens:BalanceOf", ORG1) == {"participant": ORG1, "balance": 10}
 
 
-def test_an_issue_repeated_by_anybody_makes_nothing_more(scenario):
+def test_repeating_a_completed_issue_creates_no_more_tokens(scenario):
     for who in (ORG1, ORG2):
         scenario.call(who, "tokens:Issue", issue())
     for who in (ORG1, ORG2, ORG3):
@@ -65,7 +65,7 @@ def test_only_the_consortium_issues(scenario):
     scenario.refused("FL-CALLER-ROLE", caller(ORG1, "coordinator,trainer"), "tokens:Issue", issue())
 
 
-def test_the_supply_stays_an_exact_integer(scenario):
+def test_an_issue_that_would_overflow_the_supply_is_rejected(scenario):
     scenario.mint(ORG1, MAX)
     scenario.call(ORG1, "tokens:Issue", issue(1, request="r2"))
     scenario.refused("FL-TOKEN-SUPPLY", ORG2, "tokens:Issue", issue(1, request="r2"))
@@ -108,7 +108,7 @@ def test_a_repeated_transfer_returns_the_stored_answer_and_pays_once(scenario):
     assert scenario.balance(ORG2) == 3
 
 
-def test_the_same_request_id_with_another_content_is_refused_and_of_another_sender_is_another_request(scenario):
+def test_a_transfer_request_id_is_unique_per_sender(scenario):
     mine, yours = scenario.mint(ORG1, 10, "a"), scenario.mint(ORG2, 10, "b")
     scenario.call(ORG1, "tokens:Transfer", transfer([mine], 3))
     scenario.refused("FL-CONFLICT", ORG1, "tokens:Transfer", transfer([mine], 4))
@@ -117,7 +117,7 @@ def test_the_same_request_id_with_another_content_is_refused_and_of_another_send
     assert scenario.balance(ORG1) == 10
 
 
-def test_what_is_spent_or_somebody_elses_cannot_be_spent(scenario):
+def test_a_transfer_rejects_spent_unknown_and_other_owners_entries(scenario):
     entry = scenario.mint(ORG1, 10)
     scenario.refused("FL-TOKEN-INPUT", ORG2, "tokens:Transfer", transfer([entry], 3, to=ORG3))
     scenario.call(ORG1, "tokens:Transfer", transfer([entry], 3))
@@ -125,7 +125,7 @@ def test_what_is_spent_or_somebody_elses_cannot_be_spent(scenario):
     scenario.refused("FL-TOKEN-INPUT", ORG1, "tokens:Transfer", transfer([H("made up")], 3, request="r2"))
 
 
-def test_nobody_spends_more_than_the_named_entries_hold(scenario):
+def test_a_transfer_cannot_exceed_its_input_entries(scenario):
     entry = scenario.mint(ORG1, 10)
     scenario.mint(ORG1, 10, "unnamed")
     scenario.refused("FL-TOKEN-FUNDS", ORG1, "tokens:Transfer", transfer([entry], 11))
@@ -143,7 +143,7 @@ def test_nothing_is_paid_to_an_organisation_that_is_not_registered(scenario):
     scenario.refused("FL-PARTICIPANT-UNKNOWN", ORG1, "tokens:Issue", issue(to="Org1Msp", request="r2"))
 
 
-def test_holdings_of_an_organisation_whose_name_begins_with_anothers_are_its_own(scenario):
+def test_balances_are_separate_if_one_msp_id_is_a_prefix_of_another(scenario):
     scenario.call("Org1MSP.eu", "participants:Register", {"name": "longer"})
     scenario.mint("Org1MSP.eu", 5)
     assert (scenario.balance(ORG1), scenario.balance("Org1MSP.eu")) == (0, 5)
@@ -166,7 +166,7 @@ def test_the_same_entry_spent_twice_in_one_block_is_spent_once(scenario):
     assert scenario.all_tokens() == (10, 10)
 
 
-def test_two_votes_of_one_issue_in_one_block_count_once_and_the_other_is_repeated(scenario):
+def test_two_votes_on_one_issue_in_one_block_conflict_and_the_retry_completes_it(scenario):
     block = [scenario.endorse(who, "tokens:Issue", issue()) for who in (ORG1, ORG2)]
     assert scenario.ledger.commit(*block) == [True, False]
     assert scenario.call(ORG2, "tokens:Issue", issue())["issued"] is True

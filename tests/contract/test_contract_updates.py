@@ -1,4 +1,4 @@
-"""Updates: committed, then opened, and worth nothing to a thief."""
+"""Updates: commit and reveal, and why a copied commitment is useless."""
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, TASK, Scenario, caller, specification
@@ -110,7 +110,7 @@ def test_a_stolen_commitment_cannot_be_opened_and_does_not_lock_out_its_owner(sc
     scenario.refused("FL-UPDATE-OPENING", ORG2, "updates:Reveal", TASK, 1, opening)
 
 
-def test_nothing_is_revealed_once_what_is_included_is_decided(scenario):
+def test_nothing_is_revealed_once_the_included_set_is_fixed(scenario):
     for organisation in (ORG1, ORG2, ORG3):
         scenario.submit(organisation, 1)
     scenario.reveal(ORG1, 1)

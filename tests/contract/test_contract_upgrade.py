@@ -1,4 +1,4 @@
-"""A ledger that an earlier version wrote goes on under this one."""
+"""A ledger that an earlier version of the contract wrote keeps working after an upgrade."""
 
 import json
 

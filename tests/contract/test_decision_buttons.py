@@ -1,4 +1,4 @@
-"""What people decide by a button, on the pages of an organisation that signs."""
+"""Buttons for votes and other decisions, in the web interface of an organisation that signs transactions."""
 
 import re
 import urllib.parse
@@ -89,7 +89,7 @@ def pages(market, tmp_path):
         yield served
 
 
-def test_everything_that_a_person_may_be_asked_to_decide_has_a_button():
+def test_every_action_that_needs_a_person_has_a_button():
     for module in (pending_actions, open_votes):
         functions = re.findall(r'"([a-z]+:[A-Z][A-Za-z]+)"', Path(module.__file__).read_text())
         for function in {*functions, "orders:Vote", "offers:Vote"}:
@@ -100,7 +100,7 @@ def test_everything_that_a_person_may_be_asked_to_decide_has_a_button():
             assert {button.decision for button in duty.buttons} <= DECISIONS.keys()
 
 
-def test_each_vote_that_others_have_begun_is_given_by_its_button(pages, market):
+def test_each_open_vote_can_be_cast_with_its_button(pages, market):
     person = Visitor(pages)
     pressed = dict(reversed(person.decisions("/todo")))  # of several answers, the first
     said = {address: person.press(address, sent) for address, sent in pressed.items()}
@@ -114,7 +114,7 @@ def test_each_vote_that_others_have_begun_is_given_by_its_button(pages, market):
     assert person.decisions("/todo") == []
 
 
-def test_who_refuses_a_motion_is_not_asked_again(pages, market):
+def test_a_member_that_opposes_a_motion_is_not_asked_again(pages, market):
     person = Visitor(pages)
     refuse = next(sent for address, sent in person.decisions("/todo") if "against" in sent)
 
@@ -122,7 +122,7 @@ def test_who_refuses_a_motion_is_not_asked_again(pages, market):
     assert "/decide/vote" not in dict(person.decisions("/todo"))
 
 
-def test_nobody_decides_without_the_role_or_on_a_page_that_does_not_sign(pages, market, tmp_path):
+def test_deciding_needs_a_login_the_role_and_a_server_that_signs(pages, market, tmp_path):
     vote = {"kind": "suspend", "subject": ORG4, "request_id": "out"}
     trainer = Organization.create("org3", ORG3, client_attributes={**ATTRIBUTES, "fl.roles": "trainer"})
     assert pages.post("/decide/vote", urllib.parse.urlencode(vote)).status == 403  # nobody is logged in
@@ -138,7 +138,7 @@ def test_nobody_decides_without_the_role_or_on_a_page_that_does_not_sign(pages, 
     assert market.read("consortium:Motion", "out")["votes"] == [ORG1]
 
 
-def test_what_is_missing_in_a_form_is_said_with_what_to_do(pages):
+def test_a_missing_or_invalid_form_field_is_reported(pages):
     person = Visitor(pages)
     token = {"form_token": person.read("/todo").found[0][1]["form_token"]}
     for address, sent, said in (
@@ -151,7 +151,7 @@ def test_what_is_missing_in_a_form_is_said_with_what_to_do(pages):
         assert said in answer.text
 
 
-def test_a_button_leads_back_to_this_page_alone(pages):
+def test_a_button_redirects_only_within_the_site(pages):
     person = Visitor(pages)
     address, sent = person.decisions("/todo")[0]
     body = urllib.parse.urlencode(sent | {"back": "https://elsewhere.example//there?done=old&before=3"})
@@ -159,7 +159,7 @@ def test_a_button_leads_back_to_this_page_alone(pages):
     assert re.fullmatch(r"/there\?before=3&done=[\w-]+", answer.headers["Location"])
 
 
-def test_members_are_listed_with_whom_to_call_and_votes_are_questions(pages, market):
+def test_members_page_lists_contacts_and_shows_motions_as_questions(pages, market):
     market.call(ORG2, "participants:Update", {"contact": "Ward 3 <b>, ward3@hospital.example"})
     pages.follow()
     person = Visitor(pages)
@@ -175,7 +175,7 @@ def test_members_are_listed_with_whom_to_call_and_votes_are_questions(pages, mar
     assert "For it: Org1MSP ." in person.press(*person.decisions("/members")[0])  # the vote is taken back
 
 
-def test_an_organisation_says_whom_to_call_stops_and_goes_on(pages, market):
+def test_an_organisation_sets_its_contact_and_suspends_and_reinstates_itself(pages, market):
     person = Visitor(pages)
     address, sent = next(form for form in person.decisions("/members") if form[0].endswith("introduce"))
     person.press(address, sent | {"name": "Lakeview", "contact": "Dr. Weber, 030 1234"})
@@ -188,7 +188,7 @@ def test_an_organisation_says_whom_to_call_stops_and_goes_on(pages, market):
     assert market.read("participants:Read", ORG3)["status"] == "active"
 
 
-def test_a_member_has_the_others_vote_on_another_one(pages, market):
+def test_a_member_can_propose_to_remove_or_suspend_another(pages, market):
     person = Visitor(pages)
     forms = [form for form in person.decisions(f"/participants/{ORG2}") if form[0] == "/decide/vote"]
     asks = {sent["kind"]: (address, sent) for address, sent in forms}
@@ -197,7 +197,7 @@ def test_a_member_has_the_others_vote_on_another_one(pages, market):
     assert person.decisions(f"/participants/{ORG3}") == []  # nobody votes on itself
 
 
-def test_who_leaves_is_told_first_what_stays(pages, market):
+def test_leave_page_says_which_data_remain_before_the_organisation_leaves(pages, market):
     market.declare(ORG3)
     pages.follow()
     person = Visitor(pages)
@@ -210,7 +210,7 @@ def test_who_leaves_is_told_first_what_stays(pages, market):
     assert [declared["revoked"] for declared in market.read("declarations:List", ORG3)] == [True]
 
 
-def test_a_tasks_page_ends_it_elects_who_checks_it_and_goes_on_with_others(tmp_path):
+def test_task_page_has_buttons_to_cancel_elect_validators_and_continue(tmp_path):
     scenario = RecordedMarket(4)
     described = describe_mlp([4, 1])
     blob = write(described.initial, tmp_path / "initial")

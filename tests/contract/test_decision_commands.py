@@ -1,4 +1,4 @@
-"""What may be voted on is said with a command, and the command line takes it as it stands."""
+"""Every open vote is shown with a command that the command line accepts unchanged."""
 
 import shlex
 
@@ -40,7 +40,7 @@ def taken(command: str) -> dict:
     return resolved.make_context(name, words, context).params
 
 
-def test_every_vote_that_others_have_begun_comes_with_a_command_that_is_taken(market, tmp_path):
+def test_each_open_vote_is_shown_with_a_command_that_parses(market, tmp_path):
     market.call(ORG1, "consortium:Vote", {"request_id": "out", "kind": "suspend", "subject": ORG4})
     market.call(ORG1, "consortium:Vote", {"request_id": "in", "kind": "admit", "subject": "StLukasMSP"})
     market.call(ORG1, "consortium:Vote", {"request_id": "away", "kind": "dismiss", "subject": ORG4})
@@ -71,7 +71,7 @@ def test_every_vote_that_others_have_begun_comes_with_a_command_that_is_taken(ma
     assert taken_[f"agree to 7 new tokens for {ORG2}"]["amount"] == 7
 
 
-def test_a_sponsor_may_start_without_the_absent(market, tmp_path):
+def test_the_creator_is_shown_a_command_to_start_without_absent_trainers(market, tmp_path):
     market.create(start="joined")
     for who in (ORG1, ORG3):
         market.call(who, "tasks:Join", TASK)

@@ -1,4 +1,4 @@
-"""Inviting an organisation and agreeing on it in a browser."""
+"""Inviting an organisation and voting on its admission in the web interface."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def pages(scenario, tmp_path, monkeypatch):
         yield served
 
 
-def test_a_member_invites_compares_the_words_and_agrees(pages, scenario):
+def test_a_member_invites_compares_the_verification_words_and_votes(pages, scenario):
     session = pages.log_in()
     cookie = {"Cookie": pages.cookie(session.token)}
     token = pages.get("/members/invite", **cookie).text.partition('name="form_token" value="')[2].partition('"')[0]
@@ -81,12 +81,12 @@ def test_a_member_invites_compares_the_words_and_agrees(pages, scenario):
     assert scenario.read("consortium:Read")["organisations"] == [ORG1, ORG2]
 
 
-def test_whoever_is_not_logged_in_invites_nobody(pages):
+def test_inviting_needs_a_login(pages):
     assert pages.post("/members/invite", "guest=x").status in (401, 403)
     assert pages.post("/members/asks", "content=x").status in (401, 403)
 
 
-def test_a_newcomers_program_answers_the_page_and_each_invitation_is_good_once(pages):
+def test_a_newcomer_can_answer_an_invitation_only_once(pages):
     cookie = {"Cookie": pages.cookie(pages.log_in().token)}
     token = pages.get("/members/invite", **cookie).text.partition('name="form_token" value="')[2].partition('"')[0]
     file = pages.post("/members/invite", urllib.parse.urlencode({"form_token": token, "guest": "St. Lukas"}), **cookie)
@@ -107,9 +107,7 @@ def test_a_newcomers_program_answers_the_page_and_each_invitation_is_good_once(p
     assert pages.post("/join/answers", "x" * 70_000).status == 413
 
 
-def test_who_runs_orderers_reads_on_the_page_and_at_the_command_why_it_cannot_simply_leave(
-    scenario, tmp_path, monkeypatch
-):
+def test_page_and_command_explain_why_a_member_with_orderers_cannot_leave(scenario, tmp_path, monkeypatch):
     pilot = Pilot(tmp_path, monkeypatch)
     first, *others = pilot.plan.consortium.organisations
     ordering = dataclasses.replace(first, orderers=(Address("localhost", 7050),))

@@ -148,7 +148,7 @@ def test_wallet_answers_a_repetition_that_overtakes_the_first_request(both, monk
 @pytest.mark.parametrize(
     ("stored", "shown"), [(1000, "10.00 EUR"), (5, "0.05 USD"), (1000, "1000 JPY"), (1000, "1.000 KWD")]
 )
-def test_money_has_its_currencys_decimals(stored, shown):
+def test_money_is_shown_and_parsed_with_its_currencys_decimals(stored, shown):
     amount, currency = shown.split()
     assert money(stored, currency) == shown
     assert to_minor_units(amount, currency) == stored

@@ -1,4 +1,4 @@
-"""What the walk tries next: half of it leads on, the other half is whatever somebody might try.
+"""Generate the random walk's next call: half of the calls make progress, and the others are arbitrary.
 
 Everything is drawn as numbers from small ranges, by hypothesis or by a seeded generator, and the smallest number is the
 simplest choice: so a failure shrinks.

@@ -1,4 +1,4 @@
-"""The walk as a state machine of hypothesis, which draws every choice and shrinks what fails to a few calls."""
+"""The random walk as a Hypothesis state machine, which draws every choice and shrinks a failure to a few calls."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the walk tries next with tasks and their rounds."""
+"""Generate the random walk's calls for tasks and rounds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the walk's calls look like on the ledger: their arguments, with all hashes."""
+"""Convert the random walk's calls to contract arguments, including all hashes."""
 
 from __future__ import annotations
 

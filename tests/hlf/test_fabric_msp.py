@@ -1,3 +1,5 @@
+"""Identities and membership service providers (MSPs): validation, roles, revocation, and loading from files."""
+
 import base64
 import datetime
 import json
@@ -54,14 +56,14 @@ def as_identity(certificate):
     return Identity("Org1MSP", certificate_pem(certificate))
 
 
-def test_an_identity_travels_as_msp_id_and_pem_and_comes_back():
+def test_an_identity_round_trips_as_msp_id_and_pem():
     identity = ORG.client.identity
     message = identities_pb2.SerializedIdentity.FromString(identity.serialize())
     assert (message.mspid, message.id_bytes) == ("Org1MSP", identity.certificate_pem)
     assert Identity.deserialize(identity.serialize()) == identity
 
 
-def test_an_identity_tells_its_name_role_and_attributes():
+def test_an_identity_has_its_name_role_and_attributes():
     identity = ORG.client.identity
     assert (identity.common_name, identity.role) == ("user.org1", "client")
     assert identity.attributes["fl.roles"] == "trainer"
@@ -127,7 +129,7 @@ def test_an_identity_has_exactly_one_node_ou(units):
         ORG.msp().validate(member(*units))
 
 
-def test_other_units_do_not_matter_and_roles_are_told_apart():
+def test_the_role_comes_from_the_node_ou_and_other_units_are_ignored():
     msp = ORG.msp()
     identity = member("peer", "department1")
     msp.validate(identity)
@@ -176,7 +178,7 @@ def test_a_key_that_is_not_ecdsa_is_refused():
         ORG.msp().validate(as_identity(certificate))
 
 
-def test_an_intermediate_authority_lies_between_root_and_member():
+def test_a_chain_through_an_intermediate_ca_needs_that_ca_in_the_msp():
     key = ec.generate_private_key(ec.SECP256R1())
     certificate = signed_by(ORG.ca, key=key, name="ica", is_ca=True)
     intermediate = CertificateAuthority(certificate, key)
@@ -187,7 +189,7 @@ def test_an_intermediate_authority_lies_between_root_and_member():
         ORG.msp().validate(identity)
 
 
-def test_a_revocation_holds_from_the_next_question_on():
+def test_a_revocation_takes_effect_at_the_next_validation():
     identity = member("client")
     manager = MSPManager({"Org1MSP": ORG.msp()})
     manager.deserialize(identity.serialize())
@@ -200,7 +202,7 @@ def test_a_revocation_holds_from_the_next_question_on():
     manager.deserialize(identity.serialize())
 
 
-def test_a_revocation_list_that_somebody_else_signed_counts_for_nothing():
+def test_a_revocation_list_from_another_signer_is_ignored():
     identity = member("client")
     forger = CertificateAuthority.create("ca.org1", "org1")
     msp = ORG.msp(crls=[forger.sign_crl([(identity.certificate.serial_number, NOW)])])
@@ -297,7 +299,7 @@ def test_no_error_about_a_key_quotes_it():
         assert secret[:20] not in "".join(traceback.format_exception(raised.value)) + repr(raised.value)
 
 
-def test_foreign_files_in_an_msp_folder_are_passed_over(tmp_path):
+def test_unrelated_files_in_an_msp_folder_are_ignored(tmp_path):
     old, new = ORG.client, ORG.admin
     ORG.write_msp(tmp_path / "msp", new)
     for name in ("signcerts", "keystore"):

@@ -1,4 +1,4 @@
-"""Earlier paths of modules and packages import what took their place."""
+"""Import aliases: the earlier path of a module or package imports its replacement."""
 
 import subprocess
 import sys
@@ -33,19 +33,19 @@ def python(tmp_path):
     return run
 
 
-def test_a_line_for_a_package_holds_for_all_that_is_in_it_and_loads_it_once(python):
+def test_a_package_alias_covers_its_modules_and_loads_each_once(python):
     program = "import old.part, new.inner.part as new; print(old.part is new, new.__name__, new.__spec__.name)"
 
     assert python("-c", program).split() == ["loaded", "True", "new.inner.part", "new.inner.part"]
 
 
-def test_the_order_of_both_paths_makes_no_difference(python):
+def test_import_order_of_old_and_new_path_does_not_matter(python):
     program = "import new.inner.part as new; from old import part; from old.part import class_of; print(part is new)"
 
     assert python("-c", program).split() == ["loaded", "True"]
 
 
-def test_a_line_for_a_module_wins_over_its_packages(python):
+def test_a_module_alias_overrides_its_packages_alias(python):
     assert (
         python("-c", "from old.single import Elsewhere; import plain; print(plain.Elsewhere is Elsewhere)") == "True\n"
     )
@@ -56,5 +56,5 @@ def test_a_package_runs_by_its_earlier_path(python):
 
 
 @pytest.mark.parametrize("name", ["old.never", "old.part.never", "older", "plain.never"])
-def test_what_never_was_is_not_found(python, name):
+def test_an_unknown_module_is_not_found(python, name):
     assert "ModuleNotFoundError: No module named" in python("-c", f"import {name}")

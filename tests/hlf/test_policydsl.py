@@ -1,3 +1,5 @@
+"""Parsing and printing Fabric's policy language."""
+
 import pytest
 from fabric_protos.msp import msp_principal_pb2
 from hypothesis import given, settings
@@ -21,7 +23,7 @@ def test_gates_are_counted_and_principals_numbered_inner_gates_first():
     assert (inner.n, [each.signed_by for each in inner.rules]) == (2, [0, 1])
 
 
-def test_every_spelling_of_fabrics_means_the_same():
+def test_equivalent_spellings_parse_to_the_same_policy():
     expected = parse("OutOf(2, 'Org1MSP.client', 'Org2MSP.orderer')")
     for text in ("AND('Org1MSP.client','Org2MSP.orderer')", 'And("Org1MSP.client", "Org2MSP.orderer")'):
         assert parse(text) == expected
@@ -57,12 +59,12 @@ def test_an_msp_id_may_hold_dots_and_hyphens():
         "OR('A.member'" + ", 'A.member'" * 10_000 + ")",
     ],
 )
-def test_what_is_no_policy_is_refused(text):
+def test_invalid_policy_syntax_is_rejected(text):
     with pytest.raises(PolicySyntaxError):
         parse(text)
 
 
-def test_one_more_than_there_are_is_a_policy_that_nobody_can_satisfy_and_fabric_lets_it_pass():
+def test_a_threshold_one_above_the_number_of_principals_parses_as_in_fabric():
     assert parse("OutOf(2, 'A.member')").rule.n_out_of.n == 2
 
 
@@ -81,12 +83,12 @@ POLICIES = st.recursive(
 
 @settings(deadline=None)
 @given(POLICIES)
-def test_what_is_written_reads_back_to_the_same_policy(text):
+def test_to_string_round_trips_through_parse(text):
     envelope = parse(f"OR({text})")
     assert parse(to_string(envelope)) == envelope
 
 
-def test_what_the_language_has_no_words_for_is_not_written():
+def test_to_string_rejects_principals_that_are_not_roles():
     envelope = parse("OR('A.member')")
     envelope.identities[0].principal_classification = msp_principal_pb2.MSPPrincipal.IDENTITY
     with pytest.raises(ValueError, match="words for roles only"):

@@ -1,3 +1,5 @@
+"""Loading connection profiles and participant.json, and the errors for invalid ones."""
+
 import copy
 import json
 
@@ -65,7 +67,7 @@ def changed(folder, change):
     return folder
 
 
-def test_a_folder_and_its_file_say_the_same(folder):
+def test_a_profile_loads_from_its_folder_or_its_file(folder):
     profile = ConnectionProfile.load(folder)
     assert profile == ConnectionProfile.load(str(folder / "connection.json"))
     assert (profile.msp_id, profile.msp_ids) == ("Org1MSP", ("Org1MSP", "Org2MSP"))
@@ -124,7 +126,7 @@ def test_secrets_and_certificates_stay_out_of_the_repr(folder):
         (lambda p: p["certificateAuthorities"]["ca.org1"].pop("tlsCACerts"), "'tlsCACerts' is missing"),
     ],
 )
-def test_a_complaint_names_file_and_place(folder, change, complaint):
+def test_a_profile_error_names_the_file_and_the_field(folder, change, complaint):
     def needed():  # what cannot be read is an error for whoever needs it
         profile = ConnectionProfile.load(changed(folder, change))
         return profile.peer, profile.authority
@@ -146,7 +148,7 @@ def test_a_plain_connection_has_no_roots_and_an_ipv6_address_keeps_its_brackets(
     assert (profile.authority.tls_ca_certs, profile.authority.registrar) == (None, None)
 
 
-def test_what_is_not_there_is_named(folder, tmp_path):
+def test_a_missing_file_peer_or_authority_is_named(folder, tmp_path):
     with pytest.raises(ProfileError, match=r"holds no connection\.json"):
         ConnectionProfile.load(tmp_path)
     with pytest.raises(ProfileError, match="No such file"):
@@ -194,7 +196,7 @@ def test_participant_json_is_read_strictly(folder, change, complaint):
         _ = ConnectionProfile.load(folder).participant
 
 
-def test_participant_json_lacks_nothing(folder):
+def test_every_field_of_participant_json_is_required(folder):
     for key in PARTICIPANT:
         (folder / "participant.json").write_text(
             json.dumps({name: value for name, value in PARTICIPANT.items() if name != key})
@@ -241,7 +243,7 @@ def test_the_profile_of_a_folder_is_found_under_the_names_that_other_tools_give_
     assert ConnectionProfile.load(folder).msp_id == "Org1MSP"
 
 
-def test_the_same_profile_in_two_forms_is_one_and_two_profiles_are_named(folder):
+def test_json_and_yaml_of_one_profile_are_accepted_and_two_profiles_are_an_error(folder):
     text = (folder / "connection.json").read_text()
     (folder / "connection.json").rename(folder / "connection-org1.json")
     (folder / "connection-org1.yaml").write_text(text)
@@ -265,7 +267,7 @@ def test_files_that_windows_shells_saved_are_read(folder, encoding):
     assert profile.participant.msp_id == "Org1MSP"
 
 
-def test_the_client_shows_the_certificate_that_the_profile_gives(folder):
+def test_the_tls_client_certificate_comes_from_the_profile(folder):
     (folder / "client.key").write_text("-----BEGIN EC PRIVATE KEY-----")
     certificate = {"cert": {"pem": ROOTS}}
 
@@ -287,7 +289,7 @@ def test_users_of_cryptogen_are_found(folder):
     assert ConnectionProfile.load(folder).identity.identity == ORG.client.identity
 
 
-def test_no_complaint_quotes_a_secret(folder):
+def test_no_profile_error_quotes_a_secret(folder):
     def secret(profile):
         profile["certificateAuthorities"]["ca.org1"]["registrar"] = {"enrollId": "admin", "enrollSecret": 31415926}
 

@@ -1,3 +1,5 @@
+"""Building, hashing and unpacking Fabric's proposals, transactions and blocks."""
+
 import contextlib
 import hashlib
 
@@ -182,7 +184,7 @@ def test_a_block_without_metadata_says_so():
 
 @settings(deadline=None)
 @given(st.binary(max_size=300))
-def test_whatever_bytes_come_in_the_answer_is_a_message_or_one_error(data):
+def test_unpacking_arbitrary_bytes_returns_a_message_or_raises_malformed_message(data):
     for read in (protoutil.unpack_proposal, protoutil.unpack_envelope, protoutil.unpack_transaction):
         with contextlib.suppress(protoutil.MalformedMessage):
             assert read(data)

@@ -1,3 +1,5 @@
+"""ECDSA signatures with low S, as Fabric requires them."""
+
 import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -22,7 +24,7 @@ def test_every_signature_has_a_low_s_and_verifies(key):
         assert signing.verify(key.public_key(), message, signature)
 
 
-def test_the_other_s_of_a_valid_signature_is_refused_though_openssl_takes_it():
+def test_a_high_s_signature_is_rejected_although_openssl_accepts_it():
     r, s = decode_dss_signature(signing.sign(KEY, b"message"))
     twin = encode_dss_signature(r, P256_ORDER - s)
     KEY.public_key().verify(twin, b"message", ec.ECDSA(hashes.SHA256()))

@@ -51,7 +51,7 @@ def network():
     return keras.Model(images, keras.layers.Dense(3)(read))
 
 
-def test_an_update_is_that_of_tensorflow_federated():
+def test_a_keras_3_update_equals_that_of_tensorflow_federated():
     facts = json.loads((BY_TFF / "facts.json").read_text())
     model = decode_model((BY_TFF / "initial.safetensors").read_bytes())
     x, y = examples()
@@ -67,7 +67,7 @@ def test_an_update_is_that_of_tensorflow_federated():
     assert np.array_equal(again, update)
 
 
-def test_a_model_of_keras_3_is_described_for_both():
+def test_a_keras_3_model_is_described_in_keras_2_format_and_rebuilt():
     mine = network()
     described = describe_keras_model(mine, LOSS)
     x, _ = examples()
@@ -76,7 +76,7 @@ def test_a_model_of_keras_3_is_described_for_both():
     np.testing.assert_allclose(built(x), mine(x), atol=1e-6)
 
 
-def test_a_model_takes_no_more_memory_than_its_weights():
+def test_an_architecture_that_does_not_match_its_weights_is_rejected():
     described = describe_keras_model(network(), LOSS)
     huge = described.architecture.replace('"units": 3', '"units": 1000000000')
     with pytest.raises(ModelError, match="no weight has the shape"):
@@ -86,7 +86,7 @@ def test_a_model_takes_no_more_memory_than_its_weights():
         build_keras_3_model(described.architecture, lacking)
 
 
-def test_noise_hides_what_it_hides_in_numpy_trainer():
+def test_dp_sgd_matches_numpy_trainer_and_draws_fresh_noise():
     random = np.random.default_rng(1)
     x, y = (random.normal(size=(50, 4)) * 3).astype(np.float32), random.integers(0, 3, 50)
     written = describe_mlp([4, 5, 3], loss="sparse_categorical_crossentropy", seed=3)
@@ -123,13 +123,13 @@ def test_noise_hides_what_it_hides_in_numpy_trainer():
         "model inside",
     ],
 )
-def test_a_task_of_keras_2_means_the_same(name):
+def test_a_keras_2_task_gives_the_same_predictions_in_keras_3(name):
     built, architecture = task_of_keras_2(name)
     np.testing.assert_allclose(built(WORDS), np.load(BY_TFF / name / "answers.npy"), atol=1e-5)
     require_same_answers(architecture, built)
 
 
-def test_whoever_computes_a_model_differently_is_told_before_the_first_round():
+def test_check_rejects_a_model_that_keras_3_computes_differently():
     _, architecture = task_of_keras_2(UNLIKE)
     initial = decode_model((BY_TFF / UNLIKE / "initial.safetensors").read_bytes())
     trainer = KerasTrainer((WORDS, np.zeros((3, 2), np.float32)))
@@ -157,7 +157,7 @@ def test_an_export_with_attention_opens_in_the_library_that_wrote_it(tmp_path):
     np.testing.assert_allclose(opened(x[:3]), built(x[:3]), rtol=1e-5)
 
 
-def test_a_sponsor_with_keras_3_is_told_what_means_something_else_in_a_task(caplog):
+def test_describing_a_model_warns_of_layers_that_differ_in_keras_2(caplog):
     network = keras.Sequential([keras.Input((4,)), keras.layers.Dense(3, "hard_sigmoid")])
     network.set_weights([np.eye(4, 3, dtype=np.float32), np.zeros(3, np.float32)])
     described = describe_keras_model(network, "mean_squared_error")
@@ -194,14 +194,14 @@ def test_fedprox_and_scaffold_change_the_steps_as_they_do_with_numpy(algorithm):
 
 
 @pytest.mark.parametrize("case", keras_steps.LOST)
-def test_what_a_task_would_lose_is_rejected_with_the_weights_that_differ(case):
+def test_step_check_rejects_lost_settings_and_names_the_weights_that_differ(case):
     model, fields, names = case(keras)
 
     with pytest.raises(ModelError, match=f"would lose.*{names}"):
         keras_steps.drafted(model, **fields)
 
 
-def test_what_a_task_keeps_is_compared_and_accepted(caplog):
+def test_step_check_compares_and_accepts_supported_settings(caplog):
     caplog.set_level("INFO", "fabric_fl")
     for model, fields in keras_steps.kept(keras):
         keras_steps.drafted(model, **fields)

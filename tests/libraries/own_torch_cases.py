@@ -43,7 +43,7 @@ def fit(net, job, steps=1):
         optimizer.step()
 
 
-def test_only_what_can_change_is_sent_and_frozen_weights_stay(tmp_path):
+def test_only_trainable_weights_and_statistics_are_sent_and_frozen_weights_stay(tmp_path):
     task, own = OwnTask(tmp_path, with_frozen_base()), with_frozen_base()
 
     def unfreezing(net, job):
@@ -68,7 +68,7 @@ def test_only_what_can_change_is_sent_and_frozen_weights_stay(tmp_path):
         task.trainer((X, Y), model=with_frozen_base(seed=1), fit=fit)
 
 
-def test_a_returned_copy_and_a_module_with_fewer_bits_give_their_own_change(tmp_path):
+def test_a_returned_copy_and_a_bfloat16_module_give_the_right_update(tmp_path):
     task = OwnTask(tmp_path, network())
 
     def on_a_copy(net, job):
@@ -143,9 +143,7 @@ def corrected(task, initial):
         (descent(on_copy=True), "has trained a copy"),
     ],
 )
-def test_a_fit_with_which_scaffold_goes_wrong_is_rejected_and_in_a_described_task_warned_of(
-    tmp_path, caplog, fit, said
-):
+def test_a_fit_that_breaks_scaffold_is_rejected_or_in_a_described_task_warned_of(tmp_path, caplog, fit, said):
     line, data = nn.Linear(4, 1), (X, X[:, :1])
     task = OwnTask(tmp_path, line, training={"algorithm": "scaffold"})
     with pytest.raises(TrainerError, match=said):
@@ -249,7 +247,7 @@ def test_the_built_in_loop_takes_several_inputs_and_labels_by_name():
         outcome([{"values": x, "id": 1, "labels": y} for x, _, y in rows])
 
 
-def test_what_a_task_cannot_describe_is_rejected_with_the_way_out():
+def test_unsupported_settings_are_rejected_with_own_code_as_the_remedy():
     usual = {"model": nn.Linear(4, 2), "loss": nn.CrossEntropyLoss(), "input": (4,)}
     with fl.local_network(["North"]) as local:
         for changed in (
@@ -266,7 +264,7 @@ def test_what_a_task_cannot_describe_is_rejected_with_the_way_out():
     assert "class_weight" in raised.value.remedy
 
 
-def test_the_example_runs(capsys):
+def test_the_own_pytorch_example_runs(capsys):
     runpy.run_path(str(EXAMPLES / "own_pytorch.py"))
 
     lines = capsys.readouterr().out.splitlines()

@@ -69,7 +69,7 @@ def images():
     return ((large - mean) / deviation).astype(np.float32), y
 
 
-def test_only_adapters_and_head_travel(tmp_path, worker, package):
+def test_adapters_on_dinov2_learn_and_only_adapters_and_head_are_sent(tmp_path, worker, package):
     torch.set_num_threads(1)  # three hospitals share the cores
     x, y = images()
     held_out = x[-HELD_OUT:], y[-HELD_OUT:]

@@ -159,7 +159,7 @@ def written(path, changes):
     return path
 
 
-def test_a_factory_is_imported_only_for_whoever_has_allowed_its_whole_name(task_file):
+def test_a_model_factory_is_imported_only_if_its_full_name_is_allowed(task_file):
     with pytest.raises(ModelError, match=r"clinic_models:net, code that is not allowed here") as refused:
         read_task_file(task_file())
     with (
@@ -198,7 +198,7 @@ COMMANDS = [
 ]
 
 
-def test_no_command_imports_what_somebody_elses_task_names(tmp_path, monkeypatch):
+def test_no_command_imports_code_that_another_organisations_task_names(tmp_path, monkeypatch):
     """A task on the ledger, whose sponsor wants `trap` to be imported by whoever touches it."""
     (tmp_path / "trap.py").write_text(f"open({str(tmp_path / 'imported')!r}, 'w')\ndef net(**_): pass\n")
     monkeypatch.syspath_prepend(tmp_path)
@@ -221,7 +221,7 @@ def test_no_command_imports_what_somebody_elses_task_names(tmp_path, monkeypatch
     assert not (tmp_path / "scans.onnx").exists()
 
 
-def test_adapters_and_trained_layers_are_all_that_travels(task_file):
+def test_only_adapters_and_trained_layers_are_sent(task_file):
     with allowing("clinic_models:net"):
         head = read_task_file(task_file(trained='["4.*"]'))
         adapters = read_task_file(task_file(trained='["4.bias"]', lora='{r: 2, target_modules: ["4"]}'))
@@ -254,7 +254,7 @@ def test_exports_are_the_factorys_own_module_with_the_adapters_in_it(task_file, 
     assert not list(tmp_path.glob("*.data"))  # ONNX in one file
 
 
-def test_a_module_of_ones_own_takes_adapters_where_the_task_has_them():
+def test_a_supplied_module_gets_the_tasks_adapters():
     lora = {"r": 2, "target_modules": ["4"]}
     description = described(lora=lora)
     trainer = TorchTrainer((X[:64], Y[:64]), model=network())
@@ -281,7 +281,7 @@ def unfreezing(net, job):
     by_hand(net, (X[:64], Y[:64]), np.arange(64).reshape(4, 16), job.learning_rate)
 
 
-def test_a_loop_of_ones_own_trains_what_the_task_trains():
+def test_a_custom_fit_trains_the_tasks_layers_and_leaves_the_callers_module_unchanged():
     description = described(trained=("4.*",))
     mine = network()
     trainer = TorchTrainer((X[:64], Y[:64]), holdout=(X[64:99], Y[64:99]), model=mine, fit=unfreezing)
@@ -309,7 +309,7 @@ class Files(Dataset):
         return (image * float("nan") if index == self.broken else image), int(Y[index])
 
 
-def test_data_sets_loaders_and_arrays_train_alike():
+def test_data_sets_loaders_and_arrays_give_the_same_update():
     description = described()
     task = task_of(description)
     forms = [(X[:50], Y[:50]), Files(50), DataLoader(Files(50), batch_size=7, shuffle=True)]
@@ -317,7 +317,7 @@ def test_data_sets_loaders_and_arrays_train_alike():
     assert trained[0] == trained[1] == trained[2]
 
 
-def test_a_batch_in_four_parts_gives_the_same_update():
+def test_gradient_accumulation_and_autocast_give_nearly_the_same_update():
     description = described(network(nn.GroupNorm))
     results = []
     for options in ({}, {"accumulate": 4}, {"autocast": "bfloat16"}):
@@ -351,7 +351,7 @@ def test_the_gradient_is_that_of_the_holdouts_loss():
     assert lower == pytest.approx(expected, rel=0.05)
 
 
-def test_an_own_loss_measures_itself_alone():
+def test_a_custom_loss_is_the_only_metric_and_must_be_supplied():
     def loss(net, batch):
         images, labels = batch
         return nn.functional.multi_margin_loss(net(images), labels)
@@ -366,7 +366,7 @@ def test_an_own_loss_measures_itself_alone():
         TorchTrainer((X[:64], Y[:64]), model=network()).check(task, description.initial)
 
 
-def test_pixels_are_classes_too():
+def test_segmentation_is_trained_and_measured_per_pixel():
     """Segmentation: a class for each pixel, in the axes in which PyTorch has them."""
     torch.manual_seed(1)
     net = nn.Conv2d(1, 3, 3, padding=1)
@@ -456,7 +456,7 @@ def lost(_image):
     ],
     ids=["another size", "colours among gray", "lost", "not a number"],
 )
-def test_an_odd_example_is_named_before_the_first_round(odd, message):
+def test_an_invalid_example_is_named_before_the_first_round(odd, message):
     description = described()
     with pytest.raises(DataError, match=message) as refused:
         TorchTrainer(Scans(odd), model=network()).check(task_of(description, batch_size=16), description.initial)
@@ -483,7 +483,7 @@ def test_classes_have_the_numbers_that_the_task_gives_them(caplog):
     assert "2 classes (one, zero), and the task's model has 10" in caplog.text
 
 
-def test_pixels_from_0_to_255_train_as_the_same_numbers_with_a_fraction():
+def test_uint8_pixels_train_like_the_same_values_as_floats():
     description = described()
     pixels, labels = (X[:40] * 15).astype(np.uint8), Y[:40]
     forms = [TensorDataset(torch.from_numpy(pixels), torch.tensor(labels)), (pixels.astype(np.float32), labels)]
@@ -494,7 +494,7 @@ def test_pixels_from_0_to_255_train_as_the_same_numbers_with_a_fraction():
 
 
 @pytest.mark.parametrize("wrap", [nn.DataParallel, lambda net: torch.compile(net, backend="eager")])
-def test_a_module_that_is_wrapped_to_be_faster_is_the_tasks(wrap):
+def test_a_module_wrapped_for_speed_trains_like_the_plain_one(wrap):
     description = described()
     trainers = [TorchTrainer((X[:40], Y[:40]), model=net) for net in (network(), wrap(network()))]
     trainers[1].check(task_of(description), description.initial)
@@ -504,13 +504,13 @@ def test_a_module_that_is_wrapped_to_be_faster_is_the_tasks(wrap):
     assert furthest(*trained) < 1e-6
 
 
-def test_no_part_of_a_batch_is_a_single_example_from_which_normalisations_cannot_learn():
+def test_gradient_accumulation_never_gives_batch_normalisation_a_single_example():
     description = described()
     trainer = TorchTrainer((X[:21], Y[:21]), model=network(), accumulate=4)
     assert trainer.train(task_of(description, batch_size=16), description.initial, 1).num_examples == 21
 
 
-def test_what_only_later_examples_show_stops_training():
+def test_a_late_nan_example_or_divergence_stops_training():
     description = described()
     with pytest.raises(DataError, match="example 40 of the data set holds NaN"):
         TorchTrainer(Files(50, broken=40), model=network()).train(task_of(description), description.initial, 1)
@@ -524,7 +524,7 @@ PLACES = ["https://models.example/net.pt", "../net.pt", "/tmp/net", "a b", "x" *
 
 
 @pytest.mark.parametrize("place", PLACES)
-def test_arguments_that_could_name_a_place_are_refused(task_file, place):
+def test_factory_arguments_that_could_be_a_path_or_url_are_rejected(task_file, place):
     with allowing("clinic_models:net"), pytest.raises(ModelError, match="could be a path or a URL") as refused:
         read_task_file(task_file(args=json.dumps({"classes": 10, "weights": [place]})))
     assert refused.value.code == "FL-MODEL-UNSAFE"
@@ -552,7 +552,7 @@ def alike_networks():
     return written, net
 
 
-def test_noise_hides_what_it_hides_in_numpy_trainer():
+def test_dp_sgd_takes_the_same_steps_as_numpy_trainer():
     random = np.random.default_rng(1)
     x, y = (random.normal(size=(50, 4)) * 3).astype(np.float32), random.integers(0, 3, 50)
     written, net = alike_networks()
@@ -569,7 +569,7 @@ def test_noise_hides_what_it_hides_in_numpy_trainer():
         np.testing.assert_allclose(mine, other.T, atol=1e-5)
 
 
-def test_noise_is_drawn_anew_and_as_large_as_asked_for():
+def test_dp_sgd_noise_is_fresh_and_has_the_expected_deviation():
     x, y = np.zeros((100, 400), np.float32), np.zeros(100, np.int64)
     net = nn.Linear(400, 10, bias=False)
     description = describe_torch_model(copy.deepcopy(net), LOSS, (400,))
@@ -581,7 +581,7 @@ def test_noise_is_drawn_anew_and_as_large_as_asked_for():
     assert first.std() == pytest.approx(0.5 * 2 * 3 / 25 * steps**0.5, rel=0.1)
 
 
-def test_what_noise_does_not_hide_is_refused():
+def test_dp_sgd_rejects_running_statistics_other_optimizers_and_a_custom_fit():
     description = described()
     with pytest.raises(ModelError, match="running statistics"):
         TorchTrainer((X[:64], Y[:64]), model=network()).check(task_of(description, privacy=spec()), description.initial)

@@ -1,4 +1,4 @@
-"""A small network of PyTorch's, and its task. A new process imports this file, which needs little else."""
+"""A small PyTorch network and its task, with few imports so that a new process can load it quickly."""
 
 import hashlib
 

@@ -1,4 +1,4 @@
-"""What people's PyTorch scripts bring. `tests/integration/test_libraries.py` runs this where PyTorch is installed."""
+"""Common features of PyTorch scripts. `tests/integration/test_libraries.py` runs this if PyTorch is installed."""
 
 import copy
 import json
@@ -110,7 +110,7 @@ def test_fedprox_and_scaffold_change_the_steps_as_they_do_with_numpy(algorithm):
         trained(LINE, LINE.initial, TorchTrainer((X, Y), model=line(), fit=lambda net, job: None))
 
 
-def test_a_share_cannot_be_kept_from_a_loop_that_reads_its_own_data(caplog):
+def test_a_custom_fit_warns_that_it_may_train_on_the_held_out_share(caplog):
     update(holdout=0.2)
     assert "held out" not in caplog.text
     update(holdout=0.2, fit=steps)
@@ -150,7 +150,7 @@ class Augmented(Dataset):
         return Scan(X[index] + np.random.rand() + random.random(), Y[index])
 
 
-def test_augmentation_repeats_itself_and_examples_keep_their_names():
+def test_augmentation_is_reproducible_by_seed_and_batches_keep_their_field_names():
     own = {"task": replace(TASK, loss="own")}
     own["loss"] = lambda net, batch: nn.functional.cross_entropy(net(batch.image), batch.finding)
     first, again, other = (update(Augmented(), seed=seed, **own) for seed in (1, 1, 2))
@@ -171,7 +171,7 @@ def test_ignored_labels_count_nowhere_and_fractions_are_rejected():
         update((X, Y * 0.67))
 
 
-def test_what_cannot_learn_is_named(caplog):
+def test_unused_parameters_and_mismatched_output_activations_cause_warnings(caplog):
     class TwoHeads(nn.Module):
         def __init__(self):
             super().__init__()
@@ -201,7 +201,7 @@ def test_scoring_keeps_gradients_for_no_more_examples_than_training():
     assert set(sizes) == {4}
 
 
-def test_a_model_of_peft_is_taken_and_comes_back_with_merged_adapters():
+def test_a_peft_model_is_accepted_and_returned_with_merged_adapters():
     from peft import LoraConfig, get_peft_model
 
     def network():
@@ -292,7 +292,7 @@ open(f"{torch.distributed.get_rank()}.txt", "w").write(result.digest)
 """
 
 
-def test_a_module_is_trained_by_the_calls_of_a_job_and_two_ranks_train_as_one_process(tmp_path):
+def test_two_distributed_ranks_train_the_same_model_as_one_process(tmp_path):
     (tmp_path / "job.py").write_text(RANKS)
     net = line()
     paths = os.pathsep.join((os.environ.get("PYTHONPATH", ""), str(Path(__file__).parent)))

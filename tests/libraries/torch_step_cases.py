@@ -59,7 +59,7 @@ def hook_on_the_loss(_net):
 @pytest.mark.parametrize(
     "case", [only_the_head, hook_on_a_gradient, limit_after_each_step, clipping_before_each_step, hook_on_the_loss]
 )
-def test_what_a_task_would_lose_is_rejected_with_the_weights_that_differ(case):
+def test_step_check_rejects_lost_settings_and_names_the_weights_that_differ(case):
     net = network()
     fields, names = case(net)
 
@@ -67,7 +67,7 @@ def test_what_a_task_would_lose_is_rejected_with_the_weights_that_differ(case):
         drafted(net, **fields)
 
 
-def test_what_a_task_keeps_is_compared_and_accepted(caplog):
+def test_step_check_compares_and_accepts_supported_settings(caplog):
     caplog.set_level(logging.INFO, "fabric_fl")
     for kind in (nn.BCEWithLogitsLoss, nn.MSELoss, nn.L1Loss, nn.HuberLoss):
         drafted(network(), loss=kind())

@@ -1,4 +1,4 @@
-"""Studies of released versions print the table that they printed, and go on as they did."""
+"""Analyses of released versions print the same table, also if they are continued with this version."""
 
 import base64
 import json
@@ -31,7 +31,7 @@ def test_a_committed_model_prints_the_same_table(released):
     assert study.architecture == left["architecture"]
 
 
-def test_a_study_that_is_on_its_way_goes_on_to_the_same_table(released):
+def test_an_unfinished_analysis_continues_to_the_same_table(released):
     study, left = released
     people = lifelines.datasets.load_rossi()
     tables = tables_of([people[people.index % 3 == site] for site in range(3)], study.terms.schema)

@@ -1,4 +1,4 @@
-"""What a released version stored opens whole: an export verifies, and a half-finished task goes on to its end."""
+"""Files that a released version stored still work: an export verifies, and a half-finished task can be completed."""
 
 from __future__ import annotations
 

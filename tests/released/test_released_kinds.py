@@ -1,4 +1,4 @@
-"""A finished task of every kind that a released version left behind still opens, and says the same."""
+"""A released version's finished tasks of every kind still open and give the same results."""
 
 from __future__ import annotations
 

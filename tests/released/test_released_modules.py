@@ -44,14 +44,14 @@ def test_a_module_that_moved_twice_is_loaded_once(old):
     assert importlib.import_module(module.__name__) is module
 
 
-def test_each_line_of_the_table_leads_to_a_module():
+def test_every_moved_path_resolves_to_its_new_module():
     assert {old: importlib.util.find_spec(old).origin for old in MOVED} == {
         old: importlib.util.find_spec(new).origin for old, new in MOVED.items()
     }
     assert not MOVED.keys() & set(MOVED.values())
 
 
-def test_no_line_of_the_table_hides_a_module():
+def test_no_moved_path_hides_an_existing_module():
     def is_file(name):
         package, _, leaf = name.rpartition(".")
         folder = Path(importlib.util.find_spec(package).origin).parent
@@ -76,7 +76,7 @@ def test_a_path_in_a_stored_configuration_still_runs(old, tmp_path):
     assert "usage:" in done.stdout or "NoNetworkError" in done.stderr, done.stderr
 
 
-def test_an_old_path_works_first_and_leaves_the_new_one_as_it_is():
+def test_importing_an_old_path_first_gives_the_new_module_under_its_new_name():
     program = """
 from fabric_fl.task_status import TaskStatus
 from fabric_fl import journal
@@ -98,6 +98,6 @@ def test_a_class_is_pickled_under_its_new_path_and_read_from_its_old_one():
     assert pickle.loads(new.replace(b"fabric_fl.ledger.status", b"fabric_fl.task_status")) is TaskStatus
 
 
-def test_a_path_that_never_was_is_not_found():
+def test_an_unknown_module_path_is_not_found():
     with pytest.raises(ModuleNotFoundError):
         importlib.import_module("fabric_fl.never")

@@ -1,4 +1,4 @@
-"""A program written for a released version runs on this one: nothing that it may use is gone or asks for more."""
+"""Programs written for a released version still run: no name is removed, and no new argument is required."""
 
 import importlib
 import json
@@ -88,7 +88,7 @@ def test_every_released_name_can_be_used_as_before(released):
     assert changed == []
 
 
-def test_every_released_command_takes_what_it_took(released):
+def test_every_released_command_accepts_its_released_options(released):
     now = inventory.commands()
     changed = []
     for command, options in released["commands"].items():
@@ -117,7 +117,7 @@ def test_every_released_function_of_the_contract_takes_the_same_arguments(releas
     assert changed == []
 
 
-def test_what_would_break_a_program_is_found():
+def test_the_compatibility_check_detects_breaking_changes():
     function = {"kind": "function", "parameters": [{"name": "x", "kind": "POSITIONAL_OR_KEYWORD", "optional": True}]}
     renamed = {"kind": "function", "parameters": [{"name": "y", "kind": "POSITIONAL_OR_KEYWORD", "optional": False}]}
     whole = {"kind": "class", "members": {"f": function}, "bases": []}

@@ -1,3 +1,5 @@
+"""The chaincode server's settings and TLS configuration, read from environment variables."""
+
 import pytest
 from ccaas_tls import issue
 
@@ -22,7 +24,7 @@ def test_the_two_settings_that_fabric_documents_are_enough():
     assert (config.chaincode_id, config.address, config.tls) == ("fl_1.0:ab", "0.0.0.0:9999", None)
 
 
-def test_fabrics_other_name_for_the_id_is_as_good():
+def test_core_chaincode_id_name_is_accepted_as_the_chaincode_id():
     environ = {"CORE_CHAINCODE_ID_NAME": "fl_1.0:cd", "CHAINCODE_SERVER_ADDRESS": "[::1]:9999"}
 
     assert ServerConfig.from_env(environ).chaincode_id == "fl_1.0:cd"
@@ -88,7 +90,7 @@ def test_tls_is_off_when_it_is_disabled(value):
         ({"CHAINCODE_CLIENT_CA_CERT": "-----BEGIN"}, "CHAINCODE_CLIENT_CA_CERT holds no X.509 certificate in PEM"),
     ],
 )
-def test_a_contradiction_stops_with_a_sentence(server, change, sentence):
+def test_contradictory_tls_settings_raise_a_one_line_error(server, change, sentence):
     environ = {"CHAINCODE_TLS_KEY": str(server.key_file), "CHAINCODE_TLS_CERT": str(server.cert_file)} | change
 
     with pytest.raises(ConfigError) as stopped:
@@ -97,11 +99,11 @@ def test_a_contradiction_stops_with_a_sentence(server, change, sentence):
     assert "\n" not in str(stopped.value)
 
 
-def test_a_key_that_is_not_the_certificates_stops_with_a_sentence(server, other):
+def test_a_key_that_does_not_match_the_certificate_is_rejected(server, other):
     with pytest.raises(ConfigError, match="is not the key of the certificate"):
         TLSConfig(other.key_pem, server.cert_pem)
 
 
-def test_disabled_without_a_key_says_what_is_missing():
+def test_enabling_tls_without_a_key_names_the_missing_setting():
     with pytest.raises(ConfigError, match="CHAINCODE_TLS_KEY is not set"):
         TLSConfig.from_env({"CHAINCODE_TLS_DISABLED": "false"})

@@ -1,3 +1,5 @@
+"""The client identity that a chaincode sees, and the package's imports and exports."""
+
 import subprocess
 import sys
 
@@ -22,19 +24,19 @@ def test_a_certificate_without_attributes_has_none(tmp_path):
 
 
 @pytest.mark.parametrize("attributes", [{"fl.roles": 1}, [], "text"])
-def test_attributes_that_are_no_texts_are_refused(tmp_path, attributes):
+def test_attributes_that_are_not_strings_are_rejected(tmp_path, attributes):
     identity = ClientIdentity("Org1MSP", issue(tmp_path, "ana", attributes=attributes).cert_pem)
 
     with pytest.raises(InvalidArgumentError, match="attributes in the creator's certificate cannot be read"):
         _ = identity.attributes
 
 
-def test_what_is_no_certificate_is_refused():
+def test_an_invalid_certificate_is_rejected():
     with pytest.raises(InvalidArgumentError, match=r"not an X\.509 certificate"):
         _ = ClientIdentity("Org1MSP", b"nothing").certificate
 
 
-def test_the_adapter_knows_nothing_of_federated_learning():
+def test_hlf_chaincode_imports_no_federated_learning_module():
     # It must be of use to any Python chaincode, so it may not even import ours.
     code = "import sys, hlf.chaincode; print([m for m in sys.modules if m.startswith(('fl_', 'fabric_fl'))])"
     shown = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=150)

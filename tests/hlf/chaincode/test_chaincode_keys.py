@@ -1,3 +1,5 @@
+"""Simple and composite keys, their ranges and bookmarks."""
+
 import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
@@ -11,7 +13,7 @@ parts = st.lists(part, min_size=1, max_size=4)
 
 
 @given(parts)
-def test_a_composite_key_comes_apart_into_what_it_was_made_of(names):
+def test_split_composite_key_reverses_create_composite_key(names):
     kind, *attributes = names
 
     assert keys.split_composite_key(keys.create_composite_key(kind, attributes)) == (kind, attributes)
@@ -34,7 +36,7 @@ def test_a_partial_composite_range_holds_exactly_the_keys_that_begin_with_its_pa
 
 
 @given(parts, part)
-def test_no_composite_key_lies_in_an_open_range_and_every_simple_key_does(names, simple):
+def test_an_open_range_contains_every_simple_key_and_no_composite_key(names, simple):
     start, end = keys.simple_range("", "")
 
     assert end == ""
@@ -50,7 +52,7 @@ def test_composite_and_simple_keys_pass_the_check_unchanged(names):
 
 
 @pytest.mark.parametrize("key", ["", "a\x00", "\x00", "\x00\x00", "\x00a", "\x00a\x00\x00", "\ud800", b"a", 1])
-def test_a_key_that_could_be_another_or_none_is_refused(key):
+def test_check_key_rejects_empty_and_ambiguous_keys(key):
     with pytest.raises(InvalidKeyError):
         keys.check_key(key)
 
@@ -63,7 +65,7 @@ def test_a_composite_attribute_that_could_forge_a_key_is_refused(attribute):
         keys.create_composite_key(attribute, ["t1"])
 
 
-def test_one_string_is_no_list_of_attributes():
+def test_create_composite_key_rejects_a_string_as_its_attributes():
     with pytest.raises(InvalidKeyError, match="not one string"):
         keys.create_composite_key("score", "t1")
 
@@ -71,7 +73,7 @@ def test_one_string_is_no_list_of_attributes():
 @pytest.mark.parametrize(
     ("bookmark", "inside"), [("b", True), ("d", True), ("a", False), ("e", False), ("\x00", False)]
 )
-def test_a_bookmark_leads_nowhere_but_into_its_range(bookmark, inside):
+def test_a_bookmark_outside_its_range_is_rejected(bookmark, inside):
     if inside:
         assert keys.check_bookmark(bookmark, "b", "e") == bookmark
     else:

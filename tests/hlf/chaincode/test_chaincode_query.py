@@ -1,4 +1,4 @@
-"""Results of a query: which requests travel when, and what other requests do meanwhile."""
+"""Query results: when batches are requested and prefetched, and how other requests interleave."""
 
 import pytest
 from fabric_protos.ledger.queryresult import kv_query_result_pb2
@@ -56,7 +56,7 @@ def test_every_result_comes_once_and_no_batch_is_asked_for_twice(count):
     assert peer.sent == [NEXT] * max(0, (count - 1) // SIZE)
 
 
-def test_from_the_second_batch_on_the_next_one_is_asked_for_ahead():
+def test_batches_are_prefetched_from_the_second_one_on():
     peer = RangePeer(8)
     peer.take(SIZE)
     assert peer.sent == []  # the first batch may be all that is wanted
@@ -66,7 +66,7 @@ def test_from_the_second_batch_on_the_next_one_is_asked_for_ahead():
     assert peer.sent == [NEXT, NEXT, NEXT]
 
 
-def test_another_request_takes_in_what_was_asked_for_ahead():
+def test_another_request_keeps_the_prefetched_batch():
     peer = RangePeer(8)
     first = peer.take(3)
     assert peer.transaction.request(M.GET_STATE, b"") == b"value"
@@ -79,7 +79,7 @@ def test_another_request_takes_in_what_was_asked_for_ahead():
     [(8, 1, [CLOSE]), (8, 3, [NEXT, NEXT, CLOSE]), (6, 3, [NEXT, NEXT]), (2, 1, [])],
     ids=["in the first batch", "one ahead", "the last one ahead", "nothing more"],
 )
-def test_a_query_that_is_left_early_is_closed_where_there_is_more(count, taken, sent):
+def test_a_query_that_is_left_early_is_closed_if_it_has_more_results(count, taken, sent):
     peer = RangePeer(count)
     with peer.results:
         peer.take(taken)
@@ -88,7 +88,7 @@ def test_a_query_that_is_left_early_is_closed_where_there_is_more(count, taken, 
     assert peer.transaction.request(M.GET_STATE, b"") == b"value"
 
 
-def test_a_batch_asked_for_ahead_that_fails_is_an_error_where_it_would_be_read():
+def test_a_failed_prefetch_raises_when_its_batch_is_read():
     peer = RangePeer(8, failing_at=2)
     assert peer.take(4) == ["k0", "k1", "k2", "k3"]
     with pytest.raises(PeerError, match="the disk is gone"):

@@ -1,3 +1,5 @@
+"""A transaction's requests to the peer: answers, errors, timeouts and buffered writes."""
+
 import threading
 
 import pytest
@@ -42,7 +44,7 @@ def test_an_error_frame_is_raised_with_the_peers_words():
     assert (refused.value.request, refused.value.detail) == ("PUT_STATE", "no ledger context")
 
 
-def test_after_an_answer_that_never_came_no_request_is_sent_any_more():
+def test_no_request_is_sent_after_a_reply_timeout():
     peer = FakePeer(reply_timeout=0.02)
 
     for _ in range(2):  # a late answer to the first could be taken for the answer to the second
@@ -108,7 +110,7 @@ def test_a_value_is_bytes_and_not_empty(value):
     assert Response.parse(completed.payload).status == 400
 
 
-def test_a_peer_that_answers_too_few_keys_is_not_believed():
+def test_get_states_fails_if_the_peer_returns_too_few_values():
     class Rule:
         def invoke(self, stub):
             return Response.success(repr(stub.get_states(["a", "b"])).encode())
@@ -122,5 +124,5 @@ def test_a_peer_that_answers_too_few_keys_is_not_believed():
 
 
 @pytest.mark.parametrize("payload", [b"", b"\xff\xff"])
-def test_a_ready_that_offers_nothing_readable_offers_nothing(payload):
+def test_an_unreadable_ready_payload_enables_no_peer_features(payload):
     assert PeerFeatures.parse(payload) == PeerFeatures(write_batch=0, get_multiple=0)

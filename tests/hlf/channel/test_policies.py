@@ -1,3 +1,5 @@
+"""Evaluation of signature policies, implicit meta policies and principals."""
+
 import itertools
 
 import pytest
@@ -59,7 +61,7 @@ def test_evaluation_is_greedy_as_fabrics_is():
     assert not satisfied(both, PEERS[0], ADMINS[0])
 
 
-def test_a_gate_that_fails_uses_nobody_up():
+def test_a_failed_gate_consumes_no_identity():
     rule = "OR(AND('Org1MSP.peer', 'Org2MSP.peer'), 'Org1MSP.peer')"
     assert satisfied(rule, PEERS[0])
 
@@ -70,7 +72,7 @@ def test_a_gate_goes_on_after_it_is_satisfied_and_uses_identities_up():
     assert satisfied("AND('Org2MSP.peer', OR('Org1MSP.peer', 'Org2MSP.peer'))", PEERS[0], PEERS[1])
 
 
-def test_nobody_satisfies_one_more_than_there_are():
+def test_a_threshold_above_the_number_of_principals_is_never_satisfied():
     assert not satisfied("OutOf(3, 'Org1MSP.peer', 'Org2MSP.peer')", *PEERS)
 
 
@@ -140,7 +142,7 @@ def test_a_unit_principal_names_unit_and_certifiers():
     assert not satisfies_principal(CLIENTS[0], principal, MSPS)
 
 
-def test_a_combined_principal_wants_all_its_parts_and_not_none():
+def test_a_combined_principal_needs_all_its_parts_and_at_least_one():
     def combined(*rules):
         parts = [SignaturePolicy.parse(f"OR('{rule}')").envelope.identities[0] for rule in rules]
         data = msp_principal_pb2.CombinedPrincipal(principals=parts).SerializeToString()
@@ -153,7 +155,7 @@ def test_a_combined_principal_wants_all_its_parts_and_not_none():
 
 @settings(deadline=None)
 @given(st.integers(0, 9), st.binary(max_size=40))
-def test_a_malformed_principal_is_nobody(kind, data):
+def test_a_malformed_principal_matches_no_identity(kind, data):
     principal = PRINCIPAL(principal=data)
     principal.principal_classification = kind
     assert not satisfies_principal(PEERS[0], principal, MSPS)

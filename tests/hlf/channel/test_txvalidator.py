@@ -39,7 +39,7 @@ def trial() -> Iterator[LedgerOnTrial]:
     trial.close()
 
 
-def test_an_untouched_transaction_survives_being_taken_apart(trial: LedgerOnTrial) -> None:
+def test_a_transaction_stays_valid_when_unpacked_and_repacked(trial: LedgerOnTrial) -> None:
     assert code_of(trial, spoiled(lambda _: None)) == "VALID"
 
 
@@ -68,11 +68,13 @@ def test_an_untouched_transaction_survives_being_taken_apart(trial: LedgerOnTria
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_a_spoiled_layer_gives_its_code(trial: LedgerOnTrial, spoil: Callable[[Layers], object], code: str) -> None:
+def test_each_corrupted_layer_gives_its_validation_code(
+    trial: LedgerOnTrial, spoil: Callable[[Layers], object], code: str
+) -> None:
     assert code_of(trial, spoiled(spoil)) == code
 
 
-def test_the_header_s_extension_is_hashed_so_a_spoiled_one_breaks_the_proposal_hash_first(trial: LedgerOnTrial) -> None:
+def test_a_corrupted_header_extension_fails_the_proposal_hash_first(trial: LedgerOnTrial) -> None:
     assert code_of(trial, spoiled(setting("channel_header.extension", b"\xff"))) == "INVALID_ENDORSER_TRANSACTION"
 
 
@@ -102,7 +104,7 @@ def test_the_extension_must_name_the_chaincode_that_answered(trial: LedgerOnTria
 
 
 @pytest.mark.parametrize("data", [b"\xff\xff", b"not an envelope"])
-def test_what_is_no_envelope_has_no_reason_of_its_own(trial: LedgerOnTrial, data: bytes) -> None:
+def test_an_unparsable_envelope_is_invalid_other_reason(trial: LedgerOnTrial, data: bytes) -> None:
     assert code_of(trial, data) == "INVALID_OTHER_REASON"
 
 
@@ -127,7 +129,7 @@ def test_a_transaction_that_cannot_be_read_is_an_invalid_one(trial: LedgerOnTria
     assert code_of(trial, signed(payload)) == "INVALID_ENDORSER_TRANSACTION"
 
 
-def test_a_missing_tampered_or_high_s_signature_is_the_creator_s(trial: LedgerOnTrial) -> None:
+def test_a_missing_tampered_or_high_s_signature_is_bad_creator_signature(trial: LedgerOnTrial) -> None:
     good = endorsed(writing())
     tampered = bytearray(good.signature)
     tampered[-1] ^= 1
@@ -143,7 +145,7 @@ def _with_high_s(signature: bytes) -> bytes:
     return encode_dss_signature(r, 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551 - s)
 
 
-def test_members_of_no_organisation_are_nobody(trial: LedgerOnTrial) -> None:
+def test_a_creator_from_an_unknown_ca_is_bad_creator_signature(trial: LedgerOnTrial) -> None:
     stranger = Organization.create("org1", "Org1MSP")  # the right name, another CA
     assert code_of(trial, endorsed(writing(), creator=stranger.client)) == "BAD_CREATOR_SIGNATURE"
 
@@ -192,7 +194,7 @@ def test_a_first_occurrence_that_is_invalid_leaves_the_id_to_a_valid_one_in_the_
     assert trial.commit(endorsed(writing(), nonce=nonce)) == [9]
 
 
-def test_results_that_are_no_read_write_set_are_a_bad_one(trial: LedgerOnTrial) -> None:
+def test_unparsable_results_are_bad_rwset(trial: LedgerOnTrial) -> None:
     assert code_of(trial, endorsed(b"\xff\xff")) == "BAD_RWSET"
 
 
@@ -206,11 +208,11 @@ def test_a_write_to_a_namespace_that_is_not_defined_is_invalid(trial: LedgerOnTr
     assert code_of(trial, endorsed(writing(namespace="ghost"))) == "INVALID_CHAINCODE"
 
 
-def test_the_version_that_was_invoked_is_nobody_s_business_later(trial: LedgerOnTrial) -> None:
+def test_the_invoked_chaincode_version_is_not_checked(trial: LedgerOnTrial) -> None:
     assert code_of(trial, endorsed(writing(), version="0.9")) == "VALID"
 
 
-def test_an_event_must_be_the_invoked_chaincode_s(trial: LedgerOnTrial) -> None:
+def test_an_event_must_belong_to_the_invoked_chaincode(trial: LedgerOnTrial) -> None:
     assert code_of(trial, endorsed(writing(), events=event("Created"))) == "VALID"
     assert code_of(trial, endorsed(writing(), events=event("Created", "other"))) == "INVALID_OTHER_REASON"
     assert code_of(trial, endorsed(writing(), events=b"\xff")) == "INVALID_OTHER_REASON"
@@ -242,11 +244,11 @@ class TestEndorsement:
     ) -> None:
         assert code_of(trial, endorsed(writing(), endorsers=endorsers)) == code
 
-    def test_a_transaction_that_only_reads_needs_it_too(self, trial: LedgerOnTrial) -> None:
+    def test_a_read_only_transaction_must_satisfy_the_endorsement_policy(self, trial: LedgerOnTrial) -> None:
         assert code_of(trial, endorsed(b"")) == "VALID"
         assert code_of(trial, endorsed(b"", endorsers=[ORG1.node])) == "ENDORSEMENT_POLICY_FAILURE"
 
-    def test_nobody_is_no_majority(self, trial: LedgerOnTrial) -> None:
+    def test_a_transaction_without_endorsements_fails_the_policy(self, trial: LedgerOnTrial) -> None:
         stripped = spoiled(lambda layers: layers.action.action.ClearField("endorsements"))
         assert code_of(trial, stripped) == "ENDORSEMENT_POLICY_FAILURE"
 
@@ -271,7 +273,7 @@ class TestEndorsement:
         respelled = SigningIdentity(Identity(node.msp_id, node.identity.certificate_pem + b"\n"), node.private_key)
         assert code_of(trial, endorsed(writing(), endorsers=[node, respelled])) == "ENDORSEMENT_POLICY_FAILURE"
 
-    def test_every_written_namespace_has_a_say(self, trial: LedgerOnTrial) -> None:
+    def test_the_policy_of_every_written_namespace_must_be_satisfied(self, trial: LedgerOnTrial) -> None:
         strict = policy_pb2.ApplicationPolicy(
             signature_policy=policydsl.parse("AND('Org1MSP.peer', 'Org2MSP.peer', 'Org3MSP.peer')")
         ).SerializeToString()
@@ -290,7 +292,9 @@ class TestEndorsement:
         assert trial.commit(define(ChaincodeDefinition("odd", "1", validation_parameter=missing))) == [0]
         assert code_of(trial, endorsed(writing(namespace="odd"), chaincode="odd")) == "ENDORSEMENT_POLICY_FAILURE"
 
-    def test_an_organisation_approves_alone_in_its_own_collection(self, trial: LedgerOnTrial) -> None:
+    def test_an_organisations_own_endorsement_suffices_only_for_its_implicit_collection(
+        self, trial: LedgerOnTrial
+    ) -> None:
         def approve(owner: str, endorser: SigningIdentity, *, public: bool = False) -> str:
             builder = RWSetBuilder()
             builder.add_private_write("_lifecycle", implicit_collection(owner), "k", b"v")
@@ -305,7 +309,7 @@ class TestEndorsement:
         assert approve("GhostMSP", ORG1.node) == "ENDORSEMENT_POLICY_FAILURE"
 
     @pytest.mark.parametrize(("has_policy", "by_client"), [(True, "ENDORSEMENT_POLICY_FAILURE"), (False, "VALID")])
-    def test_its_collection_is_found_by_msp_id_whatever_its_name_is(
+    def test_an_implicit_collection_is_found_by_msp_id_and_not_by_group_name(
         self, trial: LedgerOnTrial, has_policy: bool, by_client: str
     ) -> None:
         """If the organisation has no `Endorsement` policy, any of its members is enough."""
@@ -347,7 +351,7 @@ def test_a_second_definition_of_the_same_sequence_conflicts(trial: LedgerOnTrial
     assert trial.commit(first, second) == [0, 11]
 
 
-def test_the_genesis_block_s_transaction_is_no_transaction_anywhere_else(trial: LedgerOnTrial) -> None:
+def test_the_genesis_transaction_is_invalid_in_a_later_block(trial: LedgerOnTrial) -> None:
     configuration = common_pb2.Block.FromString(genesis()).data.data[0]
     assert code_of(trial, configuration) == "BAD_COMMON_HEADER"  # its creator is empty
 

@@ -1,4 +1,4 @@
-"""Whatever is in a block, validation gives a code and the block can be committed: a bad transaction stops nobody."""
+"""Validation gives every transaction a code, so a malformed one never stops its block from being committed."""
 
 from __future__ import annotations
 

@@ -27,13 +27,13 @@ class TestBlockCutter:
         ]
         assert len(cutter) == 0
 
-    def test_a_transaction_that_is_larger_than_a_batch_stands_alone_after_what_came_before(self) -> None:
+    def test_an_oversized_transaction_gets_its_own_batch_after_the_pending_one(self) -> None:
         cutter = BlockCutter(self.SETTINGS)
         cutter.ordered(b"a", 10)
         assert cutter.ordered(b"huge", 36) == [[b"a"], [b"huge"]]
         assert cutter.ordered(b"huge", 36) == [[b"huge"]]
 
-    def test_cutting_begins_anew(self) -> None:
+    def test_cut_returns_the_pending_batch_and_starts_an_empty_one(self) -> None:
         cutter = BlockCutter(self.SETTINGS)
         cutter.ordered(b"a", 30)
         assert cutter.cut() == [b"a"]

@@ -106,7 +106,7 @@ def test_two_chaincodes_in_one_process_have_streams_of_their_own():
     run(test())
 
 
-def test_where_nobody_listens_the_call_fails_at_once_and_names_the_address():
+def test_an_unreachable_chaincode_fails_at_once_and_the_error_names_the_address():
     async def test() -> None:
         async with support({"cc": ChaincodeServer("127.0.0.1:1", "cc_1.0")}) as peer:
             started = time.monotonic()
@@ -124,7 +124,7 @@ def test_where_nobody_listens_the_call_fails_at_once_and_names_the_address():
         ("", "chaincodeID name is empty"),
     ],
 )
-def test_a_process_with_another_id_is_not_this_chaincode(registered, text):
+def test_a_process_that_registers_with_another_id_is_rejected(registered, text):
     async def test() -> None:
         async def script(stream: Stream) -> None:
             await stream.register(registered)
@@ -139,7 +139,7 @@ def test_a_process_with_another_id_is_not_this_chaincode(registered, text):
     run(test())
 
 
-def test_a_process_that_does_not_register_is_given_up():
+def test_a_process_that_does_not_register_times_out():
     async def test() -> None:
         async def script(stream: Stream) -> None:
             await asyncio.sleep(30)
@@ -154,7 +154,7 @@ def test_a_process_that_does_not_register_is_given_up():
     run(test())
 
 
-def test_a_chaincode_that_does_not_answer_is_given_up_and_what_it_asks_later_is_refused():
+def test_a_silent_chaincode_times_out_and_its_later_requests_are_rejected():
     async def test() -> None:
         late: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
 

@@ -1,4 +1,4 @@
-"""Whatever a chaincode sends its peer: an answer, a refusal, or the end of its stream; and nothing else is written."""
+"""Arbitrary messages from a chaincode get a response or an error, or end its stream. They write nothing else."""
 
 from __future__ import annotations
 
@@ -117,7 +117,9 @@ def test_every_request_of_a_transaction_is_answered_once_under_its_name(
     )
 )
 @example(Message(type=9999, txid="tx1", channel_id="fl"))
-def test_who_names_no_transaction_of_its_own_gets_at_no_ledger(trial: LedgerOnTrial, message: Message) -> None:
+def test_a_message_without_a_running_transaction_cannot_access_the_ledger(
+    trial: LedgerOnTrial, message: Message
+) -> None:
     answers, written = asyncio.run(answers_to(trial, [message]))
     assert all(answer.type == Message.ERROR for answer in answers)
     assert not written

@@ -1,4 +1,4 @@
-"""Whoever waits for a transaction or a block hears of it, whatever comes first."""
+"""The committer notifies waiters of transactions and blocks, whether they wait before or after the commit."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def trial() -> Iterator[LedgerOnTrial]:
 
 
 class TestWaiting:
-    def test_whoever_waits_hears_of_past_and_of_future_transactions(self, trial: LedgerOnTrial) -> None:
+    def test_wait_for_tx_returns_the_status_of_past_and_future_transactions(self, trial: LedgerOnTrial) -> None:
         async def run() -> None:
             async with ordering(trial) as (orderer, committer):
                 envelope = write()
@@ -54,7 +54,7 @@ class TestWaiting:
 
         asyncio.run(run())
 
-    def test_closing_wakes_whoever_waits(self, trial: LedgerOnTrial) -> None:
+    def test_closing_wakes_all_waiters_with_ledger_closed(self, trial: LedgerOnTrial) -> None:
         async def run() -> list[BaseException | object]:
             async with ordering(trial) as (_, committer):
                 waiting = [
@@ -84,7 +84,7 @@ class TestWaiting:
 
         assert asyncio.run(run()) == [2, 3, 4]
 
-    def test_a_hundred_waiters_and_a_hundred_transactions_all_meet(self, trial: LedgerOnTrial) -> None:
+    def test_a_hundred_concurrent_waiters_each_get_their_status(self, trial: LedgerOnTrial) -> None:
         async def run() -> None:
             async with ordering(trial) as (orderer, committer):
                 envelopes = [write(f"k{i}") for i in range(100)]

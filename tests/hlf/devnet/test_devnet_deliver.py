@@ -139,7 +139,7 @@ def test_an_envelope_that_cannot_be_read_is_a_bad_request(trial, payload):
 
 
 @pytest.mark.parametrize("seconds", [-16 * 60, 16 * 60, 2**62, -(2**62)])
-def test_a_seek_of_another_time_is_a_bad_request(trial, seconds):
+def test_a_seek_with_a_skewed_timestamp_is_a_bad_request(trial, seconds):
     client = organizations()[0].client
     envelope = seek(seek_newest(), seek_newest())
     payload = common_pb2.Payload.FromString(envelope.payload)
@@ -155,7 +155,7 @@ def test_another_channel_is_not_found(trial):
     assert ask(trial, envelope) == ["NOT_FOUND"]
 
 
-def test_strangers_and_forgers_are_forbidden(trial):
+def test_unknown_identities_and_forged_signatures_are_forbidden(trial):
     stranger = Organization.create("org9", "Org9MSP").client
     assert ask(trial, seek(seek_newest(), seek_newest(), signer=stranger)) == ["FORBIDDEN"]
     forged = seek(seek_newest(), seek_newest())
@@ -200,7 +200,7 @@ def test_the_next_commit_is_the_block_after_the_last(trial):
     asyncio.run(asyncio.wait_for(run(), 10))
 
 
-def test_headers_alone_have_no_data_but_for_the_configuration(trial):
+def test_a_header_seek_omits_the_data_except_for_configuration_blocks(trial):
     async def run() -> list[object]:
         deliver = Deliver(trial)
         info = ab_pb2.SeekInfo(

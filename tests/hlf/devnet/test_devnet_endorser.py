@@ -1,4 +1,4 @@
-"""The endorser: what it refuses, in Fabric's order and words, and what it signs."""
+"""The endorser: its checks, in Fabric's order and with Fabric's messages, its signatures, and injected faults."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ def test_bytes_that_are_no_proposal_are_refused(trial):
     assert "error unmarshalling" in str(refused(trial, proposal_pb2.SignedProposal(proposal_bytes=b"\xff\xff")))
 
 
-def test_an_expired_client_does_not_get_in(trial):
+def test_an_expired_client_is_rejected(trial):
     organization = organizations()[0]
     key = ec.generate_private_key(ec.SECP256R1())
     certificate = organization.ca.issue(
@@ -115,7 +115,7 @@ def test_an_expired_client_does_not_get_in(trial):
     assert error.filtered
 
 
-def test_a_revoked_client_does_not_get_in(trial):
+def test_a_revoked_client_is_rejected(trial):
     organization = organizations()[1]
     client = organization.client
     crl = organization.ca.sign_crl([(client.identity.certificate.serial_number, datetime.datetime.now(datetime.UTC))])
@@ -141,13 +141,13 @@ def test_only_writers_may_propose(trial):
     assert "[/Channel/Application/Writers]" in text
 
 
-def test_a_channel_that_is_not_there_is_a_response(trial):
+def test_an_unknown_channel_gives_a_response_with_status_500(trial):
     response = process(endorser(trial, put()), proposed(channel="elsewhere"))
     assert (response.response.status, response.response.message) == (500, "channel 'elsewhere' not found")
     assert not response.payload
 
 
-def test_a_chaincode_that_is_not_defined_is_a_response(trial):
+def test_an_undefined_chaincode_gives_an_error_response(trial):
     response = process(endorser(trial, put()), proposed(chaincode="nothing"))
     assert response.response.message == (
         "make sure the chaincode nothing has been successfully defined on channel fl and try again: "
@@ -183,7 +183,7 @@ def test_an_endorsement_is_over_the_results_and_the_endorsers_identity(trial):
     assert b"secret" not in response.payload
 
 
-def test_equal_simulations_are_equal_bytes_whoever_endorses(trial):
+def test_all_endorsers_return_the_same_payload_for_equal_simulations(trial):
     signed = proposed()
     payloads = {process(endorser(trial, put(), number), signed).payload for number in (1, 2, 3)}
     assert len(payloads) == 1
@@ -218,7 +218,7 @@ def test_an_event_of_a_refused_call_is_dropped(trial):
     assert proposal_pb2.ChaincodeAction.FromString(payload.extension).events == b""
 
 
-def test_without_a_channel_only_the_peers_own_organisation_is_heard_and_nothing_is_endorsed(trial):
+def test_a_proposal_without_a_channel_is_only_for_the_peers_organisation_and_is_not_endorsed(trial):
     peer = endorser(trial, lambda _: Response(status=200, payload=b"channels"))
     own = process(peer, proposed(channel="", chaincode="qscc"))
     assert own.response.payload == b"channels"
@@ -247,12 +247,12 @@ class TestFaults:
         assert node.identity.verify(altered.payload + node.serialize(), altered.endorsement.signature)
         assert process(peer, signed).payload == honest.payload
 
-    def test_other_organisations_are_left_alone(self, trial):
+    def test_an_injected_fault_does_not_affect_other_organisations(self, trial):
         faults = Faults()
         faults.fail_endorsement("Org2MSP")
         assert process(endorser(trial, put(), faults=faults), proposed()).response.status == 200
 
-    def test_clear_ends_them(self, trial):
+    def test_clear_removes_injected_faults(self, trial):
         faults = Faults()
         faults.fail_endorsement("Org1MSP")
         faults.clear()

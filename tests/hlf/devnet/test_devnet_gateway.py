@@ -1,4 +1,4 @@
-"""The gateway's plan: whom it asks, when it has enough, and how it says that it has not."""
+"""The gateway's endorsement plan: which peers it asks, when it has enough endorsements, and its errors."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ def test_the_policies_of_called_chaincodes_count_too(trial):
     assert set(gateway.endorse()) == {"Org1MSP", "Org3MSP"}
 
 
-def test_a_refusal_by_the_first_endorser_ends_it(trial):
+def test_a_rejection_by_the_first_endorser_aborts_the_endorsement(trial):
     error = endorse_error(Gateway(trial, all_rules(refuse), {CHAINCODE: TWO}))
     assert error.code == grpc.StatusCode.ABORTED
     assert str(error) == "failed to endorse transaction, see attached details for more info"
@@ -141,7 +141,7 @@ def test_an_endorser_with_another_result_is_left_out_while_there_are_others(tria
         assert gateway.endorse() == ["Org1MSP", "Org3MSP"]
 
 
-def test_without_enough_equal_results_everybody_is_named(trial):
+def test_too_few_equal_results_name_every_failed_endorser(trial):
     rules = all_rules(put(), Org2MSP=put(value=b"other"), Org3MSP=fail)
     error = endorse_error(Gateway(trial, rules, {CHAINCODE: TWO}))
     assert error.code == grpc.StatusCode.ABORTED
@@ -170,7 +170,7 @@ def test_organisations_that_the_client_names_endorse_and_no_others(trial):
     assert gateway.calls("Org1MSP") == 0
 
 
-def test_if_one_that_the_client_names_fails_there_is_no_endorsement(trial):
+def test_endorsement_fails_if_a_named_organisation_fails(trial):
     gateway = Gateway(trial, all_rules(put(), Org3MSP=refuse), {CHAINCODE: ONE})
     error = endorse_error(gateway, "Org2MSP", "Org3MSP")
     assert said(error) == {"Org3MSP": "chaincode response 400, no"}
@@ -186,7 +186,7 @@ def test_each_endorser_runs_the_chaincode_for_itself(trial):
 
 
 @pytest.mark.parametrize("named", [(), ("Org2MSP", "Org3MSP")])
-def test_once_means_that_one_runs_it_and_all_sign(trial, named):
+def test_execution_once_runs_the_chaincode_once_and_all_endorsers_sign(trial, named):
     gateway = Gateway(trial, all_rules(put()), {CHAINCODE: ALL}, once=True)
     endorsers = gateway.endorse(*named)
     assert set(endorsers) == set(named or MSP_IDS)
@@ -200,7 +200,7 @@ def test_without_speculation_nobody_is_asked_before_the_first_has_accepted(trial
     assert [gateway.calls(msp_id) for msp_id in MSP_IDS] == [1, 0, 0]
 
 
-def test_details_are_where_fabrics_clients_look_for_them():
+def test_error_details_are_encoded_as_fabrics_clients_expect():
     """Encoded by hand in devnet; read here by the client's parser, which knows the message's description."""
     aborted: list[tuple[object, ...]] = []
 

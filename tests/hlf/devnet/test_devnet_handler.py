@@ -1,4 +1,4 @@
-"""The peer's side of the chaincode protocol: what a running transaction may ask for, and what it is told."""
+"""The peer's handler for the requests of a running transaction: reads, writes, queries, calls and Init."""
 
 from __future__ import annotations
 
@@ -220,7 +220,7 @@ def test_history_comes_newest_first_with_deletions(trial):
         ("WRITE_BATCH_STATE", shim.WriteBatchState(rec=[shim.WriteRecord(key="k")]), "unknown operation type"),
     ],
 )
-def test_what_devnet_has_not_is_refused_with_a_sentence(trial, kind, request_, reason):
+def test_an_unsupported_request_is_rejected_with_a_reason(trial, kind, request_, reason):
     text = refusal(trial, Message.Type.Value(kind), request_)
     assert text == f"{kind} failed: transaction ID: tx1: {reason}"
 
@@ -240,7 +240,7 @@ def test_a_write_after_a_page_is_refused_and_nothing_is_written(trial):
     assert writes(simulate(trial, rule)) == {}
 
 
-def test_a_transaction_that_does_not_run_has_no_ledger(trial):
+def test_a_request_of_an_unknown_transaction_has_no_ledger_context(trial):
     async def rule(stream: Stream, transaction: Message) -> None:
         other = Message(txid="another", channel_id="fl")
         answer = await stream.ask(other, Message.PUT_STATE, shim.PutState(key="k", value=b"v"))
@@ -296,7 +296,7 @@ class TestCallingAnotherChaincode:
             b"INVOKE_CHAINCODE failed: transaction ID: tx1: execute failed: error sending: txid: tx1(fl) exists"
         )
 
-    def test_another_channel_is_not_there(self, trial):
+    def test_invoking_a_chaincode_on_another_channel_fails(self, trial):
         status, payload, _ = self.execute(trial, "inner/elsewhere")
         assert status == 500
         assert payload.endswith(b"failed to find ledger for channel: elsewhere")
@@ -349,20 +349,20 @@ class TestInitialisation:
 
         return asyncio.run(asyncio.wait_for(test(), 20))
 
-    def test_a_chaincode_that_needs_it_runs_only_after_it(self, trial):
+    def test_a_chaincode_that_requires_init_runs_only_after_init(self, trial):
         with pytest.raises(ChaincodeError, match="must call as init first"):
             self.execute(trial, is_init=False)
         payload, results = self.execute(trial, is_init=True)
         assert payload == b"INIT"
         assert writes(TxRWSet.parse(results)) == {"\x00\U0010ffffinitialized": b"1.0"}
 
-    def test_it_happens_once(self, trial):
+    def test_init_runs_only_once(self, trial):
         trial.put({"\x00\U0010ffffinitialized": b"1.0"})
         with pytest.raises(ChaincodeError, match="is already initialized but called as init"):
             self.execute(trial, is_init=True)
         payload, _ = self.execute(trial, is_init=False)
         assert payload == b"TRANSACTION"
 
-    def test_a_chaincode_that_does_not_need_it_refuses_it(self, trial):
+    def test_init_is_rejected_if_the_chaincode_does_not_require_it(self, trial):
         with pytest.raises(ChaincodeError, match="does not require initialization but called as init"):
             self.execute(trial, is_init=True, enforce_init=False)

@@ -1,3 +1,5 @@
+"""The certificate authorities, certificates and keys that devnet generates for an organisation."""
+
 import datetime
 import shutil
 import ssl
@@ -95,7 +97,7 @@ def test_the_server_certificate_is_good_for_loopback_and_its_own_names():
     assert ExtendedKeyUsageOID.SERVER_AUTH in extension(certificate, x509.ExtendedKeyUsage)
 
 
-def test_what_is_saved_loads_and_signs_again(tmp_path):
+def test_a_saved_organisation_loads_and_signs_again(tmp_path):
     ORG.save(tmp_path / "org1")
     loaded = Organization.load(tmp_path / "org1")
     assert loaded == ORG
@@ -109,7 +111,7 @@ def test_what_is_saved_loads_and_signs_again(tmp_path):
     )
 
 
-def test_keys_are_readable_by_their_owner_alone(tmp_path):
+def test_only_the_owner_can_read_private_keys(tmp_path):
     ORG.save(tmp_path / "org1")
     keys = [path for path in (tmp_path / "org1").rglob("*") if path.is_file() and b"PRIVATE KEY" in path.read_bytes()]
     assert len(keys) == 6
@@ -124,7 +126,7 @@ def test_saving_twice_replaces_what_was_there(tmp_path):
     assert Organization.load(tmp_path) == newer
 
 
-def test_half_an_organisation_does_not_load(tmp_path):
+def test_an_incomplete_or_mismatched_organisation_does_not_load(tmp_path):
     ORG.save(tmp_path)
     (tmp_path / "organization.json").unlink()
     with pytest.raises(FileNotFoundError):

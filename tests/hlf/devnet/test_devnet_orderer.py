@@ -51,11 +51,11 @@ class TestFilters:
         response = asyncio.run(run())
         return response.status, response.info
 
-    def test_a_transaction_is_accepted_whoever_endorsed_it(self, trial: LedgerOnTrial) -> None:
+    def test_broadcast_does_not_check_endorsements(self, trial: LedgerOnTrial) -> None:
         assert self._answer(trial, endorsed(b"", endorsers=[ORG1.node])) == (SUCCESS, "")
 
     @pytest.mark.parametrize("payload", [b"", b"\xff", common_pb2.Payload(data=b"x").SerializeToString()])
-    def test_what_names_no_channel_is_a_bad_request(self, trial: LedgerOnTrial, payload: bytes) -> None:
+    def test_an_envelope_without_a_channel_is_a_bad_request(self, trial: LedgerOnTrial, payload: bytes) -> None:
         status, info = self._answer(trial, common_pb2.Envelope(payload=payload, signature=b"s"))
         assert status == BAD_REQUEST
         assert info.startswith("could not determine channel ID")
@@ -70,14 +70,14 @@ class TestFilters:
         assert status == FORBIDDEN
         assert info.endswith("permission denied")
 
-    def test_a_peer_may_notwrite(self, trial: LedgerOnTrial) -> None:
+    def test_a_peer_identity_may_not_broadcast(self, trial: LedgerOnTrial) -> None:
         assert self._answer(trial, endorsed(b"", creator=ORG1.node))[0] == FORBIDDEN
 
-    def test_an_identity_of_another_organisation_s_name_is_forbidden(self, trial: LedgerOnTrial) -> None:
+    def test_a_certificate_under_another_organisations_msp_id_is_forbidden(self, trial: LedgerOnTrial) -> None:
         disguised = SigningIdentity(Identity("Org2MSP", ORG1.client.identity.certificate_pem), ORG1.client.private_key)
         assert self._answer(trial, endorsed(b"", creator=disguised))[0] == FORBIDDEN
 
-    def test_an_expired_certificate_is_refused_here_and_only_here(self, trial: LedgerOnTrial) -> None:
+    def test_broadcast_rejects_an_expired_certificate(self, trial: LedgerOnTrial) -> None:
         answer = self._answer(trial, endorsed(b"", creator=_expired_client()))
         assert answer == (BAD_REQUEST, "broadcast client identity expired")
 
@@ -97,14 +97,14 @@ class TestFilters:
             (common_pb2.CONFIG_UPDATE, FORBIDDEN, "on Hyperledger Fabric"),
         ],
     )
-    def test_configuration_is_not_changed(
+    def test_broadcast_rejects_configuration_changes(
         self, trial: LedgerOnTrial, header_type: int, status: int, words: str
     ) -> None:
         answer = self._answer(trial, create_signed_envelope(header_type, "fl", ORG1.admin, b""))
         assert answer[0] == status
         assert words in answer[1]
 
-    def test_an_orderer_that_does_not_run_says_so(self, trial: LedgerOnTrial) -> None:
+    def test_a_stopped_orderer_answers_unavailable(self, trial: LedgerOnTrial) -> None:
         async def run() -> ab_pb2.BroadcastResponse:
             async with ordering(trial) as (orderer, _):
                 pass
@@ -154,7 +154,7 @@ class TestCutting:
         blocks = [trial.ledger.block(number) for number in range(start, trial.ledger.height)]
         return [len(block.data.data) for block in blocks if block is not None]
 
-    def test_a_lone_transaction_waits_for_nobody(self, trial: LedgerOnTrial) -> None:
+    def test_a_single_transaction_is_ordered_without_delay(self, trial: LedgerOnTrial) -> None:
         envelope = write()
         loop_time: list[float] = []
 
@@ -168,7 +168,7 @@ class TestCutting:
         asyncio.run(run())
         assert loop_time[0] < 0.25  # a few milliseconds; a batch timeout would be seconds
 
-    def test_what_arrives_while_the_committer_is_busy_shares_the_next_block(
+    def test_transactions_that_arrive_during_a_commit_share_the_next_block(
         self, trial: LedgerOnTrial, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         commit, arrived = trial.ledger.commit, threading.Event()

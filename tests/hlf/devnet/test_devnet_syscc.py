@@ -74,17 +74,17 @@ class TestQSCC:
             (["DropTables", CHANNEL, ""], "access denied for [DropTables][fl]: [Unmapped policy for qscc/DropTables]"),
         ],
     )
-    def test_what_cannot_be_answered_is_an_error_in_fabrics_words(self, qscc, args, text):
+    def test_qscc_answers_an_invalid_query_with_fabrics_error_message(self, qscc, args, text):
         response = invoke(qscc, args)
         assert response.status == 500
         assert text in response.message
 
-    def test_only_readers_may_ask(self, qscc):
+    def test_only_channel_readers_may_query_qscc(self, qscc):
         orderer = organizations()[3].client
         response = invoke(qscc, ["GetChainInfo", CHANNEL], signer=orderer)
         assert response.message.startswith("access denied for [GetChainInfo][fl]: [Failed evaluating policy")
 
-    def test_a_chaincode_may_not_ask(self, qscc):
+    def test_a_chaincode_may_not_call_qscc(self, qscc):
         response = invoke(qscc, ["GetChainInfo", CHANNEL], invoked=CHAINCODE)
         assert response.message.endswith(f"original invocation for '{CHAINCODE}'")
 
@@ -100,7 +100,7 @@ class TestCSCC:
         denied = invoke(cscc, ["GetChannels"], signer=organizations()[1].client, channel="")
         assert denied.message.startswith("access denied for [GetChannels]")
 
-    def test_the_configuration_comes_as_block_and_alone(self, trial, cscc):
+    def test_cscc_returns_the_configuration_block_and_the_configuration(self, trial, cscc):
         assert invoke(cscc, ["GetConfigBlock", CHANNEL]).payload == trial.ledger.block_bytes(0)
         config = configtx_pb2.Config.FromString(invoke(cscc, ["GetChannelConfig", CHANNEL]).payload)
         assert set(config.channel_group.groups["Application"].groups) == {"Org1MSP", "Org2MSP", "Org3MSP"}
@@ -117,7 +117,7 @@ class TestCSCC:
             (["Dance", "x"], "Requested function Dance not found."),
         ],
     )
-    def test_what_cannot_be_answered_is_an_error(self, cscc, args, text):
+    def test_cscc_answers_an_invalid_query_with_an_error(self, cscc, args, text):
         response = invoke(cscc, args)
         assert response.status == 500
         assert text in response.message

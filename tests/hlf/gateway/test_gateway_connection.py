@@ -35,7 +35,7 @@ def write_profile(folder, *servers):
     (folder / "connection.json").write_text(json.dumps(profile))
 
 
-def test_an_organisations_folder_is_all_that_is_needed(folder, identity):
+def test_connect_needs_only_the_organisations_folder(folder, identity):
     with connect(folder) as gateway:
         assert gateway.identity == identity.identity
         assert gateway.network("fl").contract("kv").submit("Put") == b"result of Put"
@@ -52,7 +52,7 @@ def test_with_several_peers_the_gateway_goes_on_to_the_next(folder, server):
         second.stop()
 
 
-def test_the_connection_is_closed_in_the_end(folder):
+def test_leaving_the_context_closes_the_connection(folder):
     with connect(folder) as gateway:
         contract = gateway.network("fl").contract("kv")
     with pytest.raises(ValueError, match="closed channel"):
@@ -85,7 +85,7 @@ def test_the_variables_of_the_peer_cli_are_enough(folder, server):
         pass
 
 
-def test_a_peer_that_was_away_is_found_again(folder, server):
+def test_the_client_reconnects_after_a_peer_restarts(folder, server):
     with connect(folder) as gateway:
         contract = gateway.network("fl").contract("kv")
         assert contract.evaluate("Get") == b"result of Get"
@@ -107,7 +107,7 @@ def answers(contract):
         return False
 
 
-def test_a_connection_is_looked_after_as_often_as_peers_allow(monkeypatch, folder):
+def test_keepalive_pings_are_as_frequent_as_peers_allow(monkeypatch, folder):
     """A peer hangs up on who pings more than once a minute; without pings a dead connection looks alive for hours."""
     given = {}
     monkeypatch.setattr("grpc.insecure_channel", lambda _address, options: given.update(options))

@@ -68,7 +68,7 @@ def test_a_refused_stream_is_not_asked_for_again(network, server):
     assert len(server.requests["ChaincodeEvents"]) == 1
 
 
-def test_a_peer_that_stays_away_is_given_up_after_the_patience(channel, identity, server):
+def test_a_stream_fails_after_the_resume_timeout(channel, identity, server):
     gateway = Gateway(channel, identity, timeouts=Timeouts(resume=0.3))
     server.script["ChaincodeEvents"].extend([Events(failure=GONE)] * 20)
     stream = gateway.network("fl").chaincode_events("kv", start_block=0)
@@ -128,7 +128,7 @@ def test_a_deliver_service_that_is_unavailable_is_asked_again(network, server):
         assert next(stream).number == 0
 
 
-def test_a_deliver_status_that_will_not_pass_is_an_error(network, server):
+def test_a_permanent_deliver_status_is_an_error(network, server):
     server.script["Deliver"].append(Events(deliver_status(common_pb2.FORBIDDEN), end=True))
     with network.block_events(start_block=0) as stream, pytest.raises(EventsError, match="FORBIDDEN"):
         next(stream)

@@ -1,4 +1,4 @@
-"""What the package exports, and that its errors tell what to do."""
+"""The names that hlf.gateway exports, and the codes and remedies of its errors."""
 
 import hlf.gateway
 from hlf.errors import FabricError
@@ -14,7 +14,7 @@ STEPS = [
 ]
 
 
-def test_the_exported_names_are_these_and_exist():
+def test_exported_names_are_sorted_and_exist():
     names = hlf.gateway.__all__
     assert sorted(names) == names
     assert {"Gateway", "Network", "Contract", "Proposal", "Transaction", "SubmittedTransaction", "Commit", "Status"} < {

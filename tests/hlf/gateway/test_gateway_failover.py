@@ -44,7 +44,7 @@ def test_a_commit_status_lost_with_its_peer_is_answered_by_another(gateway, peer
     assert len(peers[1].requests["CommitStatus"]) == 1
 
 
-def test_what_the_chaincode_answers_is_never_asked_elsewhere(gateway, peers):
+def test_a_chaincode_rejection_is_not_retried_at_another_peer(gateway, peers):
     peers[0].script["Endorse"].append(Failure(grpc.StatusCode.ABORTED, "refused"))
     with pytest.raises(EndorseError, match="refused"):
         gateway.network("fl").contract("kv").submit("Put")

@@ -1,4 +1,4 @@
-"""Connections over lines and through settings that companies have: long ones, proxies, client certificates."""
+"""Gateway connections with high latency, proxies, TLS client certificates and external signing devices."""
 
 import datetime
 import socket
@@ -65,14 +65,14 @@ def call(port, client=None):
         return channel.unary_unary("/a/b")(b"x", timeout=60)
 
 
-def test_a_line_of_400_ms_connects_at_the_first_attempt():
+def test_a_link_with_400_ms_latency_connects_at_the_first_attempt():
     with serving() as port, long_line(port, 0.4) as far:
         begin = time.monotonic()
         assert call(far) == b"x"
     assert time.monotonic() - begin < 20  # five round trips, and all the time that a busy machine takes
 
 
-def test_a_companys_proxy_is_not_asked_for_peers(monkeypatch):
+def test_proxy_variables_are_ignored_for_peers(monkeypatch):
     with socket.socket() as dead:
         dead.bind(("127.0.0.1", 0))
         for name in ("http_proxy", "https_proxy", "grpc_proxy"):
@@ -81,7 +81,7 @@ def test_a_companys_proxy_is_not_asked_for_peers(monkeypatch):
             assert call(port) == b"x"
 
 
-def test_a_server_that_asks_gets_the_clients_certificate():
+def test_the_client_certificate_is_sent_for_mutual_tls():
     with serving(asks=True) as port:
         assert call(port, issued()) == b"x"
         with pytest.raises(grpc.RpcError):
@@ -95,7 +95,7 @@ def test_a_server_that_asks_gets_the_clients_certificate():
         ({"end": datetime.timedelta(minutes=-1)}, "FL-GATEWAY-TLS", "has expired"),
     ],
 )
-def test_a_tls_mistake_is_told_as_what_it_is(certificate, code, said):
+def test_each_tls_mistake_has_its_own_error_code(certificate, code, said):
     with serving(**certificate) as port, pytest.raises(grpc.RpcError) as caught:
         call(port)
     error = from_rpc(caught.value, EvaluateError)
@@ -130,7 +130,7 @@ def test_the_variables_of_the_peer_command_are_read_as_go_reads_them(tmp_path, i
 
 
 @pytest.mark.parametrize("form", ["high S", "R and S"])
-def test_what_a_device_signs_is_brought_into_fabrics_form_on_both_paths(channel, identity, server, form):
+def test_a_signing_devices_signature_is_normalised_online_and_offline(channel, identity, server, form):
     order = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
     def device(digest):
@@ -151,7 +151,7 @@ def test_what_a_device_signs_is_brought_into_fabrics_form_on_both_paths(channel,
 
 
 @pytest.mark.parametrize(("days", "warned"), [(20, True), (40, False)])
-def test_a_certificate_that_ends_within_a_month_is_told_when_connecting(caplog, days, warned):
+def test_connect_warns_of_a_certificate_that_expires_within_a_month(caplog, days, warned):
     key = ec.generate_private_key(ec.SECP256R1())
     end = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=days)
     certificate = CA.issue(key.public_key(), subject_name("nurse", ("client",)), not_after=end)
@@ -163,7 +163,7 @@ def test_a_certificate_that_ends_within_a_month_is_told_when_connecting(caplog, 
         assert ("CN=nurse" in caplog.text and f"ends on {end.date()}" in caplog.text) is warned
 
 
-def test_a_server_that_wants_tls_is_told_by_the_remedy():
+def test_connecting_without_tls_to_a_tls_server_suggests_grpcs():
     with serving() as port, open_channel(Endpoint("peer0", f"localhost:{port}", None)) as channel:
         with pytest.raises(grpc.RpcError) as caught:
             channel.unary_unary("/a/b")(b"x", timeout=60)

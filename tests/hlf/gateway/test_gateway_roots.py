@@ -1,4 +1,4 @@
-"""The roots of a channel are what a majority of organisations says, and not what the own peer says alone."""
+"""A channel's root certificates are taken from a majority of organisations, not only from the caller's peer."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> Any:
     return made
 
 
-def test_a_certificate_counts_that_a_root_of_the_majority_vouches_for(
+def test_a_certificate_is_accepted_only_under_the_majoritys_roots(
     asked: Any, honest: bytes, forged: bytes, impostor: Organization
 ) -> None:
     for answers in ([forged, honest, honest], [None, honest, honest], [b"\xff", honest, honest]):
@@ -74,7 +74,7 @@ def test_a_certificate_counts_that_a_root_of_the_majority_vouches_for(
             roots.require(impostor.client.identity)
 
 
-def test_nobody_is_believed_where_no_majority_says_the_same(
+def test_no_certificate_is_accepted_without_a_majority_for_the_roots(
     asked: Any, honest: bytes, forged: bytes, impostor: Organization
 ) -> None:
     with pytest.raises(FabricError, match="FL-LEDGER-ROOTS"):
@@ -83,5 +83,5 @@ def test_nobody_is_believed_where_no_majority_says_the_same(
         asked(forged, None, None).require(impostor.client.identity)
 
 
-def test_a_profile_with_the_own_peers_alone_leaves_nobody_else_to_ask(asked: Any, honest: bytes) -> None:
+def test_a_profile_with_only_its_own_peers_trusts_their_roots(asked: Any, honest: bytes) -> None:
     asked(honest).require(organizations()[2].client.identity)

@@ -67,7 +67,7 @@ def test_endorsing_organisations_and_transient_data_reach_the_gateway(contract, 
     ("step", "error_class"),
     [("Endorse", EndorseError), ("Submit", SubmitError), ("CommitStatus", CommitStatusError)],
 )
-def test_each_step_fails_in_its_own_way_and_tells_who_said_what(contract, server, step, error_class):
+def test_each_step_raises_its_own_error_with_the_peers_details(contract, server, step, error_class):
     server.script[step].append(Failure(grpc.StatusCode.ABORTED, "failed", [PEER]))
     with pytest.raises(error_class) as caught:
         contract.submit("Put", "k", "v")
@@ -87,7 +87,7 @@ def test_a_refused_query_names_its_transaction_and_peer(contract, server):
     assert caught.value.transaction_id == server.requests["Evaluate"][0].transaction_id
 
 
-def test_an_invalid_transaction_is_known_bad_with_fabrics_name_of_the_code(contract, server):
+def test_an_invalid_transaction_raises_commit_error_with_fabrics_code_name(contract, server):
     def invalidate(request):
         server.codes[request.transaction_id] = 11
         return server._submit(request)
@@ -128,7 +128,7 @@ def test_a_step_that_takes_too_long_ends_at_its_own_time_limit(contract, server)
     assert "Timeouts(endorse=60)" in caught.value.remedy
 
 
-def test_an_argument_that_is_no_text_is_named(contract):
+def test_an_argument_of_the_wrong_type_is_named(contract):
     with pytest.raises(TypeError, match="argument 2 of 'Put' has the type int"):
         contract.submit("Put", "k", 7)
 
@@ -136,7 +136,7 @@ def test_an_argument_that_is_no_text_is_named(contract):
 @pytest.mark.parametrize(
     ("timeout", "code"), [(0.04, grpc.StatusCode.DEADLINE_EXCEEDED), (9, grpc.StatusCode.CANCELLED)]
 )
-def test_a_call_that_the_peer_cancels_at_its_time_limit_took_too_long(contract, server, timeout, code):
+def test_a_call_that_the_peer_cancels_at_its_deadline_counts_as_a_timeout(contract, server, timeout, code):
     server.script["Endorse"].append(Failure(grpc.StatusCode.CANCELLED, "Stream removed"))
     with pytest.raises(EndorseError) as caught:
         contract.new_proposal("Put").endorse(timeout=timeout)

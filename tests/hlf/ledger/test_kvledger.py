@@ -191,7 +191,7 @@ def test_blocks_are_found_by_number_hash_and_transaction(trial: LedgerOnTrial) -
     assert config.header.number == 0
 
 
-def test_of_a_transaction_that_came_twice_the_first_counts(trial: LedgerOnTrial) -> None:
+def test_tx_status_of_a_duplicate_is_that_of_its_first_occurrence(trial: LedgerOnTrial) -> None:
     envelope = endorsed(b"")
     first = trial.commit_block(envelope).statuses[0]
     assert trial.commit_block(envelope).statuses[0].code == 9
@@ -220,7 +220,7 @@ def test_a_block_that_does_not_continue_the_chain_is_refused(trial: LedgerOnTria
     assert trial.commit(endorsed(b"")) == [0]
 
 
-def test_a_restart_finds_everything_and_goes_on(tmp_path: Path) -> None:
+def test_a_reopened_ledger_has_the_same_state_and_continues_the_chain(tmp_path: Path) -> None:
     trial = LedgerOnTrial.open(tmp_path)
     populate(trial)
     before = (trial.ledger.chain_info(), trial.ledger.state_hash())
@@ -298,7 +298,7 @@ class TestPrivateWrites:
         trial.ledger.put_transient(tx_id, private if offered is None else offered)
         return trial.commit(envelope)
 
-    def test_the_value_arrives_with_its_transaction_and_is_not_in_the_block(self, trial: LedgerOnTrial) -> None:
+    def test_private_data_is_stored_and_only_its_hash_is_in_the_block(self, trial: LedgerOnTrial) -> None:
         assert self._approve(trial) == [0]
         with trial.simulate() as simulator:
             assert simulator.get_private_data("_lifecycle", self.COLLECTION, "k") == b"secret"
@@ -309,7 +309,7 @@ class TestPrivateWrites:
         assert b"secret" not in data
         assert digest in data
 
-    def test_a_value_that_is_not_the_transaction_s_is_not_taken(self, trial: LedgerOnTrial) -> None:
+    def test_private_data_that_does_not_match_its_hash_is_not_stored(self, trial: LedgerOnTrial) -> None:
         with trial.simulate() as simulator:
             simulator.put_private_data("_lifecycle", self.COLLECTION, "k", b"other")
             other = simulator.private_results()
@@ -317,14 +317,14 @@ class TestPrivateWrites:
         with trial.simulate() as simulator, pytest.raises(SimulationError, match="not available"):
             simulator.get_private_data("_lifecycle", self.COLLECTION, "k")
 
-    def test_a_rebuild_keeps_what_no_block_holds(self, trial: LedgerOnTrial) -> None:
+    def test_a_rebuild_keeps_private_data(self, trial: LedgerOnTrial) -> None:
         self._approve(trial)
         trial.ledger.rebuild_state()
         with trial.simulate() as simulator:
             assert simulator.get_private_data("_lifecycle", self.COLLECTION, "k") == b"secret"
 
 
-def test_block_one_defines_a_chaincode_in_fabric_s_keys(trial: LedgerOnTrial) -> None:
+def test_block_one_defines_a_chaincode_under_fabrics_lifecycle_keys(trial: LedgerOnTrial) -> None:
     with trial.ledger.snapshot() as snapshot:
         fields = dict(snapshot.range("_lifecycle", "", ""))
     assert {key: value.version for key, value in fields.items()} == dict.fromkeys(

@@ -1,4 +1,4 @@
-"""A ledger that was damaged while nobody looked is found out when it is opened, or rebuilt."""
+"""Corruption of a stored ledger is detected when it is opened or rebuilt."""
 
 from __future__ import annotations
 
@@ -79,6 +79,6 @@ def test_changed_flags_do_not_survive_a_rebuild(closed: Path) -> None:
     ledger.close()
 
 
-def test_another_channel_s_ledger_is_refused(closed: Path) -> None:
+def test_a_ledger_of_another_channel_is_rejected(closed: Path) -> None:
     with pytest.raises(LedgerCorrupt, match="channel 'fl', not of 'other'"):
         KVLedger.open(closed, "other")

@@ -1,4 +1,4 @@
-"""Conflicts: through whole blocks, and against an oracle that keeps the state in a dictionary."""
+"""MVCC and phantom read conflicts: in whole blocks, and compared with a reference that uses a dictionary."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_of_three_stale_increments_the_first_is_valid_in_three_blocks(trial: Led
         assert simulator.get_state(CHAINCODE, "counter") == b"1"
 
 
-def test_a_conflict_is_no_conflict_for_who_comes_after(trial: LedgerOnTrial) -> None:
+def test_a_conflict_does_not_invalidate_later_transactions_in_the_block(trial: LedgerOnTrial) -> None:
     trial.put({"a": b"0", "b": b"0"})
     stale, fresh = _increment(trial, "a"), _increment(trial, "b")
     trial.put({"a": b"5"})
@@ -80,7 +80,7 @@ def test_blind_writes_never_conflict_and_the_last_one_stays(trial: LedgerOnTrial
         assert snapshot.get(CHAINCODE, "k") == (b"3", Height(2, 2))
 
 
-def test_a_key_that_was_deleted_conflicts_with_who_saw_it_and_with_who_did_not(trial: LedgerOnTrial) -> None:
+def test_a_key_created_and_deleted_conflicts_only_with_a_read_that_saw_it(trial: LedgerOnTrial) -> None:
     absent = _increment(trial, "k")
     trial.put({"k": b"1"})
     present = _increment(trial, "k")
@@ -101,7 +101,7 @@ class TestPhantoms:
         trial.put({f"k{i:03d}": b"v" for i in range(0, 2 * keys, 2)})
         return trial
 
-    def test_an_unchanged_range_is_valid(self, filled: LedgerOnTrial) -> None:
+    def test_a_range_is_valid_only_while_it_is_unchanged(self, filled: LedgerOnTrial) -> None:
         count = _count(filled)
         filled.put({"elsewhere": b"v"}, namespace=CHAINCODE)  # before k000, so inside the open range
         assert filled.commit(count) == [PHANTOM]
@@ -131,7 +131,7 @@ class TestPhantoms:
         assert filled.commit(*writes, count) == [VALID, VALID, VALID]
 
 
-def test_a_range_that_was_given_up_is_protected_up_to_the_last_key_read(trial: LedgerOnTrial) -> None:
+def test_an_abandoned_range_is_protected_up_to_the_last_key_read(trial: LedgerOnTrial) -> None:
     trial.put({f"k{i:03d}": b"v" for i in range(0, 500, 2)})
     # One batch of 100, and the next key, number 100, was read ahead: k200.
     for touched, expected in (("k202", VALID), ("k201", VALID), ("k199", PHANTOM)):
@@ -143,7 +143,7 @@ def test_a_range_that_was_given_up_is_protected_up_to_the_last_key_read(trial: L
         assert trial.commit(_blind_write(trial, "k199", value), count) == [VALID, PHANTOM]
 
 
-def test_a_tree_that_no_endorser_builds_is_a_phantom_and_no_crash(trial: LedgerOnTrial) -> None:
+def test_an_invalid_merkle_summary_is_a_phantom_and_no_crash(trial: LedgerOnTrial) -> None:
     builder = RWSetBuilder()
     query = kv_rwset_pb2.RangeQueryInfo(start_key="", end_key="", itr_exhausted=True)
     query.reads_merkle_hashes.max_degree = 0
@@ -187,7 +187,7 @@ _bounds = st.sampled_from([b"", *KEYS, b"i"])
 @settings(max_examples=150, deadline=None)
 @given(seen=_states, state=_states, updates=_updates, start=_bounds, end=_bounds, degree=st.sampled_from([2, 3, 50]),
        taken=st.one_of(st.none(), st.integers(1, 8)))  # fmt: skip
-def test_ranges_are_judged_as_a_dictionary_would(
+def test_range_validation_matches_a_dictionary_reference(
     tmp_path_factory: pytest.TempPathFactory,
     seen: dict[bytes, Height],
     state: dict[bytes, Height],
@@ -234,7 +234,7 @@ def test_ranges_are_judged_as_a_dictionary_would(
 
 @settings(max_examples=100, deadline=None)
 @given(read=st.sampled_from(KEYS), seen=st.one_of(st.none(), _versions), state=_states, updates=_updates)
-def test_reads_are_judged_as_a_dictionary_would(
+def test_read_validation_matches_a_dictionary_reference(
     tmp_path_factory: pytest.TempPathFactory,
     read: bytes,
     seen: Height | None,

@@ -66,7 +66,7 @@ def test_private_writes_have_the_bytes_that_fabric_gives_them() -> None:
     assert private.SerializeToString() == FABRIC_PRIVATE
 
 
-def test_nothing_read_or_written_is_no_bytes() -> None:
+def test_an_empty_read_write_set_serialises_to_no_bytes() -> None:
     assert RWSetBuilder().serialize() == b""
     assert RWSetBuilder().build_private() is None
 
@@ -80,7 +80,7 @@ def test_keys_are_sorted_by_their_bytes() -> None:
     assert [write.key for write in part.kv.writes] == ["\x00", "a", "b", "\uffff", "\U00010000"]
 
 
-def test_an_empty_value_is_a_delete_whoever_wrote_it() -> None:
+def test_a_write_with_an_empty_value_is_a_delete() -> None:
     assert is_delete(kv_rwset_pb2.KVWrite(key="k", value=b""))
     assert is_delete(kv_rwset_pb2.KVWrite(key="k", value=b"v", is_delete=True))
     assert not is_delete(kv_rwset_pb2.KVWrite(key="k", value=b"v"))
@@ -133,7 +133,7 @@ def test_garbage_at_any_level_is_refused(data: bytes) -> None:
         TxRWSet.parse(data)
 
 
-def test_what_a_collection_wrote_hashes_to_what_the_transaction_carries() -> None:
+def test_private_writes_hash_to_the_hash_in_the_transaction() -> None:
     builder = _same_as_in_fabric()
     private = builder.build_private()
     assert private is not None

@@ -1,4 +1,4 @@
-"""Simulation: what a chaincode sees, and what is recorded of it."""
+"""Transaction simulation: what a chaincode reads, and what the read/write set records."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def test_250_results_travel_in_batches_of_100_read_one_ahead(trial: LedgerOnTria
     assert (query.reads_merkle_hashes.max_level, len(query.reads_merkle_hashes.max_level_hashes)) == (1, 5)
 
 
-def test_a_query_that_is_given_up_protects_what_was_read_ahead_and_no_more(trial: LedgerOnTrial) -> None:
+def test_an_abandoned_query_protects_only_the_keys_read_ahead(trial: LedgerOnTrial) -> None:
     with trial.simulate() as simulator:
         iterator = simulator.get_state_by_range(CHAINCODE, "k100", "k240")
         first = iterator.respond("1")
@@ -205,7 +205,7 @@ def test_a_closed_simulator_is_of_no_use_and_results_are_given_once(trial: Ledge
         simulator.get_state(CHAINCODE, "k001")
 
 
-def test_reads_that_only_looked_still_make_a_read_set(trial: LedgerOnTrial) -> None:
+def test_a_read_only_simulation_commits_as_valid(trial: LedgerOnTrial) -> None:
     with trial.simulate() as simulator:
         simulator.get_state(CHAINCODE, "k001")
         assert trial.commit(endorsed(simulator.results())) == [0]

@@ -1,4 +1,4 @@
-"""World state in SQLite: order, snapshots, and who may have the file."""
+"""World state in SQLite: key order, snapshots and file locking."""
 
 from __future__ import annotations
 
@@ -175,7 +175,9 @@ def test_an_in_memory_ledger_leaves_no_file(tmp_path: Path) -> None:
     assert not directory.exists()
 
 
-def test_a_ledger_in_memory_goes_where_there_is_room(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_in_memory_ledger_uses_the_temporary_folder_if_shared_memory_is_small(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     container = shutil.disk_usage(tmp_path)._replace(free=64 << 20)
     monkeypatch.setattr("shutil.disk_usage", lambda _: container)

@@ -1,4 +1,4 @@
-"""A file is there whole or not at all."""
+"""Atomic writes: a file is replaced completely or not at all."""
 
 import os
 import stat

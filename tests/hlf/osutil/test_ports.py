@@ -62,12 +62,12 @@ def test_free_ports_are_free_and_differ():
     assert all(is_free("localhost", port) for port in free)
 
 
-def test_a_port_that_somebody_listens_on_is_not_free():
+def test_a_port_with_a_listener_is_not_free():
     with closing(socket.create_server(("127.0.0.1", 0))) as server:
         assert not is_free("localhost", server.getsockname()[1])
 
 
-def test_what_another_process_was_given_is_not_given_as_long_as_it_lives(other, monkeypatch):
+def test_ports_of_another_process_stay_reserved_while_it_lives(other, monkeypatch):
     monkeypatch.setattr(ports, "_PROMISED_S", 0)
 
     assert not free_here() & other.ports
@@ -76,7 +76,7 @@ def test_what_another_process_was_given_is_not_given_as_long_as_it_lives(other, 
     assert free_here() & other.ports
 
 
-def test_a_port_that_a_living_process_was_promised_cannot_be_claimed(other, monkeypatch):
+def test_a_port_reserved_by_a_live_process_cannot_be_claimed(other, monkeypatch):
     monkeypatch.setattr(ports, "_PROMISED_S", 0)
     port = min(other.ports)
 
@@ -88,13 +88,13 @@ def test_a_port_that_a_living_process_was_promised_cannot_be_claimed(other, monk
         assert not claim("localhost", port)
 
 
-def test_what_a_process_that_has_ended_was_given_is_kept_for_the_servers_that_it_started(other):
+def test_ports_stay_reserved_for_a_while_after_their_process_has_ended(other):
     other.communicate()
 
     assert not free_here() & other.ports
 
 
-def test_a_process_may_be_given_its_own_again_and_more_than_there_are_is_an_error():
+def test_a_process_may_reuse_its_own_ports_and_asking_for_too_many_is_an_error():
     everything = free_here()
 
     assert free_here() == everything
@@ -102,7 +102,7 @@ def test_a_process_may_be_given_its_own_again_and_more_than_there_are_is_an_erro
         free_ports(FEW + 1)
 
 
-def test_a_record_that_was_not_written_to_its_end_promises_nothing(tmp_path):
+def test_a_truncated_reservation_file_is_ignored(tmp_path):
     free_ports(3)
     (record,) = tmp_path.glob("fabric-fl-*/ports.json")
     record.write_text(record.read_text()[:-5])
@@ -119,6 +119,6 @@ def test_a_directory_that_others_may_enter_is_refused(tmp_path):
         free_ports(1)
 
 
-def test_who_asks_for_no_port_leaves_nothing_behind(tmp_path):
+def test_asking_for_no_ports_writes_no_file(tmp_path):
     assert free_ports(0) == []
     assert list(tmp_path.iterdir()) == []

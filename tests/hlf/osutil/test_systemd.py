@@ -1,4 +1,4 @@
-"""Units for folders that people have named."""
+"""systemd units for folders with arbitrary names."""
 
 import shutil
 import subprocess
@@ -29,5 +29,5 @@ def test_folders_of_the_same_name_get_different_units(tmp_path):
     assert first != second
 
 
-def test_one_process_without_memory_does_not_end_the_unit(tmp_path):
+def test_an_out_of_memory_kill_does_not_stop_the_unit(tmp_path):
     assert "\nOOMPolicy=continue\n" in unit("Page", tmp_path, ["-m", "page"])

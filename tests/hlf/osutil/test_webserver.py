@@ -1,4 +1,4 @@
-"""Who begins a request and does not finish it loses the connection; nobody else does."""
+"""The web server closes connections whose requests are incomplete or too slow, and no others."""
 
 import asyncio
 import contextlib
@@ -54,13 +54,13 @@ def answer(connection):
     [b"", b"PUT / HT", HEAD, HEAD + b"Content-Length: 100\r\n\r\nhalf"],
     ids=["nothing", "half a line", "half a head", "half a body"],
 )
-def test_a_request_that_never_comes_whole_is_ended(connect, said):
+def test_an_incomplete_request_is_disconnected(connect, said):
     connection = connect()
     connection.sendall(said)
     assert answer(connection) == b""
 
 
-def test_a_request_that_comes_drop_by_drop_is_ended(connect):
+def test_a_trickling_request_is_disconnected(connect):
     connection = connect()
     connection.sendall(HEAD + b"Content-Length: 1000\r\n\r\n")
     with contextlib.suppress(ConnectionResetError, BrokenPipeError):

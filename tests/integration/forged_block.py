@@ -1,4 +1,4 @@
-"""What a dishonest founder would send: its part with a first block of another consortium.yaml than was agreed on.
+"""Forge a founder's shared file: its genesis block comes from another consortium.yaml than the agreed one.
 
 python forged_block.py OTHER_CONSORTIUM_YAML SHARED_FILE
 """

@@ -1,4 +1,4 @@
-"""The commands of docs/companies.md, by the heading under which they stand and the company that runs them."""
+"""The commands of docs/companies.md, grouped by heading and by the company that runs them."""
 
 from __future__ import annotations
 

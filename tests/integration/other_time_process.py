@@ -1,4 +1,4 @@
-"""Run a module in another time: `other_time_process.py SECONDS MODULE` shifts every clock that tells the date."""
+"""Run a module with a shifted wall clock: `other_time_process.py SECONDS MODULE`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A task whose organisations are processes, on a network of processes: what tests kill parts of."""
+"""Run a task with each organisation and network node as a process, so that tests can kill any of them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Studies of four organisations on devnet and on Fabric's own programs: the digests that follow from their files."""
+"""Analyses of four organisations on devnet and on Fabric commit the digests that are computed from their files."""
 
 from __future__ import annotations
 
@@ -80,7 +80,9 @@ def expected(task: Task, files: list[Path], models: int, folder: Path) -> list[s
 
 @pytest.mark.parametrize("name", STUDIES)
 @pytest.mark.filterwarnings("ignore")  # of the program that brings the records
-def test_a_study_commits_what_follows_from_the_files(profiles: list[Path], name: str, tmp_path: Path) -> None:
+def test_an_analysis_commits_the_digests_computed_directly_from_the_files(
+    profiles: list[Path], name: str, tmp_path: Path
+) -> None:
     target, model, models = STUDIES[name]
     people = lifelines.datasets.load_rossi()
     files = [tmp_path / f"{number}.csv" for number in range(ORGANISATIONS)]

@@ -53,14 +53,14 @@ def test_the_custom_trainer_of_the_reference_finds_its_line():
     assert abs(line - names["z"]).max() < 0.05  # what it was made from
 
 
-def test_the_help_to_which_the_page_points_describes_all_that_a_trainer_may_add():
+def test_optional_methods_documents_every_optional_trainer_member():
     assert "python -m pydoc fabric_fl.learning.trainer.OptionalMethods" in (DOCS / "custom-trainers.md").read_text()
     assert all(method.__doc__ for name, method in vars(OptionalMethods).items() if not name.startswith("_"))
     assert all(f"{name}: " in OptionalMethods.__doc__ for name in OptionalMethods.__annotations__)
 
 
 @pytest.mark.parametrize("module", re.findall(r"^\| `(fabric_fl[\w.]*)` \| .*$", PAGE, re.MULTILINE))
-def test_everything_in_the_table_is_there_and_has_an_example(module):
+def test_every_name_in_the_api_table_exists_and_has_an_example(module):
     (row,) = re.findall(rf"^\| `{re.escape(module)}` \| (.*) \|$", PAGE, re.MULTILINE)
     imported = __import__(module, fromlist=["_"])
     for name in re.findall(r"`(\w+)`", row):

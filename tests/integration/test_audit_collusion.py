@@ -1,4 +1,4 @@
-"""Transactions that enough endorsers and the orderer make together: valid for every peer, and found by who audits."""
+"""Transactions forged by enough endorsers and the orderer together: peers accept them, and the audit finds them."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def only_finding(verification: Verification, payment: Payment) -> str:
     return finding.message
 
 
-def test_the_payment_is_the_last_block_and_holds(payment: Payment) -> None:
+def test_an_unchanged_export_ends_with_the_payment_and_verifies(payment: Payment) -> None:
     call = unpack_transaction(unpack_envelope(payment.envelope).payload.data)
     assert call.spec.input.args[0] == b"tokens:Transfer"
     assert verify(payment.path).findings == ()
@@ -137,7 +137,7 @@ def test_an_entry_that_is_spent_twice_in_one_block_is_found(payment: Payment, tm
     assert set(message.partition(": ")[2].split(", ")) == set(reads)
 
 
-def test_nor_does_it_help_to_record_all_reads_but_that_of_the_entry(payment: Payment, tmp_path: Path) -> None:
+def test_a_double_spend_that_omits_only_the_entrys_read_is_found(payment: Payment, tmp_path: Path) -> None:
     transaction = payment.second_payment()
     reads, writes = payment.executed(transaction)
     (spent,) = [key for key in reads if key.startswith(f"{Entry.PREFIX}/Org1MSP/")]
@@ -166,9 +166,7 @@ def test_with_all_its_reads_the_second_payment_is_a_conflict_for_every_peer(paym
     assert balances(path)["Org3MSP"] == 0
 
 
-def test_what_a_call_of_another_chaincode_writes_among_the_contracts_records_is_found(
-    payment: Payment, tmp_path: Path
-) -> None:
+def test_a_write_to_the_contracts_records_by_another_chaincode_is_found(payment: Payment, tmp_path: Path) -> None:
     mint = Entry(id="1" * 64, owner="Org3MSP", amount=10**6, cause="nothing")
     transaction = payment.second_payment()
     transaction.call(*transaction.args, chaincode="_lifecycle")
@@ -181,7 +179,7 @@ def test_what_a_call_of_another_chaincode_writes_among_the_contracts_records_is_
     assert message == f"_lifecycle was called, and wrote what only the contract may write: {mint.key}"
 
 
-def test_what_a_call_of_the_contract_writes_elsewhere_is_found(payment: Payment, tmp_path: Path) -> None:
+def test_a_write_by_the_contract_to_another_namespace_is_found(payment: Payment, tmp_path: Path) -> None:
     transaction = payment.second_payment()
     transaction.call(b"tokens:TotalSupply")
     results = RWSetBuilder()
@@ -197,7 +195,7 @@ def test_what_a_call_of_the_contract_writes_elsewhere_is_found(payment: Payment,
     [(b"records:History", b'{"key":"token/supply","size":9}'), (b"tokens:TotalSupply",)],
     ids=lambda call: call[0],
 )
-def test_a_query_that_was_sent_as_a_transaction_holds_and_may_write_nothing(
+def test_a_query_sent_as_a_transaction_verifies_only_if_it_writes_nothing(
     payment: Payment, tmp_path: Path, call: tuple[bytes, ...]
 ) -> None:
     transaction = payment.second_payment()
@@ -213,7 +211,7 @@ def test_a_query_that_was_sent_as_a_transaction_holds_and_may_write_nothing(
 
 
 @pytest.mark.parametrize("changes", [{"selected": 5}, {"number": "one"}, {"status": []}], ids=str)
-def test_records_of_the_wrong_kind_are_a_finding_and_stop_nobody(
+def test_records_of_the_wrong_type_are_a_finding_and_no_crash(
     payment: Payment, tmp_path: Path, changes: dict[str, object]
 ) -> None:
     key = Round.key_of("task-1", 1)

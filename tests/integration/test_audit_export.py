@@ -1,4 +1,4 @@
-"""A task's export: checked on its own, and every changed byte of it found."""
+"""A task's export: offline verification, and the detection of every changed byte."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def resealed(source: Path, target: Path, name: str, content: bytes) -> Path:
     return target
 
 
-def test_an_export_holds_and_gives_the_committed_models(exported: Path, tasks: Tasks) -> None:
+def test_an_export_verifies_and_reproduces_the_committed_models(exported: Path, tasks: Tasks) -> None:
     verification = verify(exported)
     assert verification.findings == ()
     assert [round_.recomputed for round_ in verification.rounds] == tasks.digests("task-1")[1:]
@@ -85,7 +85,9 @@ def test_an_export_holds_and_gives_the_committed_models(exported: Path, tasks: T
     assert verification.transactions >= verification.blocks
 
 
-def test_exports_at_one_height_are_equal_whoever_makes_them(exported: Path, tasks: Tasks, tmp_path: Path) -> None:
+def test_exports_at_one_height_are_identical_for_all_organisations(
+    exported: Path, tasks: Tasks, tmp_path: Path
+) -> None:
     with tasks.network.gateway("org3") as gateway:
         network = gateway.network(tasks.network.channel)
         export(network, "fl", "task-1", tmp_path / "b.tar", reader_of(tasks, "Org3MSP"))
@@ -113,7 +115,7 @@ class Busy:
         return height
 
 
-def test_an_export_of_a_task_that_goes_on_meanwhile_holds(tasks: Tasks, tmp_path: Path) -> None:
+def test_an_export_of_a_running_task_verifies(tasks: Tasks, tmp_path: Path) -> None:
     tasks.create("busy", rounds=8, k=2, min_updates=1, scoring={"rule": "none", "cap_percent": 200})
     ledger = tasks.ledgers["Org2MSP"]
     with tasks.network.gateway("org2") as gateway, tasks.running("busy", *ORGANISATIONS):
@@ -155,7 +157,7 @@ def test_an_export_shows_what_was_aborted_and_who_was_outvoted(tasks: Tasks, tmp
     assert "model" in committed.dissents[0].message
 
 
-def test_an_export_without_blobs_holds_as_far_as_it_goes(tasks: Tasks, tmp_path: Path) -> None:
+def test_an_export_without_blobs_verifies_and_lists_its_rounds_as_unchecked(tasks: Tasks, tmp_path: Path) -> None:
     with tasks.network.gateway("org1") as gateway:
         export(gateway.network(tasks.network.channel), "fl", "task-1", tmp_path / "bare.tar")
     verification = verify(tmp_path / "bare.tar")
@@ -165,7 +167,7 @@ def test_an_export_without_blobs_holds_as_far_as_it_goes(tasks: Tasks, tmp_path:
     assert not archive.read(tmp_path / "bare.tar").names("blobs")
 
 
-def test_the_given_roots_decide(exported: Path, tasks: Tasks) -> None:
+def test_verify_trusts_only_the_given_root_certificates(exported: Path, tasks: Tasks) -> None:
     read = archive.read(exported)
     roots = {name: x509.load_pem_x509_certificate(read.content(name)) for name in read.names("certificates")}
     assert len(roots) == len(ORGANISATIONS) + 1  # the orderer's
@@ -279,7 +281,7 @@ def parsed(path: Path, number: int) -> common_pb2.Block:
 
 
 @pytest.mark.parametrize("slot", [SIGNATURES, TRANSACTIONS_FILTER, COMMIT_HASH])
-def test_what_a_peer_or_an_orderer_adds_to_a_block_is_checked(exported: Path, tmp_path: Path, slot: int) -> None:
+def test_changed_block_metadata_is_found(exported: Path, tmp_path: Path, slot: int) -> None:
     block = parsed(exported, 4)
     metadata = bytearray(block.metadata.metadata[slot])
     metadata[-1] ^= 1
@@ -317,7 +319,7 @@ def writing_calls(path: Path) -> Iterator[tuple[TxRWSet, kv_rwset_pb2.KVRWSet, J
             assert chain.add(number, read.content(name)) == []
 
 
-def test_what_endorsers_sign_together_and_the_contract_does_not_write_is_named(exported: Path) -> None:
+def test_an_endorsed_write_that_the_contract_does_not_make_is_named(exported: Path) -> None:
     judged = 0
     for rwset, own, judge in writing_calls(exported):
         own.writes[0].value += b" "
@@ -328,7 +330,7 @@ def test_what_endorsers_sign_together_and_the_contract_does_not_write_is_named(e
     assert judged > 10
 
 
-def test_each_read_that_endorsers_leave_out_together_is_named(exported: Path) -> None:
+def test_each_read_that_colluding_endorsers_omit_is_named(exported: Path) -> None:
     """What a peer compares with the rest of the block are the recorded reads and no others."""
     judged = 0
     for rwset, own, judge in writing_calls(exported):
@@ -340,7 +342,7 @@ def test_each_read_that_endorsers_leave_out_together_is_named(exported: Path) ->
     assert judged > 50
 
 
-def test_other_bytes_under_a_blobs_name_are_not_taken_for_it(exported: Path, tmp_path: Path) -> None:
+def test_a_blob_that_does_not_match_its_digest_is_found(exported: Path, tmp_path: Path) -> None:
     name = archive.read(exported).names("blobs")[0]
     verification = verify(resealed(exported, tmp_path / "changed.tar", name, b"something else"))
     assert not verification.holds

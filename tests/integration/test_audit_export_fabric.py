@@ -1,4 +1,4 @@
-"""An export made from Hyperledger Fabric's own programs holds, and a changed one does not."""
+"""An export from a real Hyperledger Fabric network verifies, and a changed one does not."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from hlf.profile import ConnectionProfile
 pytestmark = needs_fabric
 
 
-def test_an_export_from_fabric_holds_block_by_block(tmp_path: Path, record_property) -> None:
+def test_an_export_from_fabric_verifies_and_a_changed_block_is_found(tmp_path: Path, record_property) -> None:
     with running_network(tmp_path / "network", Consortium.default(3).on_free_ports(), "fabric") as network:
         network.create_task("audited")
         finish([network.start(index, "audited") for index in range(3)])

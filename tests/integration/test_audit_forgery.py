@@ -1,4 +1,4 @@
-"""Exports made by who can compute every hash anew and has some of the keys, and exports that lack something."""
+"""Exports that are incomplete, or forged by an attacker who recomputes every hash and has some of the keys."""
 
 from __future__ import annotations
 
@@ -156,7 +156,7 @@ CHANGES: dict[str, tuple[Callable[[Transaction], None], bool, str]] = {
 
 
 @pytest.mark.parametrize(("change", "signed", "code"), CHANGES.values(), ids=CHANGES)
-def test_nor_can_an_orderer_with_the_transactions_sender_change_it(
+def test_a_transaction_changed_by_the_orderer_and_its_sender_is_found(
     exported: Exported,
     tasks: Tasks,
     tmp_path: Path,
@@ -220,7 +220,7 @@ def written(key: str, value: bytes) -> bytes:
     return builder.serialize()
 
 
-def test_what_all_endorsers_and_the_orderer_sign_together_is_found_by_the_contracts_rules(
+def test_a_forgery_signed_by_all_endorsers_and_the_orderer_is_found_by_reexecution(
     exported: Exported, tasks: Tasks, tmp_path: Path
 ) -> None:
     def forge(envelope: bytes) -> bytes:
@@ -253,7 +253,7 @@ def test_a_rehashed_block_of_other_transactions_is_named(
     assert (verification.findings[0].what, verification.findings[0].where) == ("orderer", f"block {exported.block}")
 
 
-def test_a_block_that_was_taken_out_of_a_rehashed_export_is_missed(exported: Exported, tmp_path: Path) -> None:
+def test_a_block_removed_from_a_rehashed_export_is_found(exported: Exported, tmp_path: Path) -> None:
     blocks = exported.blocks
     del blocks[exported.block]
     verification = verify(exported.resealed(tmp_path / "short.tar", rehashed(blocks, -1, list)))
@@ -273,7 +273,7 @@ def test_a_last_block_that_is_missing_or_cut_off_is_found(exported: Exported, tm
         assert verification.blocks == last
 
 
-def test_an_export_that_ends_early_holds_and_says_with_which_block_it_ends(exported: Exported, tmp_path: Path) -> None:
+def test_a_shortened_export_reports_its_last_block_and_fewer_rounds(exported: Exported, tmp_path: Path) -> None:
     before = exported.blocks[: exported.block]
     verification = verify(exported.resealed(tmp_path / "early.tar", before))
     header = common_pb2.Block.FromString(before[-1]).header
@@ -298,13 +298,13 @@ def test_an_export_that_ends_early_holds_and_says_with_which_block_it_ends(expor
     ],
     ids=str,
 )
-def test_a_manifest_that_no_export_has_is_a_finding(exported: Exported, tmp_path: Path, about: dict[str, Any]) -> None:
+def test_an_invalid_manifest_is_a_finding(exported: Exported, tmp_path: Path, about: dict[str, Any]) -> None:
     verification = verify(exported.resealed(tmp_path / "odd.tar", exported.blocks, **about))
     assert not verification.holds
     assert verification.findings
 
 
-def test_a_validators_export_names_the_blobs_that_have_expired_and_what_they_leave_open(
+def test_a_validators_export_names_expired_blobs_and_the_rounds_that_need_them(
     exported: Exported, tasks: Tasks, tmp_path: Path
 ) -> None:
     ledger = tasks.ledgers["Org1MSP"]
@@ -326,7 +326,7 @@ def test_a_validators_export_names_the_blobs_that_have_expired_and_what_they_lea
     assert lost.digest[:16] in line
 
 
-def test_a_blob_that_was_taken_out_of_an_export_is_missed(exported: Exported, tasks: Tasks, tmp_path: Path) -> None:
+def test_a_blob_removed_from_an_export_is_found(exported: Exported, tasks: Tasks, tmp_path: Path) -> None:
     lost = next(reveal for _, reveal in tasks.ledgers["Org1MSP"].updates(TASK, 2) if reveal is not None)
     files = {name: content for name, content in exported.files.items() if name != f"blobs/{lost.digest}"}
     archive.write(tmp_path / "lacking.tar", exported.about, files)
@@ -342,7 +342,7 @@ def run(*arguments: object, code: int = 0) -> str:
     return done.stdout
 
 
-def test_who_is_no_validator_exports_no_blobs_and_that_export_claims_no_more_than_the_chain(
+def test_a_non_validator_exports_no_blobs_and_verify_says_that_nothing_was_recomputed(
     exported: Exported, tasks: Tasks, tmp_path: Path
 ) -> None:
     file, profile = tmp_path / "bare.tar", ("--profile", tasks.folder("Org3MSP"))
@@ -367,7 +367,9 @@ def test_who_is_no_validator_exports_no_blobs_and_that_export_claims_no_more_tha
     assert "2 of 2 committed rounds were recomputed" in lines[-1]
 
 
-def test_who_strips_the_blobs_off_a_wrong_model_gets_it_called_unchecked(exported: Exported, tmp_path: Path) -> None:
+def test_an_export_stripped_of_its_blobs_has_its_rounds_reported_as_unchecked(
+    exported: Exported, tmp_path: Path
+) -> None:
     files = {name: content for name, content in exported.files.items() if not name.startswith("blobs/")}
     archive.write(tmp_path / "stripped.tar", {**exported.about, "blobs": False}, files)
     verification = verify(tmp_path / "stripped.tar")
@@ -393,7 +395,7 @@ def test_an_export_of_schema_1_is_verified_as_it_was(exported: Exported, tmp_pat
     ]
 
 
-def test_an_export_that_says_it_has_blobs_and_has_none_does_not_hold(exported: Exported, tmp_path: Path) -> None:
+def test_an_export_that_claims_blobs_but_has_none_is_a_finding(exported: Exported, tmp_path: Path) -> None:
     files = {name: content for name, content in exported.files.items() if not name.startswith("blobs/")}
     archive.write(tmp_path / "none.tar", exported.about, files)
     verification = verify(tmp_path / "none.tar")

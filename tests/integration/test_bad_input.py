@@ -82,7 +82,7 @@ def test_nan_in_data_is_refused_before_a_trainer_exists(part: str) -> None:
     assert failure.value.remedy == "Remove or fill in the missing and infinite values before training."
 
 
-def test_an_initial_model_with_nan_is_refused_by_who_would_train_it(tasks: Tasks) -> None:
+def test_a_trainer_rejects_an_initial_model_with_nan(tasks: Tasks) -> None:
     described = describe_mlp([4, 3, 1])
     poisoned = encode(described.initial)[:-4] + np.float32(np.nan).tobytes()
     store = BlobStore(tasks.folder("Org1MSP") / "blobs")
@@ -94,13 +94,13 @@ def test_an_initial_model_with_nan_is_refused_by_who_would_train_it(tasks: Tasks
     assert tasks.ledgers["Org2MSP"].status(task).submitted == ()
 
 
-def test_a_task_that_does_not_exist(tasks: Tasks) -> None:
+def test_running_an_unknown_task_fails_with_a_remedy(tasks: Tasks) -> None:
     with tasks.participant("Org2MSP") as me, pytest.raises(LedgerRefused, match="FL-TASK-UNKNOWN") as failure:
         me.run("task-9")
     assert failure.value.remedy == "Check the task's id; `fabric-fl task list` shows what there is."
 
 
-def test_a_task_that_does_not_name_the_organisation(tasks: Tasks) -> None:
+def test_running_a_task_that_does_not_name_the_organisation_fails_with_a_remedy(tasks: Tasks) -> None:
     two = ["Org1MSP", "Org3MSP"]
     task = tasks.create("of-two", trainers=two, validators=two, k=2, min_updates=2)
     with (
@@ -114,7 +114,7 @@ def test_a_task_that_does_not_name_the_organisation(tasks: Tasks) -> None:
     assert tasks.ledgers["Org1MSP"].latest_model(task).included == tuple(two)
 
 
-def test_a_participant_that_is_not_registered(tmp_path: Path) -> None:
+def test_an_unregistered_organisation_is_rejected_until_it_registers(tmp_path: Path) -> None:
     with three_organisations(registered=("Org1MSP", "Org3MSP")) as tasks:
         with pytest.raises(LedgerRefused, match="FL-PARTICIPANT-UNKNOWN"):
             tasks.create("task-1")

@@ -1,4 +1,4 @@
-"""What a person sees who gives the commands something wrong: the code, a sentence, the remedy, exit code 1."""
+"""Commands with bad input print an error code, a message and a remedy, and exit with code 1."""
 
 from __future__ import annotations
 
@@ -78,14 +78,14 @@ def save(path: Path, x: np.ndarray, y: np.ndarray) -> Path:
     return path
 
 
-def test_a_dataset_whose_shape_does_not_fit(tasks: Tasks, tmp_path: Path) -> None:
+def test_participant_run_reports_data_of_the_wrong_shape(tasks: Tasks, tmp_path: Path) -> None:
     x, y = patients(1)
     data = save(tmp_path / "data.npz", x[:, :3], y)
     said = told(call(tasks, "participant", "run", "task-1", "--data", data), "FL-DATA-SHAPE")
     assert "each example has features of the shape [3], the model takes [4]" in said
 
 
-def test_nan_in_the_data(tasks: Tasks, tmp_path: Path) -> None:
+def test_participant_run_reports_nan_in_the_data(tasks: Tasks, tmp_path: Path) -> None:
     x, y = patients(1)
     x[2, 1] = np.nan
     data = save(tmp_path / "data.npz", x, y)
@@ -93,7 +93,7 @@ def test_nan_in_the_data(tasks: Tasks, tmp_path: Path) -> None:
     assert "the features of 1 examples hold NaN or infinity" in said
 
 
-def test_nan_in_the_initial_weights(tasks: Tasks, tmp_path: Path) -> None:
+def test_task_create_reports_nan_in_the_initial_weights(tasks: Tasks, tmp_path: Path) -> None:
     described = describe_mlp([2, 8, 1])
     (tmp_path / "model.json").write_text(described.architecture)
     poisoned = encode(described.initial)[:-4] + np.float32(np.nan).tobytes()
@@ -104,33 +104,33 @@ def test_nan_in_the_initial_weights(tasks: Tasks, tmp_path: Path) -> None:
     assert "holds NaN or infinity" in said
 
 
-def test_a_task_that_does_not_exist(tasks: Tasks, tmp_path: Path) -> None:
+def test_commands_report_an_unknown_task(tasks: Tasks, tmp_path: Path) -> None:
     assert "there is no task 'task-9'" in told(call(tasks, "task", "show", "task-9"), "FL-TASK-UNKNOWN")
     data = save(tmp_path / "data.npz", *patients(1))
     said = told(call(tasks, "participant", "run", "task-9", "--data", data), "FL-TASK-UNKNOWN")
     assert "With --wait, this command waits until it is created." in said
 
 
-def test_a_participant_that_is_not_registered(tasks: Tasks, tmp_path: Path) -> None:
+def test_participant_run_reports_an_unregistered_organisation(tasks: Tasks, tmp_path: Path) -> None:
     data = save(tmp_path / "data.npz", *patients(3))
     result = call(tasks, "participant", "run", "task-1", "--data", data, folder=tasks.folder("Org3MSP"))
     assert "Org3MSP is not registered" in told(result, "FL-PARTICIPANT-UNKNOWN")
 
 
-def test_a_certificate_of_another_organisation(tasks: Tasks, tmp_path: Path) -> None:
+def test_commands_report_a_certificate_of_another_organisation(tasks: Tasks, tmp_path: Path) -> None:
     folder = shutil.copytree(tasks.folder("Org1MSP"), tmp_path / "org1")
     shutil.copytree(tasks.folder("Org2MSP") / "msp", folder / "msp", dirs_exist_ok=True)
     for arguments in (("participant", "list"), ("participant", "register", "Hospital 1")):
         assert "creator org [Org1MSP]" in told(call(tasks, *arguments, folder=folder), "FL-IDENTITY-REFUSED")
 
 
-def test_an_identity_without_its_key(tasks: Tasks, tmp_path: Path) -> None:
+def test_commands_report_an_identity_without_its_key(tasks: Tasks, tmp_path: Path) -> None:
     folder = shutil.copytree(tasks.folder("Org1MSP"), tmp_path / "org1")
     shutil.rmtree(folder / "msp" / "keystore")
     assert "holds no key" in told(call(tasks, "participant", "list", folder=folder), "FL-IDENTITY")
 
 
-def test_an_authority_that_does_not_answer(tasks: Tasks, tmp_path: Path) -> None:
+def test_enroll_reports_an_unreachable_ca(tasks: Tasks, tmp_path: Path) -> None:
     folder = shutil.copytree(tasks.folder("Org1MSP"), tmp_path / "org1")
     connection = json.loads((folder / "connection.json").read_text())
     for authority in connection["certificateAuthorities"].values():
@@ -141,7 +141,7 @@ def test_an_authority_that_does_not_answer(tasks: Tasks, tmp_path: Path) -> None
     assert not (tmp_path / "ward-7").exists()
 
 
-def test_a_gateway_that_does_not_answer(tasks: Tasks, tmp_path: Path) -> None:
+def test_commands_report_an_unreachable_gateway(tasks: Tasks, tmp_path: Path) -> None:
     folder = shutil.copytree(tasks.folder("Org1MSP"), tmp_path / "org1")
     connection = json.loads((folder / "connection.json").read_text())
     for peer in connection["peers"].values():
@@ -150,7 +150,7 @@ def test_a_gateway_that_does_not_answer(tasks: Tasks, tmp_path: Path) -> None:
     told(call(tasks, "participant", "list", folder=folder), "FL-GATEWAY-EVALUATE")
 
 
-def test_a_port_that_is_taken(tasks: Tasks, tmp_path: Path) -> None:
+def test_network_up_reports_a_port_in_use(tasks: Tasks, tmp_path: Path) -> None:
     with closing(socket.create_server(("127.0.0.1", 0))) as taken:
         port = taken.getsockname()[1]
         consortium = (

@@ -1,4 +1,4 @@
-"""Certificates that the channel does not accept, and authorities that do not answer: told at once, nothing is lost."""
+"""Rejected certificates and unreachable certificate authorities are reported at once, and no work is lost."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ def test_a_certificate_that_expires_during_a_round_ends_the_process_and_a_new_on
     assert tasks.digests(task) == undisturbed(task, tmp_path)
 
 
-def test_an_authority_that_is_down_refuses_nobody_for_good(tasks: Tasks) -> None:
+def test_enrolment_fails_while_the_ca_is_down_and_works_afterwards(tasks: Tasks) -> None:
     profile = ConnectionProfile.load(tasks.folder("Org2MSP"))
     client = CAClient(profile.authority, profile.msp_id)
     tasks.network.kill("devnet")
@@ -125,7 +125,7 @@ def test_an_authority_that_is_down_refuses_nobody_for_good(tasks: Tasks) -> None
     assert client.enroll(*profile.authority.registrar).msp_id == "Org2MSP"
 
 
-def test_an_authority_that_never_answers_is_given_up(tmp_path: Path) -> None:
+def test_enrolment_times_out_if_the_ca_never_answers(tmp_path: Path) -> None:
     with closing(socket.create_server(("127.0.0.1", 0))) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}"
         client = CAClient(

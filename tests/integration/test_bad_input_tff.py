@@ -1,4 +1,4 @@
-"""TensorFlow Federated's trainer with data that does not fit, on a real network: told before anything is sent."""
+"""TFFTrainer on a real network rejects unsuitable data before anything is sent."""
 
 from __future__ import annotations
 

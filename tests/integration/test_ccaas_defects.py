@@ -207,7 +207,7 @@ def test_d10_transient_data_reaches_the_rule(peer):
         ("set_state_validation_parameter", "endorsement policies of single keys are not supported by this"),
     ],
 )
-def test_d10_what_is_left_out_fails_with_a_sentence(peer, method, message):
+def test_d10_an_unsupported_method_fails_with_a_message(peer, method, message):
     outcome = peer.transact("unsupported", method)
 
     assert outcome.status == 500
@@ -291,7 +291,7 @@ def test_d15_a_second_process_on_the_same_port_stops_with_a_sentence(chaincode):
         assert second.says(f"cannot listen on {address}: Address already in use")
 
 
-def test_the_creator_is_who_signed(peer, tmp_path):
+def test_the_chaincode_sees_the_identity_of_the_proposals_creator(peer, tmp_path):
     certificate = issue(tmp_path, "ana", attributes={"fl.roles": "trainer"})
 
     outcome = peer.transact("who", creator=creator_of("Org1MSP", certificate.cert_pem))

@@ -26,7 +26,7 @@ def administrator(tmp_path_factory):
 
 
 @pytest.mark.parametrize("offer", [None, BATCHES])
-def test_what_one_call_writes_the_next_reads(chaincode, administrator, offer):
+def test_a_call_reads_what_the_previous_call_wrote(chaincode, administrator, offer):
     with Peer(chaincode.address, offer=offer) as peer:
         init = peer.transact("consortium:Init", creator=administrator)
         profile = json.dumps({"name": "Hospital One"})

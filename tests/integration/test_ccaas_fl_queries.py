@@ -57,7 +57,7 @@ def test_pages_are_read_from_where_they_begin_and_no_further(chaincode, anybody,
     assert seen == sorted(state)
 
 
-def test_a_history_is_told_as_the_peer_has_it(chaincode, anybody):
+def test_records_history_returns_the_versions_that_the_peer_reports(chaincode, anybody):
     versions = [("ab" * 32, b"", 1_700_000_000, True), ("cd" * 32, b'{"amount":1,"schema":1}', 1_600_000_000, False)]
     with Peer(chaincode.address) as peer:
         for tx_id, value, seconds, deleted in versions:

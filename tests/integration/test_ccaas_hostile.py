@@ -1,4 +1,4 @@
-"""Whatever a peer sends, and whoever says to be one: the chaincode lives, has no failure to log, serves the rest."""
+"""The chaincode survives arbitrary messages and bytes from a peer, logs no failure, and serves other peers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the adapter does with a peer's stream beyond the fifteen defects: batches, queries, limits, its end."""
+"""The chaincode server's stream with a peer: batches, queries, limits and shutdown."""
 
 import socket
 
@@ -111,7 +111,7 @@ def test_pages_follow_their_bookmarks_to_the_end(peer):
     assert peer.transact("page", "", "", "0", "").status == 400
 
 
-def test_history_comes_as_the_peer_tells_it(peer):
+def test_history_is_returned_as_the_peer_reports_it(peer):
     first = kv_query_result_pb2.KeyModification(tx_id="t1", value=b"1")
     first.timestamp.seconds, first.timestamp.nanos = 2**60, 5  # beyond every calendar: a client's word
     peer.history["k"] = [kv_query_result_pb2.KeyModification(tx_id="t2", is_delete=True), first]
@@ -131,7 +131,7 @@ def test_an_init_message_runs_the_chaincode_like_any_other(peer):
     assert peer.transact("describe", kind=M.INIT, tx_id="ab").payload == b'["ch", "ab", 0, true]'
 
 
-def test_equal_transaction_ids_on_two_channels_do_not_meet(peer):
+def test_equal_transaction_ids_on_two_channels_do_not_collide(peer):
     running = [peer.begin("sleep_then_get", "0.2", "k", channel=c, tx_id="ab") for c in ("ch1", "ch2")]
 
     assert [r.result().status for r in running] == [200, 200]
@@ -145,7 +145,7 @@ def test_a_transaction_that_is_already_running_is_not_run_twice(peer):
     assert first.done.empty()
 
 
-def test_what_exceeds_the_transactions_in_flight_is_refused_at_once():
+def test_a_transaction_beyond_max_in_flight_is_rejected_at_once():
     with ChaincodeProcess({"workers": 1, "max_in_flight": 3}) as chaincode, Peer(chaincode.address) as peer:
         taken = [peer.begin("sleep", "0.2") for _ in range(3)]
         fourth = peer.transact("put", "k")
@@ -185,7 +185,7 @@ def test_a_keepalive_is_echoed(peer):
     assert peer.ping() == 200
 
 
-def test_a_message_of_a_kind_that_is_not_known_here_is_passed_over(chaincode, peer):
+def test_an_unknown_message_type_is_logged_and_ignored(chaincode, peer):
     peer.send(M(type=9999))
     assert peer.ping() == 200
     assert chaincode.says("the peer sent 9999, which has no meaning here")
@@ -206,7 +206,7 @@ def test_an_idle_stream_survives_its_peers_pings(chaincode):
                 assert answer[0] != http2.GOAWAY, answer[1]
 
 
-def test_a_method_whose_name_is_no_text_is_unknown_and_ends_nobody_elses_stream(chaincode, peer):
+def test_a_method_name_with_invalid_utf8_is_not_found_and_ends_no_other_stream(chaincode, peer):
     # It ends a server of grpcio's, and with it the port.
     host, _, port = chaincode.address.rpartition(":")
     with socket.create_connection((host, int(port)), timeout=60) as connection, connection.makefile("rb") as incoming:

@@ -1,4 +1,4 @@
-"""Operators who configured unequal lists of organisations: no consortium is written until they agree."""
+"""If operators configure different lists of organisations, no consortium is written until they agree."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def init(network: Network, name: str) -> tuple[str, ...]:
         return ledger.init_consortium().organisations
 
 
-def test_unequal_lists_cannot_be_endorsed_and_equal_ones_can(network):
+def test_consortium_init_is_endorsed_only_if_all_configured_lists_are_equal(network):
     network.kill("fl-org2")
     server = network.config.chaincodes[0].servers["Org2MSP"]
     settings = {"CHAINCODE_ID": "fl_1.0", "FL_CONSORTIUM": "Org1MSP,Org2MSP,MalloryMSP"}

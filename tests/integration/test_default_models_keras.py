@@ -1,4 +1,4 @@
-"""Keras takes the models that are made without it for its own."""
+"""The default models, which are described without Keras, match those that Keras itself builds."""
 
 import json
 

@@ -26,7 +26,7 @@ def start(plant, address):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("updates", [0, 1, 2, 3] if SOAKING else [2])
-def test_a_killed_service_comes_to_the_same_update(tmp_path, updates):
+def test_a_killed_device_service_resumes_and_gives_the_same_update(tmp_path, updates):
     undisturbed = Plant(tmp_path / "undisturbed", 4)
     trainer = undisturbed.start()
     while not trainer.answers_at_once(TASK, NETWORK.initial, SEED):

@@ -82,7 +82,7 @@ def call(folder, organisation, *arguments):
 
 @pytest.mark.soak
 @pytest.mark.timeout(900)
-def test_machines_and_tables_learn_one_model_that_an_audit_finds_again(folder):
+def test_devices_and_tables_train_one_model_that_the_audit_reproduces(folder):
     (folder / "schema.yaml").write_text(SCHEMA)
     (folder / "task.yaml").write_text(TASK)
     (folder / "kept.csv").write_text(records(1000, 200))

@@ -1,4 +1,4 @@
-"""A pilot of two organisations takes in a third: the chain goes on, and whoever replays it agrees."""
+"""Adding a third organisation to a devnet of two: the chain continues, and real peers validate it."""
 
 from __future__ import annotations
 
@@ -55,7 +55,9 @@ def grown(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]
         yield SimpleNamespace(tasks=Tasks(network, ledgers), before=before)
 
 
-def test_the_newcomer_trains_with_the_others_and_the_export_of_it_holds(grown: SimpleNamespace, tmp_path: Path) -> None:
+def test_the_new_organisation_trains_with_the_others_and_the_export_verifies(
+    grown: SimpleNamespace, tmp_path: Path
+) -> None:
     tasks: Tasks = grown.tasks
     tasks.finish(tasks.create("with-three"))
 

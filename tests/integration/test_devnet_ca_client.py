@@ -53,7 +53,7 @@ def test_an_enrolled_identity_is_a_member_that_signs(registrar):
 
 
 @pytest.mark.parametrize(("name", "secret"), [("müller", "gehäim"), ("ward-9", "5€")])
-def test_who_has_letters_beyond_ascii_enrols(client, registrar, name, secret):
+def test_a_name_or_secret_with_non_ascii_letters_can_enrol(client, registrar, name, secret):
     client.register(registrar, name, secret=secret)
     assert client.enroll(name, secret).identity.common_name == name
 
@@ -94,7 +94,7 @@ def test_a_tls_certificate_has_its_hosts_and_serves(client, registrar):
     assert x509.ExtendedKeyUsageOID.SERVER_AUTH in usages
 
 
-def test_a_secret_works_as_often_as_was_registered(client, registrar):
+def test_a_secret_works_only_for_max_enrollments(client, registrar):
     secret = client.register(registrar, "once", max_enrollments=1)
     client.enroll("once", secret)
     with pytest.raises(CAError) as caught:
@@ -176,20 +176,20 @@ def ordinary(client, registrar):
     return client.enroll("ordinary", client.register(registrar, "ordinary"))
 
 
-def test_a_stranger_with_a_certificate_of_the_same_name_is_not_let_in(client):
+def test_a_certificate_from_another_ca_of_the_same_name_is_rejected(client):
     stranger = Organization.create("org1", "Org1MSP")
     with pytest.raises(CAError) as caught:
         client.register(stranger.admin, "mallory")
     assert caught.value.number == 20
 
 
-def test_another_name_for_the_ca_is_not_answered(where):
+def test_an_unknown_ca_name_is_rejected(where):
     wrong = CAClient(Authority("ca", where.url, "ca-other", where.tls_ca_certs), "Org1MSP")
     with pytest.raises(CAError, match="CA 'ca-other' does not exist"):
         wrong.enroll(*REGISTRAR)
 
 
-def test_a_ca_whose_roots_are_others_is_unavailable(where):
+def test_a_ca_with_an_untrusted_tls_certificate_is_unavailable(where):
     roots = Organization.create("org2", "Org2MSP").tls_ca.certificate_pem
     with pytest.raises(CAUnavailable, match="TLS certificate comes from an authority that is not known here"):
         CAClient(Authority("ca", where.url, "", roots), "Org1MSP").enroll(*REGISTRAR)
@@ -212,7 +212,7 @@ def test_a_ca_that_is_not_there_or_does_not_answer_is_unavailable_in_time():
 
 
 @pytest.mark.parametrize("answer", [b"hello", b"[]", b"{}", b'{"success":false}', b'{"success":false,"errors":[1]}'])
-def test_something_else_on_the_port_is_told_apart_from_a_refusal(answer):
+def test_another_service_on_the_port_is_reported_as_not_a_fabric_ca(answer):
     with socket.create_server(("127.0.0.1", 0)) as server:
         thread = threading.Thread(target=answer_once, args=(server, answer))
         thread.start()

@@ -1,4 +1,4 @@
-"""Who may do what at devnet's CA, and what it remembers."""
+"""Authorisation rules and persistence of devnet's certificate authority (CA)."""
 
 import base64
 import datetime
@@ -96,7 +96,7 @@ def test_a_registrar_gives_only_attributes_that_it_may(client, limited, attribut
     assert register(client, limited, request.node.name, attributes).status == status
 
 
-def test_who_is_no_registrar_registers_nobody_but_may_revoke_itself(client, admin):
+def test_a_non_registrar_cannot_manage_others_but_may_revoke_itself(client, admin):
     register(client, admin, "plain")
     plain = client.enrolled("plain", "pw")
     assert register(client, plain, "friend").code == 71
@@ -122,12 +122,12 @@ def test_the_former_token_over_the_body_alone_is_accepted_too(client, admin):
 
 
 @pytest.mark.parametrize("header", ["", "x", ".", "a.b.c", "Basic YWRtaW46YWRtaW5wdw==", "e30=.e30="])
-def test_a_malformed_token_lets_nobody_in(client, header):
+def test_a_malformed_token_is_rejected(client, header):
     answer = client.request("GET", "/identities/admin", b"", header)
     assert (answer.status, answer.code) == (401, 20 if header else 2)
 
 
-def test_a_certificate_that_the_ca_did_not_record_expired_or_is_tls_lets_nobody_in(client, ca):
+def test_an_unrecorded_expired_or_tls_certificate_is_rejected(client, ca):
     now = datetime.datetime.now(datetime.UTC)
     past = now - datetime.timedelta(minutes=1)
     subject = subject_name("admin", ("client",))
@@ -183,7 +183,7 @@ def test_the_units_are_the_registrys_whatever_the_request_says(client, admin):
         (lambda: csr("admin", ORGANIZATION_NAME="x" * 65), 400, 80),
     ],
 )
-def test_a_request_that_should_not_be_signed_is_not(client, request_, status, code):
+def test_an_invalid_certificate_request_is_rejected(client, request_, status, code):
     answer = client.enroll("admin", "adminpw", certificate_request=request_())
     assert (answer.status, answer.code) == (status, code)
 
@@ -301,7 +301,7 @@ def test_revocations_reach_listeners_at_once_and_again_after_a_restart(tmp_path)
     registry.close()
 
 
-def test_no_secret_lies_in_the_database(tmp_path):
+def test_no_secret_is_stored_in_the_database(tmp_path):
     registry = Registry(tmp_path / "ca.db")
     organization_ca(ORG, registry).add_registrar("second", "a-secret-that-can-be-searched-for")
     registry.close()
@@ -310,7 +310,7 @@ def test_no_secret_lies_in_the_database(tmp_path):
     assert b"a-secret-that-can-be-searched-for" not in stored
 
 
-def test_what_fails_halfway_leaves_nothing_behind(ca):
+def test_a_failed_registry_transaction_is_rolled_back(ca):
     before = ca.registry.identity("admin")
 
     def fail():

@@ -1,4 +1,4 @@
-"""``python -m hlf.devnet``: how it starts, what it says, how it ends; and who may come in."""
+"""``python -m hlf.devnet``: start-up, output, shutdown, stored state and revocation."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def chain_info(folder: Path, **options: Any) -> bytes:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_it_announces_itself_in_one_line_and_ends_orderly(tmp_path, number):
+def test_devnet_prints_one_ready_line_and_shuts_down_cleanly(tmp_path, number):
     with running(tmp_path, "--orgs", "3") as (ready, process):
         assert ready["ready"] is True
         assert ready["pid"] == process.pid
@@ -95,7 +95,7 @@ def kept(ended: tuple[Path, dict[str, Any]], tmp_path: Path) -> Path:
     return Path(shutil.copytree(ended[0], tmp_path / "kept"))
 
 
-def test_it_is_found_again_where_it_was(ended):
+def test_a_restarted_devnet_has_the_same_addresses_and_chain(ended):
     home, first = ended
     info = None
     for _ in range(2):
@@ -120,7 +120,7 @@ def test_the_state_is_rebuilt_from_the_blocks_with_the_same_hash(kept, capsys):
     assert rebuilt() == first
 
 
-def test_blocks_that_were_changed_are_not_rebuilt_from(kept, capsys):
+def test_rebuild_rejects_changed_blocks(kept, capsys):
     (database,) = kept.rglob("ledger.sqlite3")
     with contextlib.closing(sqlite3.connect(database)) as connection, connection:
         (data,) = connection.execute("SELECT data FROM blocks WHERE number = 1").fetchone()
@@ -129,7 +129,7 @@ def test_blocks_that_were_changed_are_not_rebuilt_from(kept, capsys):
     assert "block 1: its transactions are not those that its header names" in capsys.readouterr().err
 
 
-def test_what_is_not_there_is_not_rebuilt(tmp_path):
+def test_rebuild_without_a_ledger_is_an_error(tmp_path):
     assert "there is no ledger in" in refused(tmp_path / "elsewhere", "--rebuild-dbs")
 
 
@@ -139,7 +139,7 @@ def test_in_memory_nothing_is_left_but_the_clients_files(tmp_path):
     assert sorted(path.name for path in tmp_path.iterdir()) == ["org1", "org2"]
 
 
-def test_private_keys_are_their_owners_alone(ended):
+def test_only_the_owner_can_read_private_keys(ended):
     home, _ = ended
     keys = [path for path in home.rglob("*") if path.name.endswith((".key", "_sk")) or "keystore" in str(path)]
     assert len(keys) > 10
@@ -171,7 +171,7 @@ def test_fewer_organisations_need_another_folder(ended):
 @pytest.mark.parametrize(
     ("name", "why"), [("kv.2", "invalid chaincode name 'kv.2'"), ("qscc", "'qscc' is the name of a system chaincode")]
 )
-def test_a_chaincode_has_a_name_that_fabric_takes(kept, name, why):
+def test_a_chaincode_name_that_fabric_rejects_is_rejected(kept, name, why):
     assert why in refused(kept, "--chaincode", f"{name}@org1=127.0.0.1:1")
 
 
@@ -182,12 +182,12 @@ def test_another_definition_under_the_same_sequence_is_refused(kept):
         assert ready["ready"]
 
 
-def test_without_a_configuration_or_a_home_it_says_what_it_needs():
+def test_devnet_needs_a_configuration_or_a_home():
     result = subprocess.run(DEVNET, check=False, capture_output=True, text=True, timeout=150)
     assert (result.returncode, result.stderr) == (1, "devnet: a configuration file or --home is needed\n")
 
 
-def test_what_the_ca_revokes_is_refused_at_once_and_after_a_restart(tmp_path):
+def test_a_revoked_identity_is_rejected_at_once_and_after_a_restart(tmp_path):
     with running(tmp_path):
         profile = ConnectionProfile.load(tmp_path / "org1")
         ca = CAClient(profile.authority, profile.msp_id)

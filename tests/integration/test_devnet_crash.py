@@ -1,4 +1,4 @@
-"""SIGKILL at random moments under load: what was reported is there, nothing is there by half."""
+"""SIGKILL at random moments under load: every reported commit survives, and none is partial."""
 
 from __future__ import annotations
 
@@ -120,9 +120,7 @@ def _survive(directory: Path, crashes: int, moments: random.Random, stop: thread
 
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
-def test_what_a_client_was_told_survives_sigkill(
-    tmp_path: Path, record_property: Callable[[str, object], None]
-) -> None:
+def test_reported_commits_survive_sigkill(tmp_path: Path, record_property: Callable[[str, object], None]) -> None:
     record_property("count", CRASHES)
     record_property("seed", SEED)
     side_by_side(

@@ -1,4 +1,4 @@
-"""SIGKILL of the whole devnet under load: what clients were told is there, nothing is by half, and it is soon back."""
+"""SIGKILL of a whole devnet under load: every reported commit survives, none is partial, and it restarts soon."""
 
 from __future__ import annotations
 
@@ -158,7 +158,7 @@ def check_the_whole_ledger(network: Network) -> None:
 
 @pytest.mark.soak
 @pytest.mark.timeout(7200)
-def test_what_clients_were_told_survives_sigkill_of_the_devnet(
+def test_reported_commits_survive_sigkill_of_the_whole_devnet(
     networks: list[Network], record_property: Callable[[str, object], None]
 ) -> None:
     record_property("count", CRASHES)

@@ -56,7 +56,7 @@ def chaincode(identifier: str, address: str) -> Iterator[None]:
         process.communicate()
 
 
-def test_what_the_script_deploys_is_there_for_every_client_and_can_be_upgraded(network: Network) -> None:
+def test_a_chaincode_deployed_by_the_script_is_callable_and_can_be_upgraded(network: Network) -> None:
     first, second = (f"127.0.0.1:{port}" for port in free_ports(2))
     with network.gateway("org2") as gateway:
         channel = gateway.network("fl")

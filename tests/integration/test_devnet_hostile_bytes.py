@@ -72,7 +72,7 @@ def _answer(connection: socket.socket, data: bytes) -> bytes:
 @pytest.mark.timeout(1800)
 @fuzz(30, factor=20)
 @given(place=st.sampled_from(["peer", "orderer", "ca"]), data=st.data())
-def test_a_handshake_that_is_none_leads_nowhere(server: Server, place: str, data: st.DataObject) -> None:
+def test_a_malformed_tls_handshake_does_not_harm_devnet(server: Server, place: str, data: st.DataObject) -> None:
     host, port, roots = server.endpoints[place]
     said = data.draw(mutations(_handshake(host, port, roots)))
     with socket.create_connection((host, port), 10) as connection:
@@ -85,7 +85,7 @@ def test_a_handshake_that_is_none_leads_nowhere(server: Server, place: str, data
 @given(place=st.sampled_from(["peer", "orderer"]), data=mutations(_CALL))
 @example("peer", _CALL.replace(b"/ProcessProposal", b"/Process\xffroposal"))  # ends a server of grpcio's for good
 @example("orderer", _CALL.replace(b"content-type", b"content-ty\xffe"))
-def test_frames_that_are_none_lead_nowhere(server: Server, place: str, data: bytes) -> None:
+def test_malformed_http2_frames_do_not_harm_devnet(server: Server, place: str, data: bytes) -> None:
     with http2.tls_connection(*server.endpoints[place]) as connection:
         _answer(connection, data)
 

@@ -1,4 +1,4 @@
-"""Clients that connect and say nothing, or half of something, or never listen: the others do not notice."""
+"""Clients that stay silent, send half a request or never read do not affect other clients."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def begins_a_request(host: str, port: int, roots: bytes) -> socket.socket:
 @pytest.mark.soak
 @pytest.mark.parametrize("place", ["peer", "orderer", "ca"])
 @pytest.mark.parametrize("client", [says_nothing, begins_a_handshake, says_nothing_in_tls, begins_a_request])
-def test_half_open_connections_keep_nobody_from_the_service(
+def test_half_open_connections_do_not_block_other_clients(
     server: Server,
     place: str,
     client: Callable[[str, int, bytes], socket.socket],
@@ -101,7 +101,7 @@ def test_messages_that_are_announced_and_never_come_take_no_memory(server: Serve
         assert resident(server.network.pid("devnet")) < before + 200 * MEBIBYTE
 
 
-def test_who_never_reads_the_blocks_that_it_asked_for_holds_up_nobody(server: Server) -> None:
+def test_a_client_that_never_reads_its_blocks_does_not_block_others(server: Server) -> None:
     with connect(server.profile.folder) as gateway:
         contract = gateway.network(CHANNEL).contract(CHAINCODE)
         for number in range(20):
@@ -119,7 +119,7 @@ def test_who_never_reads_the_blocks_that_it_asked_for_holds_up_nobody(server: Se
             assert resident(server.network.pid("devnet")) < before + 200 * MEBIBYTE
 
 
-def test_thousands_who_wait_for_what_never_comes_are_forgotten_when_they_go(server: Server) -> None:
+def test_thousands_of_pending_commit_status_calls_do_not_block_others(server: Server) -> None:
     with open_channel(server.profile.peer) as channel:
         ask = channel.unary_unary("/gateway.Gateway/CommitStatus")
         calls = []
@@ -136,7 +136,7 @@ def test_thousands_who_wait_for_what_never_comes_are_forgotten_when_they_go(serv
     assert server.serves()
 
 
-def test_the_ca_refuses_what_is_too_long_or_too_deep_and_goes_on(server: Server) -> None:
+def test_the_ca_rejects_oversized_or_deeply_nested_requests_and_keeps_serving(server: Server) -> None:
     where = server.endpoints["ca"]
     bodies = [bytes(10 * MEBIBYTE), b"[" * 1_000_000, b'{"id":' * 150_000]
     post = "POST /register HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n"
@@ -188,7 +188,7 @@ def test_the_control_interface_answers_nonsense_with_an_error(server: Server, li
 
 
 @pytest.mark.parametrize("line", [b"[" * 60_000 + b"\n", b"x" * 200_000], ids=["deep", "endless"])
-def test_the_control_interface_is_done_with_lines_that_are_too_deep_or_too_long(server: Server, line: bytes) -> None:
+def test_the_control_interface_rejects_oversized_or_deeply_nested_lines(server: Server, line: bytes) -> None:
     try:
         answer = control(server, line)
     except ConnectionError:

@@ -1,4 +1,4 @@
-"""Bytes that no client would send, to every gRPC method: nothing unsigned is done, nothing ends, nothing grows."""
+"""Malformed requests to every gRPC method: devnet accepts nothing unsigned, keeps running and leaks no memory."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def edited(data: bytes, edits: list[tuple[int, int, bytes]]) -> bytes:
 
 
 @pytest.mark.parametrize("path", PATHS)
-def test_what_a_member_signed_is_done(server: Server, path: str) -> None:
+def test_a_request_signed_by_a_member_is_accepted(server: Server, path: str) -> None:
     method = server.methods[path]
     assert server.accepts(method, method.request(server.member))
 
@@ -54,7 +54,7 @@ def test_what_a_member_signed_is_done(server: Server, path: str) -> None:
 @fuzz(300, factor=30)
 @given(path=st.sampled_from(PATHS), data=st.binary(max_size=300))
 @example(PATHS[0], b"\x0a\x80\x80\x80\x80\x08")  # a length of 2 GiB
-def test_arbitrary_bytes_do_nothing(server: Server, path: str, data: bytes) -> None:
+def test_arbitrary_bytes_are_rejected(server: Server, path: str, data: bytes) -> None:
     assert not server.accepts(server.methods[path], data)
 
 
@@ -65,7 +65,7 @@ def test_arbitrary_bytes_do_nothing(server: Server, path: str, data: bytes) -> N
     path=st.sampled_from(PATHS),
     edits=st.lists(st.tuples(st.integers(0, 5000), st.integers(0, 40), st.binary(max_size=40)), min_size=1, max_size=3),
 )
-def test_a_changed_request_is_done_only_if_what_was_signed_is_the_same(
+def test_a_changed_request_is_accepted_only_if_its_signed_part_is_unchanged(
     server: Server, path: str, edits: list[tuple[int, int, bytes]]
 ) -> None:
     method = server.methods[path]

@@ -1,4 +1,4 @@
-"""Requests that are too big and too deep: answered, refused, forgotten."""
+"""Oversized and deeply nested requests are rejected, and their memory is freed."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def nested(depth: int) -> bytes:
 
 @pytest.mark.parametrize("path", PATHS)
 @pytest.mark.parametrize("deep", [GROUPS, nested(20_000)], ids=["groups", "messages"])
-def test_what_is_nested_deeply_is_refused_wherever_it_stands(server: Server, path: str, deep: bytes) -> None:
+def test_deep_nesting_is_rejected_in_every_part_of_a_request(server: Server, path: str, deep: bytes) -> None:
     method = server.methods[path]
     assert not server.accepts(method, deep)
     assert not server.accepts(method, method.wrap(deep, server.member.sign(deep)))

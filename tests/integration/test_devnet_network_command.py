@@ -1,4 +1,4 @@
-"""`fabric-fl network` as docs/devnet.md shows it: a devnet in memory that runs somebody's own chaincode."""
+"""`fabric-fl network` as docs/devnet.md shows it: an in-memory devnet that runs a user's chaincode."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory, address: str) -> Iterator[P
     assert not (folder / ".network").exists()
 
 
-def test_a_chaincode_of_ones_own_runs_beside_the_contract(folder):
+def test_a_users_chaincode_runs_beside_the_contract(folder):
     with connect(folder / ".network" / "org1") as gateway:
         channel = gateway.network("fl")
         channel.contract("assets").submit("Put", "asset-1", "blue")
@@ -85,12 +85,12 @@ def test_status_shows_every_process_and_that_each_gateway_endorses(folder):
     assert [process["name"] for process in now["processes"]] == ["devnet"]
 
 
-def test_logs_hold_what_devnet_says_of_itself(folder):
+def test_logs_shows_devnets_log_and_rejects_an_unknown_process(folder):
     assert "one process that holds every key" in call(folder, "logs", "devnet").stdout
     assert "there is no log of nobody" in call(folder, "logs", "nobody", fails=True).stderr
 
 
-def test_down_ends_it_and_says_so_once(folder):
+def test_down_stops_the_network_and_a_second_down_says_that_none_runs(folder):
     assert call(folder, "down").stdout == "The network is down.\n"
     assert call(folder, "down").stdout == "No network was running.\n"
     assert "the network is down" in call(folder, "status", fails=True).stdout

@@ -1,4 +1,4 @@
-"""A devnet and its chaincodes as processes: killed, restarted, made to fail, and the ledger stays what it was."""
+"""Devnet and its chaincodes as processes: the ledger stays consistent through kills, restarts and injected faults."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def until(action, seconds: float = 10.0):
 
 
 class TestProcesses:
-    def test_what_was_committed_is_there_after_devnet_was_killed_and_the_client_goes_on(self, network, contract):
+    def test_committed_data_survive_a_kill_and_the_client_reconnects(self, network, contract):
         submitted = contract.submit_async("Put", "kept", "1")
         status = submitted.status()
         files = {path: path.read_bytes() for path in network.organization("org1").rglob("*") if path.is_file()}
@@ -95,14 +95,14 @@ class TestProcesses:
         until(lambda: contract.submit("Put", "k", "3"))
         assert contract.evaluate("Get", "k") == b"3"
 
-    def test_while_one_organisations_chaincode_is_gone_the_others_still_answers_queries(self, network, contract):
+    def test_another_organisation_answers_queries_while_a_chaincode_is_down(self, network, contract):
         contract.submit("Put", "asked", "1")
         network.kill("kv-org1")
         assert contract.evaluate("Get", "asked") == b"1"
         network.start("kv-org1")
         until(lambda: contract.new_proposal("Get", "asked", endorsing_organizations=["Org1MSP"]).evaluate())
 
-    def test_a_chaincode_that_ends_orderly_takes_nothing_with_it(self, network, contract):
+    def test_a_graceful_chaincode_shutdown_fails_no_query(self, network, contract):
         with ThreadPoolExecutor(8) as pool:
             running = [pool.submit(contract.evaluate, "Get", "asked") for _ in range(50)]
             network.kill("kv-org2", signal.SIGTERM)
@@ -163,7 +163,7 @@ class TestDecisions:
         assert [detail.message for detail in caught.value.details] == ["ProposalResponsePayloads do not match"]
 
 
-def test_executed_once_for_all_what_is_not_deterministic_goes_unnoticed():
+def test_execution_once_does_not_detect_a_non_deterministic_chaincode():
     with (
         Network(2, chaincode="kv", command=KV, settings={"execution": "once"}) as network,
         network.gateway() as gateway,
@@ -178,7 +178,7 @@ def test_executed_once_for_all_what_is_not_deterministic_goes_unnoticed():
 
 
 class TestFaults:
-    def test_a_dropped_commit_status_leaves_the_client_in_doubt_and_asking_again_tells(self, network):
+    def test_a_dropped_commit_status_raises_and_can_be_requested_again(self, network):
         network.fault("drop_commit_status", msp_id="Org1MSP")
         with connect(network.organization("org1"), timeouts=Timeouts(commit_status=0.5)) as gateway:
             channel = gateway.network("fl")
@@ -212,7 +212,7 @@ class TestFaults:
         network.fault("free_disk")
         assert submitted.status().successful
 
-    def test_a_lagging_peer_answers_with_what_was(self, network, contract):
+    def test_a_lagging_peer_answers_with_stale_state(self, network, contract):
         contract.submit("Put", "lag", "old")
         network.fault("lag", msp_id="Org1MSP")
         with network.gateway("org2") as gateway:
@@ -253,7 +253,7 @@ class TestFaults:
         with pytest.raises(EndorseError, match="do not match"):
             contract.submit("Put", "altered", "1")
 
-    def test_reordering_turns_a_block_round(self, network, contract):
+    def test_the_reorder_fault_reverses_a_block(self, network, contract):
         first, second = (contract.new_proposal("Put", "order", value).endorse() for value in ("1", "2"))
         network.fault("reorder")
         network.fault("stall_ordering")
@@ -272,12 +272,12 @@ class TestFaults:
             ("fail_endorsement", {"msp_id": "Org1MSP", "nth": "x"}, "every argument but msp_id is a number"),
         ],
     )
-    def test_what_cannot_be_asked_for_is_refused(self, network, name, arguments, text):
+    def test_an_invalid_fault_request_is_rejected(self, network, name, arguments, text):
         with pytest.raises(ValueError, match=text):
             network.fault(name, **arguments)
 
 
-def test_the_profile_names_everybody(network):
+def test_the_profile_has_all_msp_ids_the_identities_and_the_registrar(network):
     profile = ConnectionProfile.load(network.organization("org2"))
     assert profile.msp_id == "Org2MSP"
     assert profile.msp_ids == ("Org1MSP", "Org2MSP")
@@ -304,7 +304,7 @@ def test_private_data_is_refused_with_a_sentence(network):
         ("orderer", "/gateway.Gateway/Evaluate"),
     ],
 )
-def test_services_that_devnet_has_not_are_unimplemented(network, where, method):
+def test_unsupported_services_answer_unimplemented(network, where, method):
     profile = ConnectionProfile.load(network.organization("org1"))
     endpoint = profile.peer if where == "peer" else profile.orderers[0]
     credentials = grpc.ssl_channel_credentials(endpoint.tls_ca_certs)

@@ -124,11 +124,11 @@ def test_events_and_transient_data_pass(network: Network, assets: Contract) -> N
     assert assets.new_proposal("secret", transient={"secret": b"hidden"}).evaluate() == b"hidden"
 
 
-def test_it_calls_our_python_chaincode_in_the_same_transaction(assets: Contract) -> None:
+def test_a_node_contract_calls_the_python_chaincode_in_the_same_transaction(assets: Contract) -> None:
     assert json.loads(assets.evaluate("call", "fl", "consortium:Read"))["organisations"] == ["Org1MSP", "Org2MSP"]
 
 
-def test_what_it_refuses_and_what_it_makes_up_is_not_endorsed(assets: Contract) -> None:
+def test_a_node_contracts_rejection_or_random_result_is_not_endorsed(assets: Contract) -> None:
     with pytest.raises(EndorseError) as refused:
         assets.submit("refuse", "not for sale")
     assert [detail.message for detail in refused.value.details] == ["chaincode response 500, not for sale"]

@@ -1,4 +1,4 @@
-"""The examples of docs/devnet.md, run as they stand; only the port is one that is free."""
+"""The examples of docs/devnet.md, run as printed except that they use a free port."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def folder(tmp_path):
     return tmp_path
 
 
-def test_devnet_runs_a_chaincode_of_one_s_own(folder):
+def test_the_documented_commands_run_a_users_chaincode(folder):
     port = str(*free_ports(1))
     (commands,) = (
         block for block in re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL) if "net" in block

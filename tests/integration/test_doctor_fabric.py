@@ -1,4 +1,4 @@
-"""What `fabric-fl doctor` says of a network of Fabric's own programs that something is the matter with."""
+"""The findings of `fabric-fl doctor` on a faulty Fabric network."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_the_height_of_every_peer_is_asked_for(home: Path) -> None:
     assert max(blocks.values()) - min(blocks.values()) <= 1
 
 
-def test_a_chaincode_process_that_does_not_run_is_found_and_who_cannot_endorse(home: Path) -> None:
+def test_doctor_finds_a_stopped_chaincode_and_the_failing_endorsements(home: Path) -> None:
     supervisor = Supervisor(Home.at(home))
     with supervisor._rpc() as rpc:
         rpc.stopProcess("fl-org2")
@@ -93,7 +93,7 @@ def test_an_organisation_that_has_not_approved_an_upgrade_is_found(home: Path) -
     assert "approveformyorg" in told["approvals"][0].remedy
 
 
-def test_what_is_wrong_with_a_network_that_is_down_is_found(
+def test_doctor_finds_missing_programs_and_taken_ports_of_a_stopped_network(
     home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     network.down(home)

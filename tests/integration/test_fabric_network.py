@@ -88,7 +88,7 @@ def sequence(folder: Path) -> int:
     return json.loads(said)["sequence"]
 
 
-def test_from_nothing_to_every_gateway_endorsing(folder, record_property):
+def test_network_up_starts_all_processes_and_every_gateway_endorses(folder, record_property):
     began = time.monotonic()
     done = call(folder, "network", "up")
     record_property("seconds_from_nothing_to_every_gateway_endorses", round(time.monotonic() - began, 1))
@@ -185,7 +185,7 @@ def test_a_killed_process_comes_back_and_nothing_is_lost(folder, up, name):
 
 
 @pytest.mark.parametrize("name", ["peer1-org2", "orderer1", "ca-org1", "fl-org3"])
-def test_restart_replaces_one_process_and_everybody_endorses_again(folder, up, name):
+def test_restart_replaces_one_process_and_all_organisations_endorse_again(folder, up, name):
     before = pids(folder)
 
     assert call(folder, "network", "restart", name).stdout == f"{name} was started again.\n"
@@ -222,7 +222,7 @@ def test_a_transaction_goes_on_at_the_organisations_other_peer_when_its_gateway_
         time.sleep(0.2)
 
 
-def test_what_was_committed_is_there_after_down_and_up(folder, up):
+def test_committed_blocks_survive_down_and_up(folder, up):
     height = chain(folder, "org2")["height"]
     assert call(folder, "network", "down").returncode == 0
     assert orphans.find(Home.at(folder / ".network")) == []
@@ -233,7 +233,7 @@ def test_what_was_committed_is_there_after_down_and_up(folder, up):
     assert sequence(folder) == 1
 
 
-def test_another_contract_is_the_next_sequence_and_the_ledger_stays(folder, up, monkeypatch):
+def test_a_changed_contract_is_deployed_as_the_next_sequence_and_keeps_the_ledger(folder, up, monkeypatch):
     with open_session(folder / ".network" / "org1") as session:
         session.ledger.register("Hospital 1")
     before = pids(folder)
@@ -251,7 +251,7 @@ def test_another_contract_is_the_next_sequence_and_the_ledger_stays(folder, up, 
     assert json.loads(said)["name"] == "Hospital 1"
 
 
-def test_an_interrupted_up_goes_on(tmp_path):
+def test_an_interrupted_up_is_completed_by_the_next(tmp_path):
     consortium = Consortium.default(2).on_free_ports()
     (tmp_path / "network").mkdir()
     home = tmp_path / ".network"

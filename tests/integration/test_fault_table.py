@@ -1,7 +1,7 @@
-"""Every way to lie or to fail that fault_rows.py names, through the real protocol on devnet, and what came of it.
+"""Run every fault of fault_rows.py, dishonest or accidental, through the real protocol on devnet.
 
-What is compared with faults.md was read from the ledger, the stores and a replay, fault by fault;
-UPDATE_FAULTS=1 writes it there.
+The outcome of each fault is read from the ledger, the stores and a replay, and compared with faults.md.
+UPDATE_FAULTS=1 rewrites that table.
 """
 
 from __future__ import annotations
@@ -97,9 +97,7 @@ def test_every_fault_is_detected_and_no_wrong_model_is_committed(
         assert table.splitlines() == written.splitlines()
 
 
-def test_everything_that_was_said_stays_readable_with_the_certificate_of_who_said_it(
-    trials: list[Trial], tasks: Tasks
-) -> None:
+def test_every_record_version_stays_readable_with_its_authors_certificate(trials: list[Trial], tasks: Tasks) -> None:
     """Also what was corrected, outvoted or belongs to a round that was run again."""
     creators, corrected, said = {}, 0, 0
     with tasks.network.gateway("org1") as gateway:

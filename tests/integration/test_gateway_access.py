@@ -1,4 +1,4 @@
-"""Certificates that do not come as far as the rules: no function can be called with them, by no gateway."""
+"""Revoked and expired certificates cannot call any contract function through any gateway."""
 
 from __future__ import annotations
 

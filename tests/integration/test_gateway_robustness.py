@@ -1,4 +1,4 @@
-"""The client on a bad day: every write happens once, every event is seen once, whatever is killed, cut or lost."""
+"""The client under faults: each write happens once and each event is seen once, despite kills and lost messages."""
 
 import json
 import shlex
@@ -115,7 +115,7 @@ def test_a_stream_that_is_cut_between_events_misses_none(network, ledger, seen):
 
 
 @pytest.mark.parametrize("process", ["devnet", "fl-org1", "fl-org2"])
-def test_a_process_killed_under_load_costs_time_and_nothing_else(network, ledger, seen, process):
+def test_killing_a_process_under_load_loses_and_repeats_no_write(network, ledger, seen, process):
     finished = []
 
     def kill_and_start():

@@ -107,7 +107,7 @@ def test_elections_that_meet_in_a_block_take_effect_with_the_next_round(tasks: T
 
 
 @pytest.mark.parametrize("task", ["governed", "elected"])
-def test_what_was_governed_is_recomputed_and_its_export_holds(tasks: Tasks, tmp_path: Path, task: str) -> None:
+def test_exports_of_tasks_with_a_cancellation_or_an_election_verify(tasks: Tasks, tmp_path: Path, task: str) -> None:
     """A cancelled task with declarations, and one whose validators were elected in the middle."""
     settings = ConnectionProfile.load(tasks.folder(ORG1)).participant
     others = {msp_id: BlobStore(url) for msp_id, url in settings.stores.items() if msp_id != ORG1}
@@ -121,7 +121,7 @@ def test_what_was_governed_is_recomputed_and_its_export_holds(tasks: Tasks, tmp_
     assert len(verification.rounds) == tasks.ledgers[ORG1].latest_model(task).j
 
 
-def test_who_was_voted_out_exports_the_updates_of_the_rounds_that_it_validated(tasks: Tasks, tmp_path: Path) -> None:
+def test_a_validator_that_was_voted_out_exports_only_the_rounds_that_it_validated(tasks: Tasks, tmp_path: Path) -> None:
     settings = ConnectionProfile.load(tasks.folder(ORG2)).participant
     others = {msp_id: BlobStore(url) for msp_id, url in settings.stores.items() if msp_id != ORG2}
     reader = BlobReader(BlobStore(settings.store), others)

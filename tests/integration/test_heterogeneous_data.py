@@ -1,4 +1,4 @@
-"""What a task can ask for if organisations have different data: FedProx, SCAFFOLD, a decay, own layers, a start."""
+"""Task options for heterogeneous data: FedProx, SCAFFOLD, learning rate decay, personal layers and warm starts."""
 
 import threading
 
@@ -71,7 +71,7 @@ def create(network, name, training=(), model=LINE, **fields):
         ("masked", {"algorithm": "scaffold", "decay": 0.9}, {"scaffold": True, "decay": 0.9}, {"masking": {}}),
     ],
 )
-def test_the_committed_model_is_that_of_the_paper(network, name, training, paper, fields):
+def test_each_algorithm_commits_the_model_that_its_paper_gives(network, name, training, paper, fields):
     create(network, name, training, **fields)
 
     weights = network.train(name, DATA).committed.tensors.flat()
@@ -154,7 +154,7 @@ def test_a_task_starts_from_an_earlier_model(network, tmp_path):
         ({"stop": {"metric": "accuracy", "patience": 2}}, TaskFileError, "no validator measures accuracy"),
     ],
 )
-def test_what_cannot_work_is_rejected_before_the_task_exists(network, fields, kind, says):
+def test_invalid_options_are_rejected_before_the_task_is_created(network, fields, kind, says):
     with pytest.raises(kind, match=says):
         create(network, "rejected", **fields)
 
@@ -186,7 +186,9 @@ class Negative(NumpyTrainer):
         ("negative", Negative, {}, TrainerError, "a crossentropy cannot be below 0"),
     ],
 )
-def test_what_cannot_be_right_is_not_sent(network, name, trainer, training, kind, says):
+def test_an_unchanged_model_unsupported_algorithm_or_negative_loss_sends_no_update(
+    network, name, trainer, training, kind, says
+):
     create(network, name, training, describe_mlp([2, 1]), trainers=["North"])
     data = DATA["North"][0], np.arange(20) % 2
     with fl.connect(network["North"].profile, trainer=trainer(data, data)) as me, pytest.raises(kind, match=says):

@@ -1,4 +1,4 @@
-"""The page of the kit for Hyperledger Fabric: its chaincode passes its test, and its client reads what that wrote."""
+"""The examples of hlf/README.md: the chaincode passes its test, and the client reads what that test wrote."""
 
 import re
 import subprocess
@@ -8,7 +8,7 @@ from pathlib import Path
 PAGE = Path(__file__).parents[2] / "hlf" / "README.md"
 
 
-def test_the_examples_run_as_they_stand(tmp_path):
+def test_the_readmes_examples_run_as_printed(tmp_path):
     chaincode, test, client = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
     (tmp_path / "assets.py").write_text(chaincode)
     told = f"    exec({client!r}.replace('net/org1', str(network.organization('org1'))))\n"

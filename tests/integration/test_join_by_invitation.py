@@ -1,4 +1,4 @@
-"""A pilot of three takes in a fourth by one file, and it trains, while an older task goes on."""
+"""A fourth organisation joins a network of three with one invitation file, and trains while an older task runs."""
 
 from __future__ import annotations
 

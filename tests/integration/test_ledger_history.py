@@ -1,4 +1,4 @@
-"""`fabric-fl ledger history`: every version of a record with the certificate of who signed it."""
+"""`fabric-fl ledger history`: every version of a record, with its signer's certificate."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def certificate(folder: Path) -> x509.Certificate:
     return x509.load_pem_x509_certificate(file.read_bytes())
 
 
-def test_each_version_is_printed_with_the_certificate_of_who_wrote_it(tasks: Tasks) -> None:
+def test_each_version_is_printed_with_its_authors_certificate(tasks: Tasks) -> None:
     command = ["ledger", "history", "participant/Org2MSP", "--profile", str(tasks.folder("Org1MSP"))]
     expected = [(organisation, certificate(tasks.folder(organisation))) for organisation in ("Org3MSP", "Org2MSP")]
     versions = [
@@ -77,7 +77,7 @@ class Peer:
 
 
 @pytest.mark.parametrize("lie", ["another transaction", "another signature", "noise"])
-def test_a_peer_that_answers_something_else_is_not_believed(tasks: Tasks, lie: str) -> None:
+def test_a_wrong_or_tampered_transaction_from_the_peer_is_rejected(tasks: Tasks, lie: str) -> None:
     versions = list(tasks.ledgers["Org1MSP"].history("participant/Org2MSP"))
     with tasks.network.gateway("org1") as gateway:
         network = gateway.network("fl")

@@ -23,15 +23,15 @@ at_length = pytest.mark.skipif(
 )
 
 
-def test_pytorch():
+def test_pytorch_cases_pass():
     run_cases("torch_cases", *TORCH)
 
 
-def test_the_check_of_training_steps_with_pytorch():
+def test_pytorch_step_check_cases_pass():
     run_cases("torch_step_cases", *TORCH)
 
 
-def test_what_scripts_for_pytorch_bring():
+def test_pytorch_script_cases_pass():
     run_cases("torch_script_cases", *TORCH)
 
 
@@ -47,7 +47,7 @@ def test_a_masked_task_on_the_newest_python():
     run_cases("newest_python_cases", "torch", interpreter=other_python("3.13"))
 
 
-def test_keras_3(tmp_path):
+def test_keras_3_cases_pass_against_results_of_tensorflow_federated(tmp_path):
     """It has to train as TensorFlow Federated does, which cannot be installed beside it."""
     random = np.random.default_rng(3)
     x, y = random.normal(size=(42, 10, 10, 1)).astype(np.float32), random.integers(0, 3, 42)

@@ -1,4 +1,4 @@
-"""One regression over columns of different organisations, on devnet and on Fabric's own programs."""
+"""A linked analysis (vertical federated learning), on devnet and on a real Fabric network."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class KilledError(BaseException):
     """What ends a process at once."""
 
 
-def test_a_task_with_a_restart_ends_with_the_joined_table_and_its_audit_finds_nothing(
+def test_a_restarted_linked_analysis_matches_the_joined_table_and_replays(
     profiles: dict[str, Path], tmp_path: Path
 ) -> None:
     columns = people(PEOPLE)

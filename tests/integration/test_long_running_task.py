@@ -1,4 +1,4 @@
-"""A year without a person: after thousands of rounds nothing has grown but the ledger, by as much in each round."""
+"""An unattended task of thousands of rounds: only the ledger grows, and by the same amount in each round."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def block_sizes(tasks: Tasks, rounds: Mapping[int, int]) -> list[float]:
 @pytest.mark.soak
 @pytest.mark.timeout(4 * 3600)
 @pytest.mark.skipif(not SOAKING, reason="takes hours; `make soak` runs it")
-def test_a_year_takes_no_more_room_than_a_month(tasks: Tasks, record_property: Callable[[str, object], None]) -> None:
+def test_only_the_ledger_grows_during_a_long_task(tasks: Tasks, record_property: Callable[[str, object], None]) -> None:
     task = tasks.create("year", rounds=ROUNDS, min_updates=2, patience_s=1, horizon_rounds=HORIZON)
     shown = tasks.folder("Org2MSP") / "shown"
     shown.symlink_to("blobs")

@@ -34,7 +34,7 @@ def conserved(ledger: FLLedger) -> int:
     return entries + sum(lock.amount for lock in ledger.records(Lock))
 
 
-def test_two_buyers_at_once_one_takes_and_what_was_locked_is_never_lost(ledgers):
+def test_only_one_of_two_concurrent_buyers_takes_an_offer_and_tokens_are_conserved(ledgers):
     entry = ledgers[ORG1].entries(ORG1)[0]
     ledgers[ORG1].make_offer("sale", [entry.id], amount=7, price=500, currency="EUR")
 
@@ -87,7 +87,7 @@ def test_a_confirmation_and_a_refund_at_once_end_the_order_once(ledgers):
     assert conserved(ledgers[ORG1]) == SUPPLY
 
 
-def test_payments_from_everybody_to_one_account_all_arrive(ledgers):
+def test_concurrent_payments_to_one_account_all_arrive(ledgers):
     held = ledgers[ORG3].balance(ORG3)
     payments = [(owner, entry) for owner in (ORG1, ORG2) for entry in ledgers[owner].entries(owner)]
 
@@ -101,6 +101,6 @@ def test_payments_from_everybody_to_one_account_all_arrive(ledgers):
     assert conserved(ledgers[ORG3]) == SUPPLY
 
 
-def test_the_contract_describes_itself_to_whoever_asks(ledgers):
+def test_describe_lists_the_market_contracts(ledgers):
     contracts = ledgers[ORG3].describe()["contracts"]
     assert {"offers", "orders", "prices", "records", "tokens"} <= set(contracts)

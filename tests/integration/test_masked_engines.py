@@ -1,4 +1,4 @@
-"""A masked task on devnet and on Fabric's own programs: equal digests, an export that holds, and no forged key."""
+"""Masked tasks on devnet and on Fabric: equal digests, a valid export, and the rejection of a forged key."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def network(engine: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[N
         yield started
 
 
-def test_a_masked_task_commits_the_digests_that_it_has_in_memory_and_its_export_holds(
+def test_a_masked_task_commits_the_same_digests_as_in_memory_and_its_export_verifies(
     network: Network, tmp_path: Path
 ) -> None:
     network.create_task("masked", **MASKED)
@@ -67,7 +67,7 @@ def test_a_masked_task_commits_the_digests_that_it_has_in_memory_and_its_export_
     assert verification.holds
 
 
-def test_nobody_masks_with_a_key_that_endorsers_have_written_for_another(engine: str, network: Network) -> None:
+def test_a_masking_key_forged_by_endorsers_is_rejected(engine: str, network: Network) -> None:
     """Two of three peers sign a record with their own key in it, and Org2's program sends it without reading it."""
     network.create_task("forged", **MASKED)
     network.start(2, "forged", "joined").wait(timeout=60)

@@ -57,7 +57,7 @@ def test_a_member_killed_after_a_step_goes_on_to_the_same_model_with_one_masked_
         assert reveal.digest == json.loads((private / f"{number:08d}" / "update.json").read_text())["digest"]
 
 
-def test_two_groups_of_which_one_waits_for_a_member_that_comes_back(tmp_path: Path) -> None:
+def test_one_of_two_groups_waits_for_an_absent_member_until_it_returns(tmp_path: Path) -> None:
     names = [f"Org{number}MSP" for number in range(1, 7)]
     away = names[5]
     with testing.Network(6, command=None) as network, ExitStack() as resources:

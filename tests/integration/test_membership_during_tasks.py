@@ -66,7 +66,9 @@ def here(consortium: str, ports: dict[str, int]) -> str:
     return ADDRESS.sub(lambda address: f"localhost:{ports[address[0]]}", consortium)
 
 
-def test_who_joins_trains_and_goes_stops_nobody(companies: Companies, ledger: FLLedger) -> None:
+def test_an_organisation_joins_trains_and_leaves_without_stopping_running_tasks(
+    companies: Companies, ledger: FLLedger
+) -> None:
     companies.create("joined", FOUNDERS, **LONG)
     running = [companies[name].takes_part("joined", SECONDS) for name in FOUNDERS]
     await_models(ledger, "joined", 2)

@@ -1,4 +1,4 @@
-"""`fabric-fl models export`: a committed model for programs that know nothing of this one."""
+"""`fabric-fl models export`: a committed model in formats that load without fabric-fl."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ def test_the_models_are_those_worked_out_by_hand(tasks: Tasks) -> None:
         assert blob.read_bytes()[-20:-4] == np.float32(kernel).tobytes()
 
 
-def test_a_committed_model_and_one_rebuilt_without_somebody_are_exported_as_plain_keras(
+def test_a_committed_model_and_one_rebuilt_without_a_member_are_exported_as_plain_keras(
     tasks: Tasks, tmp_path: Path
 ) -> None:
     """All updates of this task are equal, and so is what the others' come to."""
@@ -198,7 +198,7 @@ def test_every_command_of_the_page_runs_and_tff_goes_on_from_what_the_last_one_w
         (("--out", "model.keras", "--number", "9"), "FL-MODEL-UNKNOWN"),
     ],
 )
-def test_what_cannot_be_exported_is_told(
+def test_an_invalid_export_is_reported_and_writes_no_file(
     tasks: Tasks, tmp_path: Path, arguments: tuple[str, ...], complaint: str
 ) -> None:
     done = export(tasks, *(str(tmp_path / argument) if "model" in argument else argument for argument in arguments))

@@ -89,7 +89,9 @@ def far_gateways(network: Network, lines: ExitStack) -> None:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("engine", ["devnet", pytest.param("fabric", marks=needs_fabric)])
-def test_a_task_ends_and_every_peer_is_found(engine: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_task_finishes_and_all_peers_keep_up_with_300_ms_round_trips(
+    engine: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     home = tmp_path / "net"
     consortium = Consortium.default(3).on_free_ports()
     with ExitStack() as lines:

@@ -101,7 +101,7 @@ def test_a_second_up_changes_nothing(folder, up):
     assert pids(folder) == before
 
 
-def test_what_was_committed_is_there_after_down_and_up(folder, up):
+def test_committed_data_survive_down_and_up(folder, up):
     assert call(folder, "participant", "register", "Hospital 1", FABRIC_FL_PROFILE=".network/org1").returncode == 0
     assert call(folder, "network", "down").returncode == 0
     assert orphans.find(Home.at(folder / ".network")) == []
@@ -137,7 +137,7 @@ def test_restart_replaces_the_process(folder, up, name):
     assert call(folder, "network", "up").returncode == 0
 
 
-def test_an_interrupted_up_goes_on_at_the_next(folder, up):
+def test_an_interrupted_up_is_completed_by_the_next(folder, up):
     assert call(folder, "network", "down").returncode == 0
     environment = {**os.environ, "ENGINE": "devnet"}
     interrupted = subprocess.Popen([COMMAND, "network", "up"], cwd=folder, env=environment, stderr=subprocess.DEVNULL)
@@ -175,7 +175,7 @@ def test_logs_are_those_of_the_process_asked_for(folder, up):
     assert unknown.stderr.startswith("error FL-NETWORK-NONE: there is no log of fl-org9")
 
 
-def test_private_keys_are_for_their_owner_alone(folder, up):
+def test_only_the_owner_can_read_private_keys(folder, up):
     keys = [*folder.rglob("priv_sk"), *folder.rglob("*.key"), *folder.rglob("key.pem")]
 
     assert len(keys) > 10

@@ -1,4 +1,4 @@
-"""No private key and no enrolment secret is where anybody but its owner could read it, on either engine."""
+"""Only their owner can read private keys and enrolment secrets, on either engine."""
 
 from __future__ import annotations
 
@@ -153,7 +153,7 @@ def test_no_secret_is_in_a_log_a_process_list_an_answer_or_an_error(shown):
         assert b"PRIVATE KEY" not in content, path
 
 
-def test_keys_and_secrets_stand_where_they_belong_and_their_owner_alone_can_read_them(shown):
+def test_keys_and_secrets_are_only_in_their_expected_files_with_mode_600(shown):
     home, secrets = shown.home, secrets_of(shown.home)
     belongs = re.compile("|".join(PLACES.values()))
     paths = [path for path in [home, *home.rglob("*")] if not path.is_symlink()]

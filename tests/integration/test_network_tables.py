@@ -135,14 +135,14 @@ def ended(folder):
 
 
 @pytest.mark.timeout(300)
-def test_files_of_three_habits_are_counted_and_trained_on_together(folder, ended):
+def test_files_in_three_formats_are_counted_and_train_one_model(folder, ended):
     assert all(output for output, _ in ended), ended
     answers = [json.loads(output) for output, _ in ended]
     assert len({model["digest"] for model in answers}) == 1
     assert all(model["metrics"]["accuracy"] > 0.8 for model in answers)
 
 
-def test_what_was_counted_is_exact_and_tells_of_nobody(folder, ended):
+def test_initial_counts_are_consistent_and_each_is_zero_or_at_least_ten(folder, ended):
     shown = call(folder, 2, "data", "show", "sugar")
     counts = shown["counts"]
     assert 300 <= sum(counts["age"]) == sum(counts["glucose"]) <= 400  # four fifths of 450
@@ -161,7 +161,7 @@ def test_each_hospital_compares_the_common_model_with_its_own_on_the_records_it_
         assert Comparison.kept(folder / ".network" / f"org{number}" / "private", "sugar").sentence == answer["sentence"]
 
 
-def test_a_closing_report_has_ones_own_comparison_where_it_is_asked_for(folder, ended):
+def test_the_report_includes_the_local_comparison_only_on_request(folder, ended):
     compared = call(folder, 1, "compare", "sugar")["sentence"]
     call(folder, 1, "report", "sugar", "--out", "report.html")
     plain = (folder / "report.html").read_text()
@@ -172,7 +172,7 @@ def test_a_closing_report_has_ones_own_comparison_where_it_is_asked_for(folder, 
     assert compared in html.unescape((folder / "report.html").read_text())
 
 
-def test_who_runs_the_counting_task_by_its_name_is_told_how_it_goes_on(folder, ended):
+def test_running_the_counting_task_by_name_prints_the_next_step(folder, ended):
     command = [COMMAND, "participant", "run", "sugar-data", "--data", "patients-2.csv", "--holdout", "0.2"]
     command += ["--profile", ".network/org2"]
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
@@ -182,11 +182,11 @@ def test_who_runs_the_counting_task_by_its_name_is_told_how_it_goes_on(folder, e
     ), done.stderr
 
 
-def test_a_file_is_checked_in_the_terms_of_a_task(folder, ended):
+def test_data_check_accepts_a_file_that_fits_the_task(folder, ended):
     assert call(folder, 2, "data", "check", "patients-2.csv", "--task", "sugar")["fits"]
 
 
-def test_a_page_says_beforehand_what_is_sent(folder, ended):
+def test_data_preview_shows_the_counts_that_were_sent(folder, ended):
     shown = call(
         *(folder, 2, "data", "preview", "patients-2.csv", "--task", "sugar", "--holdout", 0.2, "--out", "preview.html")
     )
@@ -208,7 +208,7 @@ def test_no_name_and_no_remark_is_in_a_blob_a_record_a_log_or_a_message(folder, 
 
 
 @pytest.mark.parametrize("where", ["sugar-data", "never-counted"])
-def test_constants_that_the_sponsor_made_up_are_refused_by_everybody(folder, ended, where):
+def test_constants_that_differ_from_the_initial_counts_are_rejected(folder, ended, where):
     counts = {name: [2 * number for number in numbers] for name, numbers in totals(folder).items()}
     schema = read_schema(folder / "patients.yaml")
     name = f"made-up-{where}"
@@ -263,7 +263,7 @@ def test_masked_and_plain_counts_add_up_to_the_same_totals(folder, ended):
     }
 
 
-def test_the_model_predicts_for_one_new_patient_in_anybodys_units(folder, ended):
+def test_the_model_predicts_for_one_patient_in_different_units(folder, ended):
     with Participant.connect(folder / ".network" / "org1", trainer=NumpyTrainer(folder / "patients-1.csv")) as me:
         model = me.latest("sugar")
         assert me.predict(model, {"age": 50, "glucose": "350 mg/dl", "sex": "w"})["yes"] > 0.5

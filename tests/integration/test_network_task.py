@@ -105,7 +105,7 @@ def test_watching_saw_every_round_committed_by_a_quorum(ended):
     assert all(set(line["metrics"]) == {"loss", "accuracy"} for line in last.values())
 
 
-def test_tokens_are_paid_to_the_last_unit_and_what_nobody_earned_returns(folder, ended):
+def test_payments_add_up_exactly_and_unearned_tokens_return(folder, ended):
     scores = call(folder, 3, "scores", "xor")
     balances = call(folder, 3, "balances")
 
@@ -146,7 +146,7 @@ def test_a_data_file_without_arrays_is_named(folder, ended):
 
 
 @pytest.mark.parametrize("command", ["balances", "task list", "task show xor", "round list xor", "scores xor"])
-def test_a_command_that_asks_the_ledger_alone_does_not_wait_for_numpy(folder, ended, command):
+def test_ledger_only_commands_do_not_import_numpy(folder, ended, command):
     environment = {**os.environ, "FABRIC_FL_PROFILE": str(folder / ".network" / "org1"), "PYTHONPROFILEIMPORTTIME": "1"}
 
     run = subprocess.run([COMMAND, *command.split()], env=environment, capture_output=True, text=True, check=True)

@@ -1,4 +1,4 @@
-"""What docs/operations.md says of watching a network of Fabric's own programs, of backups, and of lost disks."""
+"""Monitoring, backups and recovery from a lost disk on a Fabric network, as docs/operations.md describes them."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def registered(folder: Path, organisation: str) -> str:
         return session.ledger.participant("Org1MSP").name
 
 
-def test_every_peer_and_orderer_tells_its_health_and_its_metrics(folder: Path) -> None:
+def test_every_peer_and_orderer_serves_health_and_metrics(folder: Path) -> None:
     ports = json.loads((folder / ".network" / "fabric" / "ports.json").read_text())
     told = {}
     for name in ("peer0-org1", "peer0-org2", "orderer1"):
@@ -100,7 +100,7 @@ def test_every_peer_and_orderer_tells_its_health_and_its_metrics(folder: Path) -
         assert f'\n{metric}{{channel="fl"}} ' in told[name]
 
 
-def test_what_was_backed_up_is_restored_one_peer_alone_and_all_together(folder: Path) -> None:
+def test_a_backup_restores_one_peer_or_the_whole_network(folder: Path) -> None:
     place = Home.at(folder / ".network")
     shell(folder, block("cp -a .network backup\n"))
     register(folder, "after")
@@ -119,7 +119,7 @@ def test_what_was_backed_up_is_restored_one_peer_alone_and_all_together(folder: 
     wait_for(lambda: registered(folder, "org2") == "again", 60)  # another organisation's peer is a little later
 
 
-def test_an_only_peer_that_lost_its_disk_endorses_again_and_a_second_one_spares_its_organisation_that(
+def test_a_lost_peer_disk_needs_a_new_approval_only_if_there_is_no_second_peer(
     folder: Path,
 ) -> None:
     lose = "fabric-fl network down; rm -rf .network/fabric/peer0-org2/data; fabric-fl network up"

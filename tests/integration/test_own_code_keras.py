@@ -56,7 +56,7 @@ def test_jax_gets_its_own_arrays_and_may_sort_the_keys(tmp_path):
     )
 
 
-def test_the_example_runs(keras, capsys):
+def test_the_own_keras_example_runs(keras, capsys):
     runpy.run_path(str(EXAMPLES / "own_keras.py"))
 
     assert float(capsys.readouterr().out.split()[-1]) > 0.75

@@ -144,7 +144,7 @@ def test_on_round_goes_on_within_the_horizon_if_earlier_models_were_deleted(netw
     assert caplog.text.count("before model 3 are past its horizon") == 1
 
 
-def test_each_organisation_may_have_its_own_fit_and_one_for_all_must_read_the_job(network, caplog):
+def test_fit_may_differ_by_organisation_and_a_shared_fit_that_ignores_the_job_warns(network, caplog):
     for task in ("by-name", "blind"):
         network["North"].create_task(task, fl.weights_of(LINE), rounds=1, scoring={"rule": "none"})
     fits = {name: lambda model, job, name=name: stepped(model, *DATA[name]) for name in NAMES}
@@ -176,7 +176,7 @@ def test_options_that_do_not_fit_the_organisations_are_rejected(network, trained
         network.train("line", DATA, **OWN | options)
 
 
-def test_a_rejected_model_optimizer_or_fit_ends_with_the_way_out(network):
+def test_a_rejected_model_optimizer_or_fit_suggests_own_code_as_the_remedy(network):
     north = network["North"]
     north.create_task("described", describe_mlp([3, 1]), rounds=1)
     for kind, call in (
@@ -197,7 +197,7 @@ def test_calls_that_need_predictions_say_that_only_own_code_has_them(network, tr
             call()
 
 
-def test_a_task_continues_from_one_with_statistics_only_by_their_plain_mean(network):
+def test_continuing_a_task_with_batch_statistics_needs_fedavg(network):
     network["North"].create_task("norm", fl.weights_of({"batch_stats": {"var": np.ones(2)}}))
 
     with pytest.raises(TaskFileError, match="fedavg"):

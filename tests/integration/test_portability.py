@@ -1,4 +1,4 @@
-"""A task where Python lacks what macOS and Windows do not have: neither was ever tried itself."""
+"""Run a task with the Python features removed that macOS and Windows lack. Neither system itself is tested."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""The pytest plugin, in a project of somebody else's."""
+"""The pytest plugin, used from another project."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_one_line_gives_a_test_a_network_that_ends_with_the_session(tmp_path):
     assert ended(line)
 
 
-def test_a_session_that_is_told_to_end_leaves_no_process_behind(tmp_path):
+def test_a_session_ended_by_sigterm_leaves_no_process_behind(tmp_path):
     (tmp_path / "test_theirs.py").write_text(THEIR_LONG_TEST)
     with subprocess.Popen(SESSION, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as session:
         assert session.stdout is not None

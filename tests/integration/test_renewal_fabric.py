@@ -1,4 +1,4 @@
-"""`fabric-fl network renew` on Fabric's own programs: everything that ends is renewed, and writing goes on."""
+"""`fabric-fl network renew` on a Fabric network: expiring certificates are renewed while transactions continue."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ END = b"-----END X509 CRL-----\n"
 
 
 @pytest.mark.timeout(600)
-def test_a_year_later_everything_is_renewed_and_no_transaction_is_lost(
+def test_expiring_certificates_are_renewed_and_no_transaction_is_lost(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     home = tmp_path / "net"

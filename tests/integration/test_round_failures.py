@@ -1,4 +1,4 @@
-"""Rounds under stress, through the loops that organisations really run; the rules are the real ones, in memory."""
+"""Failures and governance during rounds, with the real participant loops and the contract on the in-memory ledger."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def carry(consortium: Consortium, kind: str, subject: str, request: str) -> None
         consortium.ledgers[organisation].vote_on_motion(request, kind, subject)
 
 
-def test_a_task_that_has_learnt_enough_ends_long_before_its_maximum_of_rounds(consortium: Consortium) -> None:
+def test_early_stopping_ends_a_task_long_before_its_maximum_of_rounds(consortium: Consortium) -> None:
     consortium.create_task(rounds=50, k=3, stop={"metric": "loss", "direction": "min", "target": 690_000})
     consortium.run()
     ledger = consortium.ledgers[ORG1]
@@ -52,7 +52,7 @@ def test_a_task_that_has_learnt_enough_ends_long_before_its_maximum_of_rounds(co
     assert {model.digest for model in consortium.models.values()} == {head.model}
 
 
-def test_a_sponsor_cancels_and_what_was_committed_is_paid_before_the_rest_returns(consortium: Consortium) -> None:
+def test_a_cancelled_task_pays_its_committed_rounds_and_returns_the_rest(consortium: Consortium) -> None:
     consortium.create_task(rounds=50, k=3)
     ledger = consortium.ledgers[ORG1]
     cancels = once("committed", 2, lambda: ledger.cancel_task(TASK))
@@ -66,7 +66,7 @@ def test_a_sponsor_cancels_and_what_was_committed_is_paid_before_the_rest_return
     assert len(consortium.models) == 3
 
 
-def test_who_is_suspended_in_the_middle_of_a_round_waits_and_goes_on_when_it_is_reinstated(
+def test_an_organisation_suspended_in_a_round_waits_and_continues_when_reinstated(
     consortium: Consortium,
 ) -> None:
     consortium.create_task(rounds=4, k=3, min_updates=2)
@@ -81,7 +81,7 @@ def test_who_is_suspended_in_the_middle_of_a_round_waits_and_goes_on_when_it_is_
     assert consortium.models[ORG3].digest == ledger.latest_model(TASK).digest
 
 
-def test_a_trainer_that_withdrew_before_is_told_so_at_once(consortium: Consortium) -> None:
+def test_a_withdrawn_trainer_gets_an_error_at_once(consortium: Consortium) -> None:
     consortium.create_task()
     consortium.ledgers[ORG3].withdraw()
     with consortium.participant(ORG3) as late, pytest.raises(LedgerRefused, match="Org3MSP has withdrawn"):
@@ -104,7 +104,7 @@ def test_validators_that_are_voted_in_take_over_with_the_next_round(consortium: 
     assert [len(round_.settlement.scorers) for round_ in ledger.scores(TASK).rounds if round_.settlement] == [2] * 4
 
 
-def test_who_has_no_part_yet_may_wait_for_its_election_and_others_are_told(consortium: Consortium) -> None:
+def test_an_organisation_outside_the_task_is_rejected_unless_it_is_being_elected(consortium: Consortium) -> None:
     consortium.create_task(rounds=3, k=2, trainers=[ORG1, ORG2], validators=[ORG1, ORG2], q=2)
     with consortium.participant(ORG3) as stranger, pytest.raises(NotNamedError):
         stranger.run(TASK)
@@ -166,7 +166,7 @@ def test_a_round_waits_for_the_only_trainer_there_is(consortium: Consortium) -> 
     assert [(round_.j, round_.status) for round_ in ledger.rounds(TASK)] == [(1, "committed")]
 
 
-def test_a_dispute_ends_when_the_side_that_was_wrong_starts_again_with_its_mistake_mended(
+def test_a_dispute_ends_when_the_faulty_validator_restarts_and_corrects_its_attestation(
     consortium: Consortium, worker: AggregationWorker
 ) -> None:
     consortium.create_task(validators=[ORG1, ORG2], q=2, rounds=1, patience_s=3600)

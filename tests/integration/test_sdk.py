@@ -92,7 +92,7 @@ def test_a_seed_gives_the_same_digests_under_any_name(network):
     assert digests["seed-a"] == digests["seed-b"] != digests["seed-c"]
 
 
-def test_in_one_masked_group_nobody_is_scored_and_a_sentence_says_why(network):
+def test_a_single_masked_group_is_not_scored_and_a_note_says_why(network):
     network["North"].create_task("masked", MODEL, rounds=1, masking={"groups": 1}, budget=300)
     scores = network.train("masked", DATA, holdout=0.2).scores
 
@@ -156,7 +156,7 @@ def test_a_rank_that_is_a_separate_organisation_counts_its_records(network, tmp_
     assert network["North"].train("ranked", tmp_path / "own.csv").committed.task.id == "ranked"
 
 
-def test_if_one_fails_all_stop_and_the_same_call_continues(network):
+def test_a_failing_organisation_stops_all_and_the_same_call_continues_the_task(network):
     network["North"].create_task("again", MODEL, rounds=1)
     with pytest.raises(DataError, match="shape") as error:
         network.train("again", DATA | {"South": (np.zeros((5, 3)), np.zeros(5))})
@@ -186,7 +186,7 @@ def test_one_organisation_trains_with_the_trainer_that_it_was_given(network, mon
         (DATA, {"epochs": 3}, OptionError, "has no option epochs"),
     ],
 )
-def test_what_cannot_be_used_is_rejected(network, data, options, kind, says):
+def test_train_rejects_invalid_data_and_options(network, data, options, kind, says):
     network["North"].create_task("unused", MODEL)
     with pytest.raises(kind, match=says) as error:
         network.train("unused", data, **options)

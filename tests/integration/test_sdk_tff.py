@@ -77,7 +77,7 @@ def test_optimizers_become_the_settings_of_the_task(tf, tff):
     assert server == {"step": "fedavgm", "learning_rate": "0.5", "momentum": "0.8"}
 
 
-def test_what_a_task_cannot_express_is_rejected_with_a_way_out(tf, tff):
+def test_unsupported_keras_and_tff_objects_are_rejected_with_a_remedy(tf, tff):
     keras, learning = tf.keras, tff.learning
     functional = learning.models.functional_model_from_keras(keras_model, keras.losses.BinaryCrossentropy(), spec(tf))
     schedule = keras.optimizers.schedules.ExponentialDecay(0.1, 10, 0.5)

@@ -49,7 +49,7 @@ def founded(companies: Companies) -> Companies:
     return companies
 
 
-def test_each_machine_runs_its_own_part_and_holds_nobody_elses_key(founded: Companies) -> None:
+def test_each_machine_runs_only_its_own_processes_and_holds_only_its_own_keys(founded: Companies) -> None:
     for name in FOUNDERS:
         member = founded[name]
         shown = member.status()
@@ -63,7 +63,7 @@ def test_each_machine_runs_its_own_part_and_holds_nobody_elses_key(founded: Comp
         assert not [path for path in keys if path.endswith(".json") and path.count("/") == 1]
 
 
-def test_a_first_block_that_founds_another_channel_than_agreed_is_not_taken(founded: Companies) -> None:
+def test_a_genesis_block_that_differs_from_the_agreed_configuration_is_rejected(founded: Companies) -> None:
     """The founder cannot slip in a policy: everybody renders the configuration for themselves."""
     founder, other = founded["org1"], founded["org2"]
     (founder.machine.folder / "forged.yaml").write_text(example().replace("fl\n", "fl\nendorsement: any\n", 1))
@@ -108,7 +108,7 @@ def test_a_company_whose_only_peer_lost_its_disk_endorses_again_with_the_others_
     assert [founded[name].problem for name in FOUNDERS] == ["", "", ""]
 
 
-def test_a_revoked_certificate_counts_until_the_channel_knows(founded: Companies) -> None:
+def test_a_revoked_certificate_is_rejected_once_the_channel_has_the_revocation(founded: Companies) -> None:
     company = founded["org2"]
     company.shell(f"python {HERE / 'enrol_process.py'} .network/org2 ward-7 ward/msp")
     assert company.asks("ward/msp").returncode == 0
@@ -122,7 +122,7 @@ def test_a_revoked_certificate_counts_until_the_channel_knows(founded: Companies
     assert company.asks(".network/org2/msp").returncode == 0
 
 
-def test_an_orderer_shows_a_new_certificate_that_the_others_know_already(founded: Companies) -> None:
+def test_ordering_continues_after_an_orderers_tls_certificate_is_rotated(founded: Companies) -> None:
     certificate = founded["org3"].machine.folder / ".network/fabric/orderer0-org3/tls/server.crt"
     before = certificate.read_bytes()
 
@@ -161,7 +161,7 @@ def test_an_organisation_joins_and_leaves(founded: Companies) -> None:
     assert outside.stdout.strip() == "0"
 
 
-def test_an_export_of_all_this_holds(founded: Companies) -> None:
+def test_an_export_verifies_after_four_channel_changes(founded: Companies) -> None:
     """Its channel was changed four times: a revocation, an orderer's certificate, a member who came and went."""
     company = founded["org1"]
     company.shell("fabric-fl audit export across across.tar --profile .network/org1")

@@ -1,4 +1,4 @@
-"""Files that need nothing else, in a browser without a network: a report that solves itself again, and a calculator."""
+"""Standalone HTML files in an offline browser: a report that recomputes its results, and a calculator."""
 
 import re
 
@@ -49,7 +49,7 @@ def recomputed(page, file):
     return [line.get_attribute("class") == "good" for line in page.query_selector_all("#recomputed li")]
 
 
-def test_a_report_follows_from_its_sums_and_a_changed_byte_is_found(files, page):
+def test_a_report_recomputes_its_results_from_its_totals_and_detects_a_changed_byte(files, page):
     folder, made, model = files
     report: Report = made.report(model)
     text = (folder / "report.html").read_text()
@@ -71,7 +71,7 @@ def test_a_report_follows_from_its_sums_and_a_changed_byte_is_found(files, page)
     assert changed(r'"sums":"[^"]{900}(\w)', lambda letter: "B" if letter == "A" else "A")[0] is False
 
 
-def test_a_calculator_says_what_the_model_says(files, page):
+def test_a_calculator_gives_the_models_predictions(files, page):
     folder, made, model = files
     page.goto((folder / "calculator.html").as_uri())
     frame = patients(3, 6)

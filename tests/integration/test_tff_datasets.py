@@ -1,4 +1,4 @@
-"""What TensorFlow Federated's users bring as data, and models for sequences."""
+"""TFFTrainer with tf.data data sets, ClientData and sequence models."""
 
 import numpy as np
 import pytest
@@ -47,7 +47,7 @@ def drawing(tf, records):
     }
 
 
-def test_a_dataset_draws_the_same_for_the_same_seed_also_after_a_restart_and_otherwise_anew(tf, records):
+def test_a_datasets_random_draws_depend_only_on_the_seed_also_after_a_restart(tf, records):
     restarted = drawing(tf, records)
     for name, dataset in drawing(tf, records).items():
         source = Dataset(dataset)
@@ -60,7 +60,7 @@ def test_a_dataset_draws_the_same_for_the_same_seed_also_after_a_restart_and_oth
 
 
 @pytest.mark.parametrize("freeze", ["one order", "cache"])
-def test_what_a_dataset_has_set_aside_stays_aside(records, freeze):
+def test_a_frozen_split_of_a_dataset_stays_the_same_for_every_seed(records, freeze):
     mixed = records.shuffle(COUNT, reshuffle_each_iteration=freeze == "cache")
     mixed = mixed.cache() if freeze == "cache" else mixed
     expected = {int(x.argmax()) for x, _ in list(mixed.as_numpy_iterator())[:10]}
@@ -115,7 +115,7 @@ def test_weights_in_a_mapping_count_and_other_keys_are_named(records, line, capl
     assert "ward" in caplog.text
 
 
-def test_other_batches_than_the_task_has_are_named(records, line, caplog):
+def test_a_dataset_with_another_batch_size_than_the_task_causes_a_warning(records, line, caplog):
     for size in (8, 20):
         TFFTrainer(records.batch(size), path="in-process").check(task_of(line), line.initial)
 

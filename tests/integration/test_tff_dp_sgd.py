@@ -1,4 +1,4 @@
-"""Training a Keras model with noise: each record's gradient is shortened by itself, and the noise is new each time."""
+"""DP-SGD with Keras models: per-example gradient clipping, and fresh noise in every run."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def in_a_plane() -> list:
 
 
 @pytest.mark.parametrize("hidden", [dense, in_a_row, in_a_plane])
-def test_a_batch_adds_up_what_single_gradients_do(hidden: Callable[[], list]) -> None:
+def test_batched_clipping_equals_the_sum_of_per_example_clipped_gradients(hidden: Callable[[], list]) -> None:
     work = private_work(*hidden(), loss="sparse_categorical_crossentropy", outputs=3, activation="softmax")
     x, y = data(classes=3)
     x[5] = np.nan  # which counts for nothing, and spoils no sum
@@ -89,7 +89,7 @@ def test_only_models_that_keep_records_apart_are_computed_as_a_batch() -> None:
     assert kernel_layers(libraries().tf.keras.Model(start, shared(shared(start)))) == []
 
 
-def test_its_noise_is_new_each_time_and_of_the_size_that_was_paid_for() -> None:
+def test_noise_is_fresh_and_has_the_expected_deviation() -> None:
     described = describe_keras_model(keras_model(), "binary_crossentropy")
     spec = PrivacySpec(batches=2, clip="1", noise="3")
     task = task_of(described, learning_rate="0.5", epochs=1, privacy=spec)

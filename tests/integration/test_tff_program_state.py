@@ -158,7 +158,7 @@ def test_the_next_round_is_the_server_step_that_validators_take(
     np.testing.assert_allclose(np.float64(restored[step]["after"]), after, rtol=0, atol=1e-6)
 
 
-def test_a_folder_that_holds_something_is_left_alone(committed: Any, tmp_path: Path) -> None:
+def test_export_rejects_a_folder_that_is_not_empty(committed: Any, tmp_path: Path) -> None:
     (tmp_path / "program_state_1").mkdir()
     with pytest.raises(LearningError, match=r"FL-EXPORT-EXISTS.*not an empty folder"):
         save_program_state(tmp_path, committed["fedavg"][0], NUMBER, *committed["fedavg"][1:])
@@ -173,7 +173,7 @@ def test_a_process_that_cannot_save_says_so_before_it_writes(committed: Any, tmp
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_model_that_is_not_kerass_is_refused(committed: Any, tmp_path: Path) -> None:
+def test_export_rejects_a_model_that_is_not_keras(committed: Any, tmp_path: Path) -> None:
     task, model, state = committed["fedavg"]
     numpy_task = replace(task, model=replace(task.model, kind="numpy-mlp"))
     with pytest.raises(ModelError, match=r"FL-MODEL-KIND.*'numpy-mlp'") as refusal:

@@ -145,7 +145,7 @@ def test_rounds_are_the_exact_oracles_bit_by_bit(step: str, tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("step", SPECS)
-def test_tff_fed_the_quantised_updates_differs_by_what_is_documented(step: str, tmp_path: Path) -> None:
+def test_tff_with_the_same_quantised_updates_differs_only_as_documented(step: str, tmp_path: Path) -> None:
     """TFF's weights are w0 - sum of c * (a move of ours), and c is all that its formulas have otherwise.
 
     c = sqrt(1 - beta_2^t) / (1 - beta_1^t) in Adam and Yogi, (sqrt(v) + epsilon) / sqrt(v + epsilon) in Adagrad, or 1.

@@ -47,7 +47,7 @@ def test_batches_from_a_file_give_the_bits_of_tensors_in_memory(folder, descript
         streamed.train(task, description.initial, 7)
 
 
-def test_a_large_dataset_lies_in_the_private_folder_as_long_as_its_trainer(tmp_path, description, monkeypatch):
+def test_a_large_dataset_is_cached_in_the_private_folder_until_the_trainer_closes(tmp_path, description, monkeypatch):
     for module in (tff_data, tff_trainer):
         monkeypatch.setattr(module, "memory", lambda: 1000)
     task = task_of(description, epochs=1)
@@ -65,7 +65,7 @@ def test_a_large_dataset_lies_in_the_private_folder_as_long_as_its_trainer(tmp_p
     assert not list(tmp_path.glob("*/0.npy"))
 
 
-def test_noise_needs_the_examples_of_a_step_alone(folder, description, monkeypatch):
+def test_dp_sgd_on_streamed_data_gives_the_same_update_as_in_memory(folder, description, monkeypatch):
     silent = PrivacySpec(batches=1, clip="0.3", noise="0.000000000001")  # what nobody could see
     task = task_of(description, epochs=1, batch_size=32, privacy=silent)
     expected = TFFTrainer(data(500)).train(task, description.initial, 5).delta.flat()

@@ -1,4 +1,4 @@
-"""Keras models on tables: trained from a file, and exported with what prepares a record inside."""
+"""Keras models on tables: training from a file, and export with the preprocessing included."""
 
 import subprocess
 import sys
@@ -37,7 +37,7 @@ assert "fabric_fl" not in sys.modules
 """
 
 
-def test_a_file_is_trained_on_and_the_exported_model_needs_tensorflow_alone(tmp_path):
+def test_a_model_trained_on_a_file_is_exported_and_needs_only_tensorflow(tmp_path):
     from fabric_fl.learning import TFFTrainer
     from fabric_fl.learning.models.export import save_keras
     from fabric_fl.learning.tff.runtime import libraries
@@ -91,7 +91,7 @@ def test_a_file_is_trained_on_and_the_exported_model_needs_tensorflow_alone(tmp_
 
 
 @pytest.mark.parametrize(("target", "answer"), [("sick", "yes"), ("sex", "male"), ("age", "age")])
-def test_a_network_of_numpy_is_exported_as_keras_layers_that_say_the_same(tmp_path, target, answer):
+def test_a_numpy_network_exported_to_keras_gives_the_same_predictions(tmp_path, target, answer):
     from fabric_fl.learning.models.export import to_keras
     from fabric_fl.learning.tff.runtime import libraries
 

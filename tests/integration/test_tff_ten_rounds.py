@@ -128,7 +128,7 @@ def test_ten_rounds_are_tffs_within_the_tolerance_and_reach_its_accuracy(
 
 @pytest.mark.soak
 @pytest.mark.parametrize("k", [2, 3])
-def test_weights_stay_beside_those_of_a_free_run_of_tffs(
+def test_weights_stay_close_to_those_of_an_independent_tff_run(
     k: int, record_property: Callable[[str, object], None]
 ) -> None:
     """TFF runs by itself from the initial weights, and is not set back to ours after each round.

@@ -1,4 +1,4 @@
-"""Several trainers in one process, and Keras models of somebody else's beside them."""
+"""Several trainers in one process, beside the user's own Keras models."""
 
 from threading import Barrier, Thread
 
@@ -46,7 +46,7 @@ def test_two_trainers_and_plain_keras_work_side_by_side():
 
 
 @pytest.mark.parametrize("layers", [(), ("Dropout",)])
-def test_nothing_exchanges_keras_s_classes_for_the_whole_process(monkeypatch, layers):
+def test_training_never_switches_keras_to_its_tensorflow_1_classes(monkeypatch, layers):
     """In TensorFlow 1's graphs Keras gives its classes other bases, and a model that exists works no more."""
     from keras.src.utils import version_utils
 
@@ -67,7 +67,7 @@ def test_nothing_exchanges_keras_s_classes_for_the_whole_process(monkeypatch, la
 
 
 @pytest.mark.parametrize("path", ["executor", "in-process"])
-def test_an_example_that_counts_twice_is_as_one_that_is_there_twice(path):
+def test_a_weight_of_two_equals_a_duplicated_example(path):
     x, y = data(6)
     described = describe_keras_model(model(3), "binary_crossentropy")
 

@@ -1,3 +1,5 @@
+"""TFFTrainer: describing Keras models, reproducible training, evaluation and input checks."""
+
 import gc
 import hashlib
 import os
@@ -42,7 +44,7 @@ def digest_of(result):
     return hashlib.sha256(result.delta.flat().tobytes()).hexdigest()
 
 
-def test_a_model_travels_as_data_and_predicts_the_same():
+def test_a_described_model_is_rebuilt_with_the_same_predictions():
     model = keras_model()
     x, _ = data()
     description = describe_keras_model(model, "binary_crossentropy")
@@ -57,7 +59,7 @@ def test_a_model_travels_as_data_and_predicts_the_same():
     )
 
 
-def test_weights_that_are_changed_where_they_stand_round_as_a_product_and_a_difference_do():
+def test_in_place_descent_rounds_like_a_separate_product_and_difference():
     tf = libraries().tf
     random = np.random.default_rng(0)
     weights, gradients = (random.normal(size=(257, 129)).astype(np.float32) for _ in range(2))
@@ -273,13 +275,13 @@ def test_training_that_diverges_is_an_error_and_not_an_update(path):
         TFFTrainer((x * 1e6, y * 1e6), path=path).train(task, description.initial, 1)
 
 
-def test_a_numpy_model_is_for_another_trainer():
+def test_check_rejects_a_numpy_model():
     mlp = describe_mlp([FEATURES, 1])
     with pytest.raises(ModelError, match=r"FL-MODEL-KIND.*'numpy-mlp'.*'keras'"):
         TFFTrainer(data(), path="in-process").check(task_of(mlp), mlp.initial)
 
 
-def test_a_processor_computes_without_onednn_where_the_environment_says_so():
+def test_onednn_can_be_disabled_in_the_environment():
     code = (
         "from fabric_fl.learning.tff.runtime import tensorflow; tensorflow();"
         "from tensorflow.python.util import _pywrap_util_port as port; print(port.IsMklEnabled())"
@@ -315,7 +317,7 @@ def test_memory_is_kept_while_a_task_is_trained_in_process_and_only_then(descrip
     assert said == {"in-process": ["hold", "release", "hold", "release"], "executor": []}
 
 
-def test_what_was_written_for_a_task_goes_with_the_next_and_with_the_trainer(description, tmp_path, monkeypatch):
+def test_temporary_files_are_removed_with_the_next_task_and_on_close(description, tmp_path, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
     def folders():
@@ -361,7 +363,7 @@ def test_the_gradient_of_a_holdout_is_that_of_finite_differences():
         assert (losses[0] - losses[1]) / 0.02 == pytest.approx(float(np.abs(gradient[name]).sum()), rel=0.01, abs=1e-5)
 
 
-def test_a_model_that_stays_with_its_organisation_is_trained_without_another_process(description):
+def test_a_local_comparison_model_is_trained_without_another_process(description):
     def workers():
         children = [pid for file in Path("/proc/self/task").glob("*/children") for pid in file.read_text().split()]
         return [pid for pid in children if Path(f"/proc/{pid}/comm").read_text().strip() == WORKER]
@@ -432,7 +434,7 @@ def test_logits_for_a_loss_that_needs_probabilities_cause_a_warning(caplog):
     assert "Choose the loss sparse_categorical_crossentropy_from_logits" in caplog.text
 
 
-def test_an_adapted_normalization_travels_as_constants():
+def test_an_adapted_normalization_is_described_as_constants():
     x, _ = data()
     scaling = libraries().tf.keras.layers.Normalization()
     scaling.adapt(x * 3 + 1)

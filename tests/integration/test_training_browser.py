@@ -37,7 +37,7 @@ def press(page, role, name):
         page.keyboard.press("Enter")
 
 
-def test_the_keyboard_finds_the_reason_of_a_payment_and_pays_for_compute(network, tmp_path):
+def test_a_person_finds_the_reason_for_a_payment_and_buys_compute_by_keyboard(network, tmp_path):
     profile, ledger = tmp_path / "network" / "org1", network["North"].ledger
     before = {name: ledger.balance(network[name].msp_id) for name in NAMES}
     network["South"].ledger.publish_prices("prices", {"gpu-hour": 30})

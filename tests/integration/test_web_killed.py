@@ -1,4 +1,4 @@
-"""The coordinator's processes hold nothing: they are killed, lose their copy, stand side by side, and all goes on."""
+"""Web servers keep no state of their own: they can be killed, lose their ledger mirror and run side by side."""
 
 import contextlib
 import http.client
@@ -65,7 +65,7 @@ def attempt(url: str, token: str) -> None:
         create(url, token)
 
 
-def test_pages_are_killed_and_lose_their_copy_while_a_task_goes_on(participants):
+def test_a_task_continues_while_web_servers_are_killed_and_lose_their_mirror(participants):
     profile, people = participants
     copy = Mirror(profile / "coordinator" / "ledger.sqlite")
     with serving(profile, "--sign") as (first, one), serving(profile, "--sign") as (_, other):

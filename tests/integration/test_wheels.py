@@ -1,4 +1,4 @@
-"""What pip installs: everything in one wheel, or the kit for Hyperledger Fabric or the contract alone."""
+"""The wheels: the full distribution, hlf on its own, and the contract on its own."""
 
 import subprocess
 import sys
@@ -31,7 +31,7 @@ def wheels(tmp_path_factory):
     return contents
 
 
-def test_the_kit_is_the_same_in_every_wheel(wheels):
+def test_hlf_is_identical_in_every_wheel(wheels):
     kit = wheels["hlf"]
 
     assert len(kit) > 100
@@ -42,11 +42,11 @@ def test_the_kit_is_the_same_in_every_wheel(wheels):
     assert part == {name: text for name, text in kit.items() if name.startswith(needed)}
 
 
-def test_a_checkout_reads_the_kit_from_its_own_folder():
+def test_a_checkout_imports_hlf_from_its_own_folder():
     assert Path(hlf.__file__).parent == ROOT / "hlf"
 
 
-def test_the_contracts_wheel_alone_has_the_earlier_name_of_what_serves_it(wheels, tmp_path):
+def test_the_contracts_wheel_provides_fabric_ccaas_as_an_alias_of_hlf_chaincode(wheels, tmp_path):
     for name, text in wheels["chaincode"].items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_bytes(text)

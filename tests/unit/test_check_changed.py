@@ -26,6 +26,6 @@ def test_a_change_is_followed_to_the_tests_that_use_it(changed: str, belong: set
     assert not names & do_not
 
 
-def test_where_nothing_has_changed_only_tests_of_whole_folders_run() -> None:
+def test_only_repository_wide_tests_run_if_nothing_has_changed() -> None:
     assert {test.stem for test in belonging(set[Path]())} >= {"test_layers", "test_layout"}
     assert len(belonging(set[Path]())) < 30

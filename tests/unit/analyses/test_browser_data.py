@@ -77,7 +77,7 @@ def prepared(name):
 
 
 def solved(cases):
-    """Return what the script says of each pair of sums and what stands beside them."""
+    """Run the script in Node.js on each pair of sums and their metadata, and return its results."""
     written = json.dumps([(base64.b64encode(sums).decode(), it) for sums, it in cases], allow_nan=False)
     program = SCRIPT.read_text(encoding="utf-8") + RUN
     done = subprocess.run(["node", "-e", program], input=written, capture_output=True, text=True, check=False)

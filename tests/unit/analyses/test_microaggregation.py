@@ -47,7 +47,7 @@ def sides(study, code, records, binned):
 
 
 def told_groups(study, grown):
-    """Return whose sum stands in which place of the next histograms, `{(node, feature, bin): records}`."""
+    """Return the records that each cell of the next histograms sums, `{(node, feature, bin): records}`."""
     binned, told = study._own.binned.tolist(), {}
     tree, level = divmod(grown.levels, study.depth)
     nodes = [set(range(len(binned[0])))]
@@ -70,7 +70,7 @@ def told_groups(study, grown):
 
 
 def all_told(seed, **options):
-    """Grow trees of three organisations; return all groups of whom the first one has told, in all rounds."""
+    """Grow trees with three organisations; return every group whose sum the first one released, in all rounds."""
     tables = tables_of([people(10 * seed + site) for site in range(3)], schema(SCHEMA))
     study = Trees("trees", {"organisations": 3, "trees": 4, "bins": 8, **options}, counted(tables))
     studies, model, groups = [copy(study) for _ in tables], None, []
@@ -88,13 +88,13 @@ def all_told(seed, **options):
 
 
 def smallest_difference(groups):
-    """Return of how few records the difference of two sums can tell, where one holds all of the other."""
+    """Return the fewest records by which a released group differs from a released subset of it."""
     known = {frozenset(group) for group in groups}
     return min((len(one - other) for one, other in permutations(known, 2) if one > other), default=LEAST)
 
 
 def smallest_part(groups):
-    """Return how few records were always told together: no sum of whatever sums tells of a part of them."""
+    """Return the size of the smallest set of records that no combination of released sums can split."""
     parts = {}
     for record in set().union(*groups):
         parts.setdefault(tuple(record in group for group in groups), []).append(record)

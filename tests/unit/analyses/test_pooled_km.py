@@ -70,7 +70,7 @@ def test_small_group_is_merged_into_the_largest_one():
     assert told == pytest.approx({time: pool[time] for time in told}, abs=1e-12)
 
 
-def test_where_one_group_is_left_there_is_one_curve_for_all():
+def test_one_overall_curve_is_reported_if_only_one_group_is_large_enough():
     report = curves(patients((3, 2, 1)), "shock")
     assert [line[0] for line in report.lines] == ["all"]
     assert report.notes[-1] == "There is one curve: of the groups of shock only one has 20 people or more."

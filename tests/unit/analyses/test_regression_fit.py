@@ -344,7 +344,7 @@ def test_a_hospital_that_treats_only_men_does_not_cost_the_others_the_column():
     assert lines(study.report(model))["sex: m, against f"][1] == why
 
 
-def test_of_two_columns_that_are_nearly_the_same_the_later_one_is_left_out():
+def test_the_later_of_two_nearly_collinear_columns_is_dropped():
     frames = [frame.assign(old=frame.age > 65, older=(frame.age > 65) ^ (np.arange(160) < 2)) for frame in wards()]
     text = WARDS.replace("- {name: shock", "- {name: old, kind: yes-no}\n- {name: older, kind: yes-no}\n- {name: shock")
     study, model, _ = fitted("logistic", frames, text, columns=["old", "older"])

@@ -234,7 +234,7 @@ def test_renewed_root_is_valid_beside_the_old_one_and_after_its_removal(chain: S
 
 
 def certificates(verification: Verification) -> list[Finding]:
-    """What is wrong with the roots; that this channel has no task is told too."""
+    """Return the findings about root certificates; the only other finding is that the channel has no task."""
     assert [finding.what for finding in verification.findings if finding.what != "certificate"] == ["task"]
     return [finding for finding in verification.findings if finding.what == "certificate"]
 

@@ -126,7 +126,7 @@ def test_lost_initial_model_is_listed_as_missing_and_every_round_is_accounted_fo
 
 
 class Garbage:
-    """Sum rightly, and attest bytes of the right size that are not a model."""
+    """A worker that sums correctly but attests bytes of the right size that are not a model."""
 
     def __init__(self, worker: Any) -> None:
         self._worker = worker

@@ -162,7 +162,7 @@ def test_non_durable_adoption_is_synced_with_its_directory_on_request(tmp_path, 
 
 @pytest.fixture
 def disk():
-    """A folder beside the project: temporary ones may lie in memory."""
+    """A folder in the project's build directory, because temporary folders may be in memory."""
     build = Path(__file__).parents[3] / "build"
     build.mkdir(exist_ok=True)
     with TemporaryDirectory(dir=build) as folder:

@@ -20,7 +20,7 @@ HOLDS = f"Verdict: {TASK} holds: its one round was recomputed and gives the same
 
 @pytest.fixture
 def chain(consortium: Consortium) -> MemoryLedger:
-    """What commands speak to: the ledger of those who run."""
+    """The in-memory ledger that the commands use."""
     return consortium.chain
 
 

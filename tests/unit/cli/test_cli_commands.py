@@ -33,7 +33,7 @@ def test_a_command_declares_what_its_function_takes(command):
 
 
 def typed():
-    """Yield each command that people are shown, and whether it stands there with all its arguments."""
+    """Yield each command that users are shown, and whether it is shown with all its arguments."""
     for command, whole in (
         *((command, whole) for _, command, whole in on_pages()),
         *((command, True) for _, command in in_messages()),

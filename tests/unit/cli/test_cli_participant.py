@@ -15,7 +15,7 @@ from fabric_fl.participant import Participant
 
 
 class Terminal:
-    """A `sys` at which somebody sits."""
+    """A replacement for `sys` whose standard input is a terminal."""
 
     stdin = type("", (), {"isatty": lambda _: True})()
 

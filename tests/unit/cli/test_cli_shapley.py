@@ -17,7 +17,7 @@ from fabric_fl.ledger.memory import MemoryLedger
 
 @pytest.fixture
 def chain(consortium: Consortium) -> MemoryLedger:
-    """What commands speak to: the ledger of those who run."""
+    """The in-memory ledger that the commands use."""
     return consortium.chain
 
 

@@ -103,7 +103,7 @@ def test_todo_names_what_is_disclosed_and_prints_a_command_that_works(ledger, ca
     assert ledger.task("heart-2").trainers == FOUR[:3]
 
 
-def test_nobody_is_waited_for_to_recompute_a_round_without_trainers(ledger):
+def test_a_task_without_trainers_waits_for_trainers_and_not_for_validators(ledger):
     assert [*map(str, waits(ledger.status("heart")))] == ["waits, because too few of its trainers can be selected"]
 
 

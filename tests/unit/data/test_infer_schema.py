@@ -119,7 +119,7 @@ def test_decimals_behind_a_comma_are_no_thousands(tmp_path):
     assert (draft.notes, problems) == ([], [])
 
 
-def test_a_mark_that_may_group_digits_is_asked_for(tmp_path):
+def test_schema_draft_notes_an_ambiguous_decimal_mark(tmp_path):
     path = tmp_path / "doses.csv"
     path.write_text("dose;sick\n" + "".join(f"{1 + n % 7},{250 + n};{'yn'[n % 2]}\n" for n in range(60)))
     draft = draft_schema(path, "sick")  # spreadsheets that write semicolons have commas before decimals

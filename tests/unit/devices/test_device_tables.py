@@ -189,7 +189,7 @@ def test_a_line_that_is_just_being_written_is_left_for_the_next_time(tmp_path: P
     assert len(Table(written(tmp_path, PLAIN + "5,60,no,steel,yes,1"), columns)) == whole + 1
 
 
-def test_a_mark_that_may_group_digits_is_asked_for(tmp_path: Path) -> None:
+def test_a_table_with_an_ambiguous_decimal_mark_is_refused(tmp_path: Path) -> None:
     schema = Schema((Number("force", high="90000", decimals=3), YesNo("wear")), "wear")
     columns = columns_of(DataSpec(schema).to_text())
     path = written(tmp_path, "force;wear\n1.234;ja\n5.678;nein\n")

@@ -38,7 +38,7 @@ class Denied(FLLedger):
 
 @pytest.fixture
 def newest(consortium):
-    """What tells the newest model of a task with two, whose next round waits for all three.
+    """Return a function that gives the latest model of a task with two models, whose next round needs all three.
 
     Their jobs may have stopped within a round that the leaver can end on its own, with a third model.
     """

@@ -55,7 +55,7 @@ class Heard:
 
 
 def told(status, first, *calls):
-    """Return what a participant is told that looked at the ledger after the first of these calls."""
+    """Return the messages for a participant that last read the ledger after the first of these calls."""
     ledger = Heard()
     with Wakeups(ledger, TASK) as wakeups:
         ledger.put(first)

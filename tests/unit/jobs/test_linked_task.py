@@ -71,7 +71,7 @@ def test_linked_regression_matches_the_fit_on_the_joined_records(worker: Aggrega
 
 
 class KilledError(BaseException):
-    """What ends a process at once."""
+    """Simulates a process that is killed."""
 
 
 def test_party_killed_after_each_exchange_resumes_and_reaches_the_same_result(
@@ -104,7 +104,7 @@ def test_party_killed_after_each_exchange_resumes_and_reaches_the_same_result(
 
 
 def lying(four: Four, who: str, rounds: set[int]) -> None:
-    """Have somebody post another digest of one message in the exchange of the sums."""
+    """Make one member post a wrong digest for one message in the exchange of the sums."""
     ledger = four.ledgers[who]
     post = ledger.post_exchange
 

@@ -183,7 +183,7 @@ def gone_after(fatal: str) -> Callable[[str, str, int], None]:
 
 
 def masked_blobs(consortium: Consortium, member: str) -> Counter[int]:
-    """Count, by round, the different masked updates of a member that lie in anybody's store."""
+    """Count, by round, the distinct masked updates of a member in all stores."""
     files = {path.name: path for path in consortium.folder.glob("*/store/*") if len(path.name) == 64}
     blobs = [decode(path.read_bytes()) for path in files.values()]
     headers = [blob.header for blob in blobs if isinstance(blob, MaskedBlob)]
@@ -232,9 +232,7 @@ def test_a_folder_from_an_older_backup_never_leads_to_two_updates_under_the_same
     assert set(masked_blobs(consortium, "Org2MSP").values()) == {1}
 
 
-def test_after_an_older_backup_the_update_that_the_ledger_knows_is_masked_anew(
-    consortium: Consortium, tmp_path: Path
-) -> None:
+def test_an_update_is_masked_again_after_an_older_backup_is_restored(consortium: Consortium, tmp_path: Path) -> None:
     consortium.create_task(**MASKED, rounds=1)
     ledger = consortium.ledgers["Org1MSP"]
     consortium.tolerated = True

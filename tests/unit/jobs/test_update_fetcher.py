@@ -49,7 +49,7 @@ class InThisProcess:
 
 
 class Round:
-    """A round whose updates lie in their authors' stores, and Org9MSP, which validates it."""
+    """A round whose updates are in their authors' stores, with Org9MSP as its validator."""
 
     def __init__(self, folder, monkeypatch, *, url=None, count=3):
         self.inputs = make_round(folder / "made", count=count, shapes=((300, 500), (5,)), bound=2**20)

@@ -193,7 +193,7 @@ def test_guard_considers_an_analysis_that_began_after_the_table_was_read(hospita
 
 
 def fewest(studies, least):
-    """Return the fewest patients of whom two studies tell, by trying all pairs and all sets of columns."""
+    """Return the size of the smallest group that two studies reveal, by trying all pairs and all sets of columns."""
     best = least
     for one, other in combinations(studies, 2):
         for used in chain.from_iterable(combinations(range(2), count) for count in range(3)):

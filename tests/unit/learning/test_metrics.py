@@ -15,7 +15,7 @@ def by_pairs(scores, positive):
     return float(np.mean(order))
 
 
-def test_of_two_classes_the_metrics_are_those_of_class_1():
+def test_binary_metrics_refer_to_class_1():
     chances, sick = np.array([[0.9], [0.8], [0.4], [0.6], [0.1]]), np.array([[1], [1], [1], [0], [0]])
     # three are sick, two of them found; three were called sick, one of them wrongly; of 6 pairs, one in the wrong order
     metrics = measure("binary_crossentropy", chances, sick, EVERY)

@@ -152,7 +152,7 @@ class Peer:
 
 
 def followed(peer: Peer, path, until) -> Following:
-    """Follow a peer until something is so, and return how the copy stands then."""
+    """Follow a peer until the condition holds, and return the state of the copy at that point."""
     reached, seen = threading.Event(), []
 
     def changed(following: Following) -> None:

@@ -1,4 +1,4 @@
-"""What the contract charges for noisy training, held to an independent implementation."""
+"""The privacy cost that the contract charges for noisy training, compared with an independent implementation."""
 
 from __future__ import annotations
 

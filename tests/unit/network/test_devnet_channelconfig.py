@@ -101,7 +101,7 @@ def test_endorsement_and_administration_take_a_majority_of_organisations():
     assert CONFIG.evaluate("/Channel/Admins", [*admins, ORDERER.admin.identity])
 
 
-def test_the_orderer_alone_signs_blocks():
+def test_only_the_orderer_satisfies_the_block_validation_policy():
     assert CONFIG.evaluate("/Channel/Orderer/BlockValidation", [ORDERER.node.identity])
     assert not CONFIG.evaluate("/Channel/Orderer/BlockValidation", PEERS)
 

@@ -127,7 +127,7 @@ def in_docker(service: dict) -> dict[str, object]:
     mounts = {mount["target"]: Path(mount["source"]) for mount in said["volumes"]}
 
     def outside(path: str) -> Path:
-        """Where a file that the container reads lies on the host; it must be in a mount."""
+        """Return the host path of a file that the container reads; it must be in a mount."""
         inside = directory / path
         target = max((mount for mount in mounts if inside.is_relative_to(mount)), key=len)
         return mounts[target] / inside.relative_to(target)

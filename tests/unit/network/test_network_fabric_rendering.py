@@ -94,7 +94,7 @@ def test_no_secret_is_in_a_command_an_environment_or_a_file_that_others_can_read
             assert stat.S_IMODE(path.stat().st_mode) == 0o600, path
 
 
-def test_a_ca_knows_its_registrar_alone_and_serves_tls_under_its_host_name(engine, home):
+def test_a_ca_registers_only_its_registrar_and_serves_tls_under_its_host_name(engine, home):
     consortium = Consortium.default(1)
     organisation = replace(consortium.organisations[0], ca=Address("ca.hospital.example", 7054))
     engine.programs(Plan("fabric", replace(consortium, organisations=(organisation,))), home)

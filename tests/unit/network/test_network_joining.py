@@ -146,7 +146,7 @@ def test_adding_and_removing_a_member_preserves_the_files_comments() -> None:
     assert without_member(grown, "st-lukas") == PEOPLES_FILE
 
 
-def test_a_file_in_another_style_is_written_anew() -> None:
+def test_a_consortium_file_in_flow_style_is_rewritten() -> None:
     consortium = replace(Consortium.default(2), endorsement="all", channel="on")
     flow = json.dumps(
         {

@@ -316,7 +316,7 @@ def test_changed_contract_is_the_next_sequence_on_devnet(home, monkeypatch):
     assert up() == second
 
 
-def test_a_policy_that_names_all_members_is_defined_anew_for_a_newcomer(home):
+def test_a_new_member_raises_the_chaincode_sequence_if_the_policy_names_all_members(home):
     def sequences(members: int, endorsement: str) -> dict[str, int]:
         consortium = replace(Consortium.default(members), endorsement=endorsement)
         plan = Plan("devnet", consortium, chaincodes=(ExternalChaincode("basic", "org1", "127.0.0.1:8"),))

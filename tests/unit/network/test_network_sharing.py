@@ -103,7 +103,7 @@ def machines(tmp_path):
 
 @pytest.fixture
 def founded(machines):
-    """All parts are with everybody, and the founder has made the first block."""
+    """Exchange the parts between all machines, and let the founder make the genesis block."""
     for machine in machines:
         for other in machines:
             machine.unpack(other.pack())

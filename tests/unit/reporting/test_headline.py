@@ -105,7 +105,7 @@ def test_no_difference_is_claimed_that_the_interval_does_not_show():
 
 
 @pytest.mark.parametrize("version", [None, 3])
-def test_of_several_columns_those_are_named_that_remain_after_holms_correction(version):
+def test_headline_names_the_columns_that_are_significant_after_holm_correction(version):
     from statsmodels.stats.multitest import multipletests
 
     names = ["therapy", "age", "drugs", "symptom"]
@@ -148,7 +148,7 @@ def test_an_earlier_trial_names_no_cause_because_it_did_not_count_who_was_exclud
     assert "did not count how many people were excluded" in said.limits
 
 
-def test_of_a_number_the_difference_is_given_per_unit():
+def test_headline_gives_the_effect_of_a_numeric_column_per_unit():
     people, _ = patients()
     pool = statsmodels.OLS(people.cells, np.column_stack([people[["therapy", "age"]], levels()]).astype(float)).fit()
 
@@ -221,7 +221,7 @@ def test_summary_headline_begins_with_the_outcome():
 
 
 def told_of(accuracy, examples):
-    """Return what is told of a model where 74 of 100 have no relapse."""
+    """Return the headline for a model of data in which 74 of 100 patients have no relapse."""
     columns = "columns:\n- {name: age, kind: number, low: 0, high: 120}\n- {name: relapse, kind: yes-no}\n"
     counts = {"age": (0, 100, *[0] * 63), "relapse": (0, 74, 26)}
     terms = DataSpec(schema(f"{columns}target: relapse\n"), counts, "data")

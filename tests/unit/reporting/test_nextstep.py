@@ -150,7 +150,7 @@ def test_suspended_member_is_told_who_can_reinstate_it(clients):
     assert (step.who, step.command) == (("Org1MSP", "Org2MSP"), "fabric-fl consortium vote reinstate Org3MSP")
 
 
-def test_nobody_is_invited_to_vote_on_itself(clients):
+def test_a_member_is_not_asked_to_vote_on_its_own_removal(clients):
     clients["Org1MSP"].vote_on_motion("out", "remove", "Org3MSP")
     asked = {who: [step.what for step in next_steps(client, who)] for who, client in clients.items()}
     first = ["draft the first task"]

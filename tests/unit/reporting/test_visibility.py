@@ -1,4 +1,4 @@
-"""Who can read what: the sentences that people are told, as the page on privacy has them."""
+"""The sentences that tell users who can read what, compared with the privacy page."""
 
 from __future__ import annotations
 

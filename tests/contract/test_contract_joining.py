@@ -1,4 +1,4 @@
-"""A task that waits for its trainers: who starts it, who takes part, and that nobody's patience runs before."""
+"""Tasks that wait for their trainers to join: who starts them, who takes part, and that no timeout runs before."""
 
 import json
 from typing import Any
@@ -41,7 +41,7 @@ def test_the_first_round_opens_when_the_last_trainer_has_joined():
     assert scenario.head()["status"] == "finished"
 
 
-def test_until_then_nobody_has_anything_to_do_but_to_join():
+def test_joining_and_starting_are_the_only_actions_of_a_waiting_task():
     scenario = waiting()
     join(scenario, ORG1)
     assert told(scenario, ORG1) == []
@@ -53,7 +53,7 @@ def test_until_then_nobody_has_anything_to_do_but_to_join():
     assert told(scenario, ORG3) == [("updates:Submit", "now"), ("rounds:Vote", "patience")]
 
 
-def test_whoever_joins_again_changes_nothing():
+def test_joining_again_writes_nothing():
     scenario = waiting()
     join(scenario, ORG1)
     assert scenario.wrote
@@ -61,7 +61,7 @@ def test_whoever_joins_again_changes_nothing():
     assert not scenario.wrote
 
 
-def test_the_sponsor_starts_without_the_others_who_can_come_later():
+def test_the_creator_can_start_without_absent_trainers_and_they_can_join_later():
     scenario = waiting(rounds=3)
     join(scenario, ORG2)
     error = scenario.refused("FL-TASK-WAITING", ORG1, "tasks:Start", TASK)
@@ -119,7 +119,7 @@ def test_a_task_that_is_cancelled_before_its_start_ends_at_once_and_returns_the_
     assert scenario.read("tasks:Status", TASK)["absent"] == []
 
 
-def test_two_who_join_at_once_cannot_both_miss_that_they_are_the_last():
+def test_the_last_two_joins_in_one_block_conflict_and_the_retry_opens_the_round():
     scenario = waiting()
     join(scenario, ORG1)
     both = [scenario.endorse(organisation, "tasks:Join", TASK) for organisation in (ORG2, ORG3)]
@@ -128,7 +128,7 @@ def test_two_who_join_at_once_cannot_both_miss_that_they_are_the_last():
     assert scenario.round(1)["status"] == "open"
 
 
-def test_a_task_without_the_field_keeps_its_bytes_and_reads_nobodys_joining():
+def test_a_task_without_the_start_field_stores_none_and_reads_no_join_records():
     scenario = Scenario()
     assert "start" not in scenario.create(start=None)
     assert scenario.last is not None
@@ -139,7 +139,7 @@ def test_a_task_without_the_field_keeps_its_bytes_and_reads_nobodys_joining():
     scenario.refused("FL-ARGUMENT-INVALID", ORG1, "tasks:Create", {**scenario.read("tasks:Read", TASK), "start": "now"})
 
 
-def test_who_does_not_take_part_says_so_and_can_still_join():
+def test_a_trainer_can_decline_and_still_join_later():
     scenario = waiting()
     scenario.call(ORG3, "tasks:Decline", TASK)
     assert scenario.wrote
@@ -151,7 +151,7 @@ def test_who_does_not_take_part_says_so_and_can_still_join():
     scenario.refused("FL-TASK-JOINED", ORG1, "tasks:Decline", TASK)
 
 
-def test_who_joins_may_say_what_was_approved_and_the_record_has_nothing_of_it_otherwise():
+def test_a_join_records_an_approval_digest_only_if_one_is_given():
     scenario = waiting()
     assert scenario.call(ORG1, "tasks:Join", TASK) == {"schema": 1, "task": TASK, "participant": ORG1}
     assert scenario.call(ORG2, "tasks:Join", TASK, "a" * 64)["approval"] == "a" * 64

@@ -1,4 +1,4 @@
-"""Masked tasks: joining with a key, publishing in one step, and groups that are selected and counted whole or not."""
+"""Masked tasks (secure aggregation): joining with a key, one-step updates, and groups that count only if complete."""
 
 import json
 from typing import Any
@@ -82,12 +82,12 @@ def test_a_key_and_a_weight_stay_the_same_for_the_task():
         "00" * 31 + "80",
     ],
 )
-def test_a_key_with_which_everybody_knows_the_secret_is_refused(public):
+def test_a_public_key_that_gives_a_known_shared_secret_is_rejected(public):
     scenario = Masked(joining=0)
     scenario.refused("FL-MASK-KEY", ORG1, "masks:Join", TASK, {"public": public, "num_examples": 1})
 
 
-def test_nobody_weighs_more_than_the_task_admits_or_than_it_has_declared():
+def test_a_joining_weight_cannot_exceed_the_tasks_limit_or_the_declaration():
     scenario = Masked(joining=0)
     scenario.refused("FL-MASK-WEIGHT", ORG1, "masks:Join", TASK, key_of(ORG1, weight=1001))
     declared = Scenario()
@@ -160,7 +160,7 @@ def test_only_whole_groups_count_and_are_selected():
     assert (sorted(scenario.round(3)["selected"]), scenario.round(3)["groups"]) == (first, [first])
 
 
-def test_groups_are_dealt_evenly_and_by_the_task():
+def test_deal_makes_even_groups_that_depend_on_the_task():
     for count in range(3, 17):
         people = [f"Org{number}MSP" for number in range(count)]
         for groups in range(1, count // 3 + 1):
@@ -181,7 +181,7 @@ def settled(scenario: Masked, scores: dict[str, dict[str, int]]) -> dict[str, An
     return scenario.call(ORG1, "rounds:Settle", TASK, 1)
 
 
-def test_groups_are_scored_by_others_and_their_members_are_paid_alike():
+def test_groups_are_scored_and_members_of_a_group_are_paid_equally():
     scoring = {"rule": "standing", "checking_percent": 0}
     nine = [*SIX, "Org7MSP", "Org8MSP", "Org9MSP"]
     groups = assign_groups(TASK, nine, 3)
@@ -194,7 +194,7 @@ def test_groups_are_scored_by_others_and_their_members_are_paid_alike():
     assert all(max(amounts) - min(amounts) <= 1 for amounts in paid.values())
 
 
-def test_one_group_alone_is_not_scored_and_pay_is_equal():
+def test_a_single_group_is_not_scored_and_is_paid_equally():
     scenario = Masked(scoring={"rule": "standing"}, budget=1200, rounds=1)
     settlement = settled(scenario, {who: {} for who in THREE})
     assert (settlement["scores"], settlement["grades"], settlement["metrics"]) == ({}, {}, {"loss": 1})
@@ -219,7 +219,7 @@ def test_a_task_that_would_show_single_updates_or_compare_too_few_is_refused(why
     assert why in error.message
 
 
-def test_a_plain_task_has_no_use_for_keys_and_keeps_its_bytes():
+def test_a_plain_task_stores_no_masking_fields_and_rejects_masked_calls():
     scenario = Scenario()
     assert "masking" not in scenario.create(masking=None)
     assert "groups" not in scenario.round(1)

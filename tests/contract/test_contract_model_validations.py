@@ -1,4 +1,4 @@
-"""Validations: what organisations sign of a model that they have tried on their own records."""
+"""Model validations: the signed results of evaluating a model on an organisation's own records."""
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG4, TASK, Scenario, caller, validation
@@ -20,14 +20,14 @@ def claim(scenario: Scenario, **changes) -> dict:
     return validation(model=scenario.read("models:Latest", TASK)["digest"], **changes)
 
 
-def test_whoever_takes_no_part_in_the_task_can_check_its_model(scenario):
+def test_an_organisation_outside_the_task_can_validate_its_model(scenario):
     scenario.call(ORG4, "participants:Register", {"name": "outside"})
     signed = scenario.call(ORG4, "validations:Submit", TASK, claim(scenario))
     assert signed == {**claim(scenario), "schema": 1, "task": TASK, "participant": ORG4}
     assert scenario.read("validations:List", TASK) == [signed]
 
 
-def test_a_validation_is_final_and_a_better_one_only_joins_it(scenario):
+def test_a_validation_is_final_and_a_later_one_is_added_beside_it(scenario):
     scenario.call(ORG2, "validations:Submit", TASK, claim(scenario, pairs=40))
     scenario.call(ORG2, "validations:Submit", TASK, claim(scenario, pairs=40))
     assert not scenario.wrote
@@ -57,15 +57,15 @@ def test_a_validation_names_the_digest_of_the_model_that_was_tried(scenario):
     ],
     ids=str,
 )
-def test_nothing_is_told_more_finely_than_agreed(scenario, finer):
+def test_a_validation_with_more_precision_than_allowed_is_rejected(scenario, finer):
     scenario.refused("FL-ARGUMENT-INVALID", ORG1, "validations:Submit", TASK, claim(scenario) | finer)
 
 
-def test_a_model_that_only_ranks_tells_no_shares(scenario):
+def test_a_validation_may_omit_predicted_and_observed_rates(scenario):
     signed = scenario.call(ORG1, "validations:Submit", TASK, claim(scenario, said=None, seen=None))
     assert (signed["said"], signed["seen"]) == (None, None)
 
 
-def test_counts_are_told_in_two_digits():
+def test_counts_are_rounded_to_two_significant_digits():
     counts = {7: 7, 99: 99, 104: 100, 105: 110, 1234: 1200, 1250: 1300, 99_600: 100_000}
     assert {count: two_digits(count) for count in counts} == counts

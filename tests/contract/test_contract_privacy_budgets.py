@@ -1,4 +1,4 @@
-"""Privacy budgets: declared, charged once a model, and refused when they are spent."""
+"""Privacy budgets: declaring them, charging once for each model, and rejecting training once they are spent."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def epsilon(noise: float, steps: int, delta: float = 1e-5) -> float:
     )
 
 
-def test_what_is_spent_is_the_epsilon_of_all_rounds_and_the_task_ends_with_the_budget():
+def test_spent_epsilon_covers_all_rounds_and_the_task_ends_when_the_budget_is_spent():
     scenario = Private()
     for number in range(1, 7):
         scenario.play(number)
@@ -74,7 +74,7 @@ def test_a_model_is_charged_once_however_often_its_round_is_run_again():
     assert (scenario.used(ORG1), scenario.used(ORG2)) == (ONCE, 0)
 
 
-def test_who_has_lost_its_noisy_update_pays_again_and_once_a_round():
+def test_pay_again_charges_for_a_lost_update_once_per_round():
     scenario = Private()
     scenario.refused("FL-PRIVACY-UNPAID", ORG1, "privacy:PayAgain", TASK, 1)
     scenario.submit(ORG1, 1)
@@ -103,7 +103,7 @@ def test_two_tasks_can_spend_a_budget_before_either_has_ended_and_both_end():
     assert (scenario.head()["status"], scenario.head()["stopped"]) == ("finished", "privacy")
 
 
-def test_what_was_spent_stays_the_same_whatever_becomes_of_the_budget():
+def test_changing_a_privacy_budget_keeps_the_amount_spent():
     scenario = Private()
     for number in (1, 2):
         scenario.play(number)
@@ -112,7 +112,7 @@ def test_what_was_spent_stays_the_same_whatever_becomes_of_the_budget():
         assert scenario.used() == TWICE
 
 
-def test_a_restored_ledger_is_told_what_it_has_forgotten_and_nothing_is_taken_back():
+def test_recall_raises_the_amount_spent_on_a_restored_ledger_and_never_lowers_it():
     before = Private()
     for number in (1, 2, 3):
         before.play(number)
@@ -131,7 +131,7 @@ def test_a_restored_ledger_is_told_what_it_has_forgotten_and_nothing_is_taken_ba
     restored.refused("FL-ARGUMENT-INVALID", ORG1, "privacy:Recall", {"purpose": "credit", "spent": [1]})
 
 
-def test_who_cannot_pay_is_not_selected_and_a_larger_budget_brings_it_back():
+def test_a_trainer_without_privacy_budget_left_is_not_selected_until_it_raises_the_budget():
     scenario = Private(min_updates=2)
     scenario.budget(ORG3, "1.2")
     scenario.play(1)
@@ -158,7 +158,7 @@ def test_a_masked_update_is_charged_and_a_group_trains_whole_or_not_at_all():
     assert (scenario.head()["status"], scenario.head()["stopped"]) == ("finished", "privacy")
 
 
-def test_a_task_whose_noise_nobody_pays_is_refused():
+def test_a_private_task_needs_a_purpose_valid_noise_and_every_trainers_privacy_budget():
     scenario = Private()
     for who in (ORG4, ORG5):
         scenario.call(who, "participants:Register", {"name": who})
@@ -171,13 +171,13 @@ def test_a_task_whose_noise_nobody_pays_is_refused():
 
 
 @pytest.mark.parametrize("budget", ["0 0.001", "100.1 0.001", "1.0000001 0.001", "3 0", "3 0.0011", "0.01 0.00001"])
-def test_what_is_no_budget_is_refused(budget):
+def test_an_invalid_epsilon_or_delta_is_rejected(budget):
     epsilon, delta = budget.split()
     claim = {"purpose": "credit", "epsilon": epsilon, "delta": delta}
     Scenario().refused("FL-PRIVACY-SPEC", ORG1, "privacy:Declare", claim)
 
 
-def test_the_arithmetic_is_that_of_the_specification_in_c_and_in_python():
+def test_the_accountant_matches_the_specification_with_c_and_python_decimal():
     spec = importlib.util.find_spec("fl_chaincode.governance.privacy_accountant")
     slow = importlib.util.module_from_spec(spec)
     in_c, sys.modules["decimal"] = sys.modules["decimal"], _pydecimal

@@ -1,4 +1,4 @@
-"""A living study: the same one again, once three organisations have new patients."""
+"""Repeated analyses: the same analysis may run again once three organisations have new patients."""
 
 import random
 from typing import Any
@@ -55,7 +55,7 @@ def test_a_study_opens_again_when_three_organisations_have_new_patients():
     }  # fmt: skip
 
 
-def test_a_new_organisation_has_no_new_patients_and_may_come_with_those_who_have():
+def test_a_new_organisation_may_join_but_does_not_count_as_having_new_patients():
     scenario = Living()
     scenario.again("second", FOUR)
     for who, table in ((ORG4, 7), (ORG1, 2), (ORG2, 2), (ORG3, 1)):
@@ -113,7 +113,7 @@ def test_only_the_same_study_is_repeated_and_only_after_it_has_begun(changes, wh
         scenario.again("third", **changes)
 
 
-def test_the_newest_study_of_any_history_has_three_tables_that_no_earlier_one_had():
+def test_every_repetition_has_three_tables_that_no_earlier_one_had():
     """So each sum or difference of studies, in which one is the newest, holds new patients of three organisations."""
     opened = 0
     for seed in range(12):

@@ -1,4 +1,4 @@
-"""A living study of four quarters on devnet: whom it waits for, when it opens, and what its tables together tell."""
+"""An analysis repeated over four quarters on devnet: when it starts, and what its results reveal together."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ def hospitals(tmp_path: Path) -> Iterator[Hospitals]:
 
 
 @pytest.mark.timeout(1200)
-def test_a_study_is_repeated_each_quarter_and_never_tells_of_few(hospitals: Hospitals) -> None:
+def test_a_quarterly_analysis_never_reveals_a_small_group_by_differencing(hospitals: Hospitals) -> None:
     everybody = (*HOSPITALS,)
     for msp_id, name in HOSPITALS.items():
         assert hospitals.command("participant", "register", name, who=msp_id).exit_code == 0

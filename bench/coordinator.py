@@ -84,7 +84,7 @@ def paths(rounds: int) -> tuple[str, ...]:
 
 async def asked(service: Service, pages: Pages, path: str) -> float:
     """Return the processor seconds for rendering one page, without a network connection."""
-    service.news.tell(at_once=True)  # Invalidate the cached pages.
+    service.changes.notify(immediately=True)  # Invalidate the cached pages.
     sent: list[Any] = []
 
     async def send(message: Any) -> None:

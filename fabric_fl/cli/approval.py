@@ -17,7 +17,7 @@ from fabric_fl.cli.support.session import open_session, with_profile
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
-    from fabric_fl.workspace.approvals import Approvals, Asked, Decision
+    from fabric_fl.workspace.approvals import ApprovalRequest, Approvals, Decision
 
 with_name = click.option("--by", required=True, metavar="NAME", help="Who decides.")
 with_reason = click.option("--why", required=True, help="The reason. Only your organisation can read it.")
@@ -63,22 +63,22 @@ def ask(
 
     Pass the data and its options as `participant run` will get them. Without data, the request is for your devices.
     """
-    from fabric_fl.workspace.approval_requests import Part
-    from fabric_fl.workspace.approval_requests import ask as asked_for
-    from fabric_fl.workspace.folder import Desk
+    from fabric_fl.workspace.approval_requests import RunInputs
+    from fabric_fl.workspace.approval_requests import request_approval as asked_for
+    from fabric_fl.workspace.folder import Workspace
     from hlf.profile import ConnectionProfile
 
     loaded, held_out = ConnectionProfile.load(profile), share_or_file(holdout)
     require_files(data or log, held_out if isinstance(held_out, Path) else None)
     reading = with_confirmed(reading, data, task, profile)
-    part = Part(loaded.participant, data or log, held_out, reading, is_log=log is not None)
+    part = RunInputs(loaded.participant, data or log, held_out, reading, is_log=log is not None)
     with open_session(profile) as session:
-        request = asked_for(Desk(loaded.folder), session.ledger, task, part, by, called)
+        request = asked_for(Workspace(loaded.folder), session.ledger, task, part, by, called)
     if target is not None:
-        from fabric_fl.web.views.approval import printed
+        from fabric_fl.web.views.approval import render_for_paper
 
         with new_file(target) as page:
-            page.write_text(printed(request), encoding="utf-8")
+            page.write_text(render_for_paper(request), encoding="utf-8")
     signed = command_line("approval", "paper", task, "--by", "NAME")
     lines = [*_request_lines(request), "", "Nothing was sent. Approvers see the request in the web interface."]
     lines.append(f"After an approver has signed it on paper: {signed}")
@@ -99,7 +99,7 @@ def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
 
     approvals, asked = _load_request(profile, task)
 
-    def declare(asked: Asked) -> None:
+    def declare(asked: ApprovalRequest) -> None:
         with open_session(profile) as session:
             declare_approved(session, asked, ConnectionProfile.load(profile).participant.private)
 
@@ -122,7 +122,7 @@ def decline(task: str, by: str, why: str, profile: Path, out: Output) -> None:
     from fabric_fl.workspace.approvals import ON_PAPER
 
     approvals, request = _load_request(profile, task)
-    decision = approvals.refuse(task, request.digest, by, ON_PAPER, why)
+    decision = approvals.decline(task, request.digest, by, ON_PAPER, why)
     with open_session(profile) as session:
         notice = decline_on_ledger(session.ledger, task)
     out.text(f"{_decision_line(decision)} {notice}", _decision_json(decision))
@@ -138,9 +138,9 @@ def withdraw(task: str, by: str, why: str, profile: Path, out: Output) -> None:
     """Withdraw the approval for TASK. Nothing more is sent; totals that include your data do not change."""
     from fabric_fl.reporting.withdrawal_text import TAKEN_BACK
     from fabric_fl.workspace.approvals import ON_PAPER, Approvals
-    from fabric_fl.workspace.folder import Desk
+    from fabric_fl.workspace.folder import Workspace
 
-    decision = Approvals(Desk(_folder(profile))).take_back(task, by, ON_PAPER, why)
+    decision = Approvals(Workspace(_folder(profile))).withdraw(task, by, ON_PAPER, why)
     out.text(f"{_decision_line(decision)} {TAKEN_BACK} A running job stops automatically.", _decision_json(decision))
 
 
@@ -167,15 +167,15 @@ def _folder(profile: Path) -> Path:
     return ConnectionProfile.load(profile).folder
 
 
-def _load_request(profile: Path, task: str) -> tuple[Approvals, Asked]:
+def _load_request(profile: Path, task: str) -> tuple[Approvals, ApprovalRequest]:
     from fabric_fl.workspace.approvals import Approvals
-    from fabric_fl.workspace.folder import Desk
+    from fabric_fl.workspace.folder import Workspace
 
-    approvals = Approvals(Desk(_folder(profile)))
-    return approvals, approvals.require(task)
+    approvals = Approvals(Workspace(_folder(profile)))
+    return approvals, approvals.require_request(task)
 
 
-def _request_lines(asked: Asked) -> list[str]:
+def _request_lines(asked: ApprovalRequest) -> list[str]:
     page = asked.statement
     parts = {
         "The plan": page.plan,
@@ -195,7 +195,7 @@ def _decision_line(decision: Decision) -> str:
     return f"{decision.at} UTC, {decision.who}: {decision.what}, {decision.how}{why}."
 
 
-def _request_json(asked: Asked) -> dict[str, object]:
+def _request_json(asked: ApprovalRequest) -> dict[str, object]:
     from dataclasses import asdict
 
     return {"task": asked.task, "digest": asked.digest, "by": asked.by, "at": asked.at} | asdict(asked.statement)

@@ -26,14 +26,14 @@ def calculator(task: str, target: Path, number: int | None, profile: Path, out: 
     than Cox.
     """
     from fabric_fl.models import CommittedModels
-    from fabric_fl.web.views.calculator import ward
+    from fabric_fl.web.views.calculator import risk_calculator
 
     with new_file(target) as file:
         with open_session(profile) as session:
             record = session.ledger.task(task)
             wanted = model_to_take(session.ledger, task, number)
             models = CommittedModels(session.ledger, session.reader, record)
-            made = ward(session.ledger, record, models.record(wanted), models.read(wanted))
+            made = risk_calculator(session.ledger, record, models.record(wanted), models.read(wanted))
             warn_revoked(session.ledger, task, wanted)
         file.write_text(made.to_html(), encoding="utf-8")
     value = {"task": task, "model": wanted, "digest": made.digest, "file": str(target)}

@@ -71,7 +71,7 @@ def vote(kind: str, subject: str, request_id: str | None, no: bool, profile: Pat
         if kind not in (ADD, CANCEL):  # Any participant could register a newcomer's MSP ID as its name.
             subject = session.msp_id_of(subject)
         done = actions.vote(session.ledger, kind, subject, request_id, against=no)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @consortium.command()
@@ -84,7 +84,7 @@ def retract(request_id: str, profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         done = actions.retract(session.ledger, request_id)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @consortium.command()

@@ -97,28 +97,30 @@ def serve(
     from fabric_fl.cli.support.web_backend import ConnectedOrganisation
     from fabric_fl.ledger.mirror import Mirror
     from fabric_fl.web.app import create_app
-    from fabric_fl.web.auth.sessions import People
+    from fabric_fl.web.auth.sessions import Authenticator
+    from fabric_fl.web.server import listen
     from fabric_fl.web.server import serve as serve_app
-    from fabric_fl.web.server import settle
     from fabric_fl.web.state import Service
-    from fabric_fl.web.views.new_question import go_on
-    from fabric_fl.web.views.participate import Participating
-    from fabric_fl.workspace.folder import Desk
+    from fabric_fl.web.views.new_question import resume_sent_questions
+    from fabric_fl.web.views.participate import JobServices
+    from fabric_fl.workspace.folder import Workspace
     from fabric_fl.workspace.users import UserStore
     from fl_chaincode.caller import Caller
     from hlf.profile import ConnectionProfile
 
     loaded = ConnectionProfile.load(profile)
     settings = loaded.participant
-    listening = settle(host, port, certificate, key, public_host, loaded.folder)
+    listening = listen(host, port, certificate, key, public_host, loaded.folder)
     caller = Caller.from_creator(loaded.identity.serialize())
     folder = loaded.folder / "coordinator"
     with open_session(profile) as session:
         health = _health(home or loaded.folder.parent)
-        here = str(loaded.folder.absolute()) if listening.rules.open else ""
+        here = str(loaded.folder.absolute()) if listening.rules.allows_local_reading else ""
         mirror = Mirror.of(loaded.folder)
         service = Service(session.network, settings.chaincode, caller, mirror, health, here)
-        people = People(settings.msp_id, folder / "session.key", service.msps, UserStore(Desk(loaded.folder)))
+        people = Authenticator(
+            settings.msp_id, folder / "session.key", service.msps, UserStore(Workspace(loaded.folder))
+        )
         members = _members(profile, session, home or loaded.folder.parent)
         organisation = ConnectedOrganisation(
             session,
@@ -130,24 +132,24 @@ def serve(
         )
         if sign and members is not None:
             threading.Thread(target=_follow, args=(members,), name="members", daemon=True).start()
-        desk = Desk(loaded.folder)
-        participating = Participating(desk, settings)
-        participating.files.delete_broken()
+        workspace = Workspace(loaded.folder)
+        participating = JobServices(workspace, settings)
+        participating.tables.delete_broken()
         service.start()
         if sign:  # Resume the questions whose counts finished while no server ran, and restart the jobs.
-            threading.Thread(target=go_on, args=(service, desk, organisation), daemon=True).start()
-            participating.keeper.start(lambda: participating.forget_ended(service.has_ended))
+            threading.Thread(target=resume_sent_questions, args=(service, workspace, organisation), daemon=True).start()
+            participating.supervisor.start(lambda: participating.forget_ended(service.has_ended))
         try:
             public = listening.rules.public
             address = f"{public}/, through a proxy that forwards to {listening.url}" if public else listening.url
-            remember_address(loaded.folder, public, listening.url if listening.rules.open else "")
+            remember_address(loaded.folder, public, listening.url if listening.rules.allows_local_reading else "")
             click.echo(f"{settings.msp_id}'s coordinator: {address}", err=True)
-            if listening.rules.open:
+            if listening.rules.allows_local_reading:
                 command = shlex.join(("fabric-fl", "login", "--open", "--profile", str(profile)))
                 click.echo(f"Leave this running. To log in, run in another terminal:\n  {command}", err=True)
-            serve_app(create_app(service, people, listening.rules, organisation, desk, participating), listening)
+            serve_app(create_app(service, people, listening.rules, organisation, workspace, participating), listening)
         finally:
-            participating.keeper.close()
+            participating.supervisor.close()
             service.close()
 
 

@@ -326,17 +326,17 @@ def match(
     from fabric_fl._command_text import command_line
     from fabric_fl.data.mapping.preview import CHECK
     from fabric_fl.workspace.confirmed_matches import ConfirmedMatch
-    from fabric_fl.workspace.folder import Desk
-    from fabric_fl.workspace.matching import look_for
-    from fabric_fl.workspace.saved_mappings import Choices
+    from fabric_fl.workspace.folder import Workspace
+    from fabric_fl.workspace.matching import preview_table
+    from fabric_fl.workspace.saved_mappings import ChoiceStore
     from hlf.profile import ConnectionProfile
 
     loaded, terms = ConnectionProfile.load(profile), _terms(task, profile)
-    choices, confirmed = Choices(Desk(loaded.folder)), ConfirmedMatch(Desk(loaded.folder), task)
+    choices, confirmed = ChoiceStore(Workspace(loaded.folder)), ConfirmedMatch(Workspace(loaded.folder), task)
     if reset:
         confirmed.forget()
     reading = with_confirmed(reading, file, task, profile)
-    table_preview = look_for(terms, file, reading, {} if reset else choices.known, loaded.participant)
+    table_preview = preview_table(terms, file, reading, {} if reset else choices.earlier_mappings, loaded.participant)
     guesses = [] if confirm else [line.name for line in table_preview.lines if line.state == CHECK]
     shows = sys.stdout.isatty()  # Cell values are confidential, so they stay out of pipes and logs.
     rows = [
@@ -457,7 +457,7 @@ def preview(
     from fabric_fl.ledger.masked_weights import MaskedTasks
     from fabric_fl.tasks.taskgroup import COUNTS, Question
     from fabric_fl.web.views.preview import Preview
-    from fabric_fl.workspace.disclosure_preview import leaving
+    from fabric_fl.workspace.disclosure_preview import preview_disclosure
     from hlf.profile import ConnectionProfile
 
     reading = with_confirmed(reading, file, task, profile)
@@ -467,14 +467,14 @@ def preview(
             names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
             known = MaskedTasks(session.ledger) if record.masking else None
         terms, is_counting = _terms_of(record), record.model.kind == COUNTS
-        sent = leaving(record, terms, file, holdout, reading, ConnectionProfile.load(profile).participant)
+        sent = preview_disclosure(record, terms, file, holdout, reading, ConnectionProfile.load(profile).participant)
         shown = Preview(
             *(file.name, me, record, is_counting, sent.schema, sent.counts, sent.sent_before),
             *(sent.records, sent.held_out, sent.unread),
             names,
             f"{datetime.now(UTC):%Y-%m-%d}",
             shlex.join(("fabric-fl", *sys.argv[1:])),
-            sent.told,
+            sent.warnings,
             known,
         )
         page.write_text(shown.to_html(), encoding="utf-8")
@@ -483,9 +483,11 @@ def preview(
         "task": record.id,
         "counts": sent.counts,
         "sent_before": sent.sent_before,
-        "told": list(sent.told),
+        "told": list(sent.warnings),
     }
-    out.text("\n".join((*sent.told, f"{target} shows what {me} would send from {file.name}. Nothing was sent.")), value)
+    out.text(
+        "\n".join((*sent.warnings, f"{target} shows what {me} would send from {file.name}. Nothing was sent.")), value
+    )
 
 
 @data.command()

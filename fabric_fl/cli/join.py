@@ -184,11 +184,11 @@ def join(
 def _serve_page(home: Path) -> None:
     """Serve the newcomer's web page until the command is stopped. Only the printed secret link opens it."""
     from fabric_fl.cli.support.joinpage import FolderJoining
-    from fabric_fl.web.server import serve, settle
+    from fabric_fl.web.server import listen, serve
     from fabric_fl.web.views.onboarding import create_join_app
 
     secret = secrets.token_urlsafe(16)
-    listening = settle("127.0.0.1", 0)
+    listening = listen("127.0.0.1", 0)
     click.echo(f"Open this in your browser; it works until you end this command:\n{listening.url}join/{secret}")
     serve(create_join_app(FolderJoining(Path.cwd(), home), secret), listening)
 

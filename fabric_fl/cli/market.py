@@ -38,7 +38,7 @@ def offer(amount: int, price: int, currency: str, terms: str, request_id: str, p
 
     with open_session(profile) as session:
         done = trading.make_offer(wallet_of(session), amount, price, currency, terms, request_id)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @market.command()
@@ -53,7 +53,7 @@ def take(seller: str, offer: str, reference: str, profile: Path, out: Output) ->
 
     with open_session(profile) as session:
         done = trading.take_offer(session.ledger, session.msp_id_of(seller), offer, reference)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @market.command()
@@ -66,7 +66,7 @@ def withdraw(offer: str, profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         done = trading.withdraw_offer(session.ledger, offer)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @market.command()
@@ -80,7 +80,7 @@ def confirm(offer: str, reference: str, profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         done = trading.confirm_offer(session.ledger, offer, reference)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @market.command()
@@ -94,7 +94,7 @@ def cancel(seller: str, offer: str, profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         done = trading.cancel_offer(session.ledger, session.msp_id_of(seller), offer)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @market.command()
@@ -109,7 +109,7 @@ def vote(seller: str, offer: str, outcome: str, profile: Path, out: Output) -> N
 
     with open_session(profile) as session:
         done = actions.vote_on_offer(session.ledger, session.msp_id_of(seller), offer, outcome)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @market.command(name="list")

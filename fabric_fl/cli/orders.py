@@ -37,7 +37,7 @@ def place(provider: str, service: str, quantity: int, job: str, request_id: str,
 
     with open_session(profile) as session:
         done = trading.place_order(wallet_of(session), session.msp_id_of(provider), service, quantity, job, request_id)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @orders.command()
@@ -50,7 +50,7 @@ def confirm(order: str, profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         done = trading.confirm_order(session.ledger, order)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @orders.command()
@@ -64,7 +64,7 @@ def refund(buyer: str, order: str, profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         done = trading.refund_order(session.ledger, session.msp_id_of(buyer), order)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @orders.command()
@@ -79,7 +79,7 @@ def vote(buyer: str, order: str, outcome: str, profile: Path, out: Output) -> No
 
     with open_session(profile) as session:
         done = actions.vote_on_order(session.ledger, session.msp_id_of(buyer), order, outcome)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @orders.command(name="list")

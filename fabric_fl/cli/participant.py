@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from fabric_fl.learning import Trainer
     from fabric_fl.ledger import FLLedger
     from fabric_fl.participant import CommittedModel, Participant
-    from fabric_fl.workspace.approval_requests import Permission
+    from fabric_fl.workspace.approval_requests import ApprovalCheck
     from fl_chaincode.records import Task
 
 _POLL_S = 0.5
@@ -86,7 +86,7 @@ def register(name: str, description: str, contact: str | None, profile: Path, ou
 
     with open_session(profile) as session:
         done = actions.register(session.ledger, name, description, contact)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @participant.command()
@@ -172,8 +172,8 @@ def run(
     from fabric_fl.learning.registry import CROSSED, kind_of
     from fabric_fl.participant import Participant
     from fabric_fl.tasks.taskgroup import COUNTS, counted_task
-    from fabric_fl.workspace.approval_requests import Part, Permission
-    from fabric_fl.workspace.folder import Desk
+    from fabric_fl.workspace.approval_requests import ApprovalCheck, RunInputs
+    from fabric_fl.workspace.folder import Workspace
     from hlf.profile import ConnectionProfile
 
     if sum(source is not None for source in (data, log, devices)) > 1:
@@ -189,7 +189,7 @@ def run(
     loaded = ConnectionProfile.load(profile)
     settings = loaded.participant
     words = () if own is None else tuple(own.options())
-    part = Part(settings, file, held_out, reading, log is not None, words)
+    part = RunInputs(settings, file, held_out, reading, log is not None, words)
     lines = LiveLines(sys.stderr)
 
     def show_step(step: str, of: str, number: int) -> None:
@@ -212,8 +212,8 @@ def run(
             resources.callback(trainer.close)
             return trainer
 
-        def join(kind: str) -> tuple[Participant, Permission]:
-            permission = Permission(Desk(loaded.folder), part)
+        def join(kind: str) -> tuple[Participant, ApprovalCheck]:
+            permission = ApprovalCheck(Workspace(loaded.folder), part)
             trainer = trainer_of(kind)
             me = Participant.connect(
                 profile, trainer=trainer, on_step=show_step, on_wait=lines.say, masked_only=masked_only
@@ -340,7 +340,7 @@ def _take_part(
     task: str,
     accept: tuple[str, ...],
     lines: LiveLines,
-    permission: Permission,
+    permission: ApprovalCheck,
     *,
     without_noise: bool = False,
 ) -> CommittedModel:
@@ -419,7 +419,7 @@ def _hint(task: str, ledger: FLLedger) -> str:
 
 
 def _kind_when_counted(
-    me: Participant, task: str, accept: tuple[str, ...], lines: LiveLines, permission: Permission
+    me: Participant, task: str, accept: tuple[str, ...], lines: LiveLines, permission: ApprovalCheck
 ) -> str | None:
     """Take part in the initial counts, wait for the task, and return its model's kind; None after leaving."""
     from fabric_fl.tasks.taskgroup import Question

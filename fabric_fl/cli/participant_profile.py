@@ -16,7 +16,7 @@ from fabric_fl.cli.support.session import open_session, with_profile
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
-    from fabric_fl.workspace.actions import Done
+    from fabric_fl.workspace.actions import ActionResult
     from fl_chaincode.codec import Record
 
 
@@ -34,8 +34,8 @@ def update(name: str | None, description: str | None, contact: str | None, profi
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = actions.introduce(session.ledger, name, description, contact)
-    out.text(done.said, done.record.to_json())
+        done = actions.update_profile(session.ledger, name, description, contact)
+    out.text(done.message, done.record.to_json())
 
 
 @click.command()
@@ -47,7 +47,7 @@ def suspend(profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         done = actions.suspend(session.ledger)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @click.command()
@@ -59,7 +59,7 @@ def reinstate(profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         done = actions.reinstate(session.ledger)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @click.command()
@@ -162,7 +162,7 @@ def privacy(
         if purpose is None or participant is not None:
             raise click.UsageError("you can only set your own organisation's privacy budget, and must name a PURPOSE")
         done = actions.set_budget(session, purpose, epsilon, delta)
-    out.text(done.said, {**done.record.to_json(), "used": done.record.used})
+    out.text(done.message, {**done.record.to_json(), "used": done.record.used})
 
 
 @click.command()
@@ -179,10 +179,10 @@ def revoke(purpose: str, number: int, profile: Path, out: Output) -> None:
     _print_outcome(done, out)
 
 
-def _print_outcome(done: Done[Record], out: Output) -> None:
+def _print_outcome(done: ActionResult[Record], out: Output) -> None:
     """Print an action's outcome and its consequences, each with its follow-up command if it has one."""
-    lines = [str(done.said)]
-    for sentence, command in done.follows:
+    lines = [str(done.message)]
+    for sentence, command in done.notices:
         lines += [sentence] if sentence else []
         lines += [f"  {runnable(command)}"] if command else []
     out.text("\n".join(lines), done.record.to_json())

@@ -36,7 +36,7 @@ def publish(services: tuple[str, ...], description: str, request_id: str, profil
         raise click.BadParameter(error.message) from error
     with open_session(profile) as session:
         done = trading.publish_prices(session.ledger, listed, description, request_id)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @prices.command()

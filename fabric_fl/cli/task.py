@@ -162,9 +162,11 @@ def next_(
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = actions.go_on(session, task, name, without=without, including=including, plain=plain, accept=accept)
+        done = actions.continue_task(
+            session, task, name, without=without, including=including, plain=plain, accept=accept
+        )
         noise = noise_told(session.ledger, done.record)
-    _print_notes(f"{sentence} {runnable(command)}".rstrip() for sentence, command in done.follows)
+    _print_notes(f"{sentence} {runnable(command)}".rstrip() for sentence, command in done.notices)
     _print_created(done.record, out, noise)
 
 
@@ -316,7 +318,7 @@ def start(task: str, profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         done = actions.start(session.ledger, task)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @task.command()
@@ -335,7 +337,7 @@ def cancel(task: str, profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         done = actions.cancel(session.ledger, task)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @task.command(hidden=True)
@@ -352,7 +354,7 @@ def withdraw(task: str, reason: str, profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         done = actions.withdraw_question(session.ledger, task, reason)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @task.command()
@@ -387,7 +389,7 @@ def elect(task: str, organisations: tuple[str, ...], q: int, profile: Path, out:
 
     with open_session(profile) as session:
         done = actions.elect(session.ledger, task, tuple(map(session.msp_id_of, organisations)), q)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 def _read(file: Path, profile: Path, plain: bool) -> TaskDraft:

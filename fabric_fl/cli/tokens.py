@@ -65,7 +65,7 @@ def issue(to: str, amount: int, request_id: str, profile: Path, out: Output) -> 
 
     with open_session(profile) as session:
         done = actions.issue(session.ledger, session.msp_id_of(to), amount, request_id)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @tokens.command()
@@ -80,7 +80,7 @@ def transfer(to: str, amount: int, request_id: str, profile: Path, out: Output) 
 
     with open_session(profile) as session:
         done = trading.transfer(wallet_of(session), session.msp_id_of(to), amount, request_id)
-    out.text(done.said, done.record.to_json())
+    out.text(done.message, done.record.to_json())
 
 
 @tokens.command()

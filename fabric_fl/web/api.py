@@ -16,7 +16,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.web import queries
 from fabric_fl.web.results import Results
-from fabric_fl.web.sse import EVENT_STREAM, Calls, Reader, event_stream, position
+from fabric_fl.web.sse import EVENT_STREAM, CallStream, StreamClient, event_stream, position
 from fabric_fl.web.state import Service, status_of
 from fabric_fl.web.view_context import View
 from fabric_fl.web.views.questions import QuestionsPage, questions_page
@@ -37,12 +37,12 @@ Before = Annotated[
 ]
 
 
-def _reading(request: Request) -> Iterator[Snapshot]:
-    with request.app.state.service.reading() as lent:
+def _snapshot(request: Request) -> Iterator[Snapshot]:
+    with request.app.state.service.snapshot() as lent:
         yield lent
 
 
-Copy = Annotated[Snapshot, Depends(_reading)]
+Copy = Annotated[Snapshot, Depends(_snapshot)]
 
 
 @dataclass(frozen=True)
@@ -63,7 +63,7 @@ _PROBLEMS: dict[int | str, dict[str, Any]] = {
 
 def create_api(service: Service, results: Results) -> FastAPI:
     """Return the API over a running service."""
-    calls = Calls(service)
+    calls = CallStream(service)
     api = FastAPI(
         title="fabric-fl coordinator",
         version=__version__,
@@ -145,7 +145,7 @@ def create_api(service: Service, results: Results) -> FastAPI:
         None is left out, however slowly they are read; `Last-Event-ID` continues as `after` does.
         """
         since = position(request.headers.get("last-event-id") or after)
-        return event_stream(calls.stream(Reader(request), task, since))
+        return event_stream(calls.stream(StreamClient(request), task, since))
 
     return api
 

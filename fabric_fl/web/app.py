@@ -13,13 +13,13 @@ from starlette.types import ASGIApp
 from fabric_fl.errors import FabricFLError
 from fabric_fl.web.api import create_api
 from fabric_fl.web.auth.login import login_routes
-from fabric_fl.web.auth.middleware import Rules, SecurityMiddleware
-from fabric_fl.web.auth.sessions import People
+from fabric_fl.web.auth.middleware import AccessRules, SecurityMiddleware
+from fabric_fl.web.auth.sessions import Authenticator
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages
 from fabric_fl.web.metrics import metrics
 from fabric_fl.web.rendering import STATIC
-from fabric_fl.web.sse import changes
+from fabric_fl.web.sse import changes_route
 from fabric_fl.web.state import Service, status_of
 from fabric_fl.web.views.actions import Buttons
 from fabric_fl.web.views.approval import approval_routes
@@ -35,37 +35,37 @@ from fabric_fl.web.views.members import member_routes
 from fabric_fl.web.views.network import network_routes
 from fabric_fl.web.views.new_question import ask_routes
 from fabric_fl.web.views.new_task import creation_routes
-from fabric_fl.web.views.participate import Participating, part_routes
+from fabric_fl.web.views.participate import JobServices, part_routes
 from fabric_fl.web.views.setup import start_routes
 from fabric_fl.web.views.task_details import detail_routes
 from fabric_fl.web.views.tasks import task_routes
 from fabric_fl.web.views.trading import trade_route
 from fabric_fl.web.views.users import people_routes
 from fabric_fl.web.views.validation import check_routes
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 
 
 def create_app(
     service: Service,
-    people: People,
-    rules: Rules,
+    authenticator: Authenticator,
+    rules: AccessRules,
     organisation: Organisation,
-    desk: Desk | None = None,
-    taking: Participating | None = None,
+    workspace: Workspace | None = None,
+    job_services: JobServices | None = None,
 ) -> ASGIApp:
     """Return the ASGI application for a running service.
 
     Args:
         service: Shared state, with the copy of the ledger.
-        people: Authenticates users and manages their sessions.
+        authenticator: Authenticates users and manages their sessions.
         rules: Access rules, such as the allowed host names.
         organisation: The organisation's connection to the network.
-        desk: The workspace with the organisation's tables and approvals; None disables those pages.
-        taking: Starts the organisation's training jobs; None if they cannot be started from the web interface.
+        workspace: The workspace with the organisation's tables and approvals; None disables those pages.
+        job_services: Starts the organisation's training jobs; None if they cannot be started from the web interface.
     """
-    profile = desk.profile if desk is not None and (desk.profile / "participant.json").exists() else None
+    profile = workspace.profile if workspace is not None and (workspace.profile / "participant.json").exists() else None
     pages = Pages(service, organisation)
-    buttons = Buttons(service, organisation, pages.outcomes, people.house)
+    buttons = Buttons(service, organisation, pages.outcomes, authenticator.users)
 
     async def failed(request: Request, error: Exception) -> Response:
         assert isinstance(error, FabricFLError)
@@ -84,30 +84,34 @@ def create_app(
             )
         return pages.failure(request, problem, error.status_code)
 
-    parts = None if taking is None else taking.parts
+    jobs = None if job_services is None else job_services.jobs
     routes = [
-        home_route(service, pages, organisation, desk, parts),
-        *([] if desk is None or profile is None else start_routes(service, pages, rules, desk)),
-        *login_routes(people, pages, rules),
-        *people_routes(people, pages, rules, profile),
+        home_route(service, pages, organisation, workspace, jobs),
+        *([] if workspace is None or profile is None else start_routes(service, pages, rules, workspace)),
+        *login_routes(authenticator, pages, rules),
+        *people_routes(authenticator, pages, rules, profile),
         *creation_routes(service, pages, organisation),
         *buttons.routes(),
-        *data_routes(service, pages, organisation, buttons, desk, parts),
+        *data_routes(service, pages, organisation, buttons, workspace, jobs),
         *member_routes(service, pages, organisation),
         *join_routes(service, pages, organisation, rules),
         *proof_routes(service, pages, organisation),
         *calculator_routes(service, pages, organisation),
-        *([] if desk is None else check_routes(service, pages, organisation, desk)),
-        *([] if desk is None else ask_routes(service, pages, organisation, desk, taking)),
-        *([] if desk is None else [files_route(desk)]),
-        *([] if desk is None else approval_routes(service, people, pages, rules, organisation, desk, taking)),
-        *([] if taking is None else part_routes(service, pages, organisation, taking)),
+        *([] if workspace is None else check_routes(service, pages, organisation, workspace)),
+        *([] if workspace is None else ask_routes(service, pages, organisation, workspace, job_services)),
+        *([] if workspace is None else [files_route(workspace)]),
+        *(
+            []
+            if workspace is None
+            else approval_routes(service, authenticator, pages, rules, organisation, workspace, job_services)
+        ),
+        *([] if job_services is None else part_routes(service, pages, organisation, job_services)),
         *network_routes(service, pages),
         trade_route(service, pages, organisation),
-        *task_routes(service, pages, rules, desk, parts),
+        *task_routes(service, pages, rules, workspace, jobs),
         *detail_routes(service, pages),
         device_route(pages, organisation),
-        changes(service),
+        changes_route(service),
         metrics(service),
         *pay_tables(service),
         model_route(service, organisation),
@@ -119,4 +123,4 @@ def create_app(
         routes=routes,
         exception_handlers={FabricFLError: failed, HTTPException: unknown},
     )
-    return SecurityMiddleware(app, people, rules)
+    return SecurityMiddleware(app, authenticator, rules)

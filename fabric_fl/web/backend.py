@@ -11,26 +11,26 @@ from typing import Any, Protocol
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.devices import Device, LastRound
 from fabric_fl.tasks.taskfile import TaskDraft
-from fabric_fl.workspace.actions import Connected
+from fabric_fl.workspace.actions import OrganisationConnection
 from fl_chaincode.records import Motion, Task
 
 
 @dataclass(frozen=True)
-class Recomputed:
+class RecomputedRound:
     """The result of recomputing one round.
 
     Attributes:
         committed: The model's digest on the ledger; "" where the round committed none.
         recomputed: Digest of the recomputed model; "" if there is none.
         outcome: identical, differs, or not recomputed; for an uncommitted round, its status.
-        said: Sentences about failed checks and dissenting validators.
+        remarks: Sentences about failed checks and dissenting validators.
     """
 
     number: int
     committed: str
     recomputed: str
     outcome: str
-    said: tuple[str, ...]
+    remarks: tuple[str, ...]
 
 
 @dataclass(frozen=True)
@@ -55,7 +55,7 @@ class Invitation(Protocol):
     def to_bytes(self) -> bytes: ...
 
 
-class Called(Protocol):
+class NewcomerAddress(Protocol):
     """A newcomer's address, to which this organisation's programs will connect."""
 
     @property
@@ -71,7 +71,7 @@ class Called(Protocol):
     def is_unknown(self) -> bool: ...
 
 
-class MemberQuestion(Protocol):
+class MembershipProposal(Protocol):
     """A proposal to admit or dismiss an organisation."""
 
     @property
@@ -90,7 +90,7 @@ class MemberQuestion(Protocol):
     def words(self) -> Sequence[str]: ...
 
     @property
-    def addresses(self) -> Sequence[Called]: ...
+    def addresses(self) -> Sequence[NewcomerAddress]: ...
 
     @property
     def needed(self) -> int: ...
@@ -103,15 +103,15 @@ class Members(Protocol):
         """Return an invitation, with a model to try, and the page to which the newcomer's program answers."""
         ...
 
-    def asked(self, content: str | bytes, *, by_stranger: bool = False) -> MemberQuestion:
+    def asked(self, content: str | bytes, *, by_stranger: bool = False) -> MembershipProposal:
         """Return the proposal for a newcomer's request file."""
         ...
 
-    def unanswered(self, motions: Iterable[Motion]) -> Sequence[MemberQuestion]:
+    def unanswered(self, motions: Iterable[Motion]) -> Sequence[MembershipProposal]:
         """Return the requests to join that none of these motions is about."""
         ...
 
-    def question(self, who: str) -> MemberQuestion:
+    def question(self, who: str) -> MembershipProposal:
         """Return the proposal that matches an MSP ID, a name or a motion's ID."""
         ...
 
@@ -145,11 +145,11 @@ class Organisation(Protocol):
     """Changes who belongs to the network; None where the network was not started from here."""
 
     @property
-    def connected(self) -> Connected:
+    def connected(self) -> OrganisationConnection:
         """The connection with which users' decisions are submitted."""
         ...
 
-    def recompute(self, task: str, number: int | None) -> Iterator[Recomputed]:
+    def recompute(self, task: str, number: int | None) -> Iterator[RecomputedRound]:
         """Recompute one round, or all if `number` is None, and yield each result."""
         ...
 

@@ -21,11 +21,11 @@ from fabric_fl.web import queries
 from fabric_fl.web.auth.sessions import Person
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.queries.questions import is_training
-from fabric_fl.web.rendering import AsyncLRUCache, Page, StillPage, environment
+from fabric_fl.web.rendering import AsyncLRUCache, NonRefreshingPage, Page, environment
 from fabric_fl.web.results import Results
 from fabric_fl.web.state import CopyMissing, Service
 from fabric_fl.web.views.actions import Outcomes, may_decide
-from fabric_fl.workspace.actions import Done
+from fabric_fl.workspace.actions import ActionResult
 
 _MAX_NUMBER = 99_999_999
 
@@ -56,7 +56,7 @@ class Frame:
     """What this session's forms must send."""
     may_decide: Callable[[str], bool]
     """Returns whether the reader can make a decision here, given its name."""
-    done: Done[Any] | None
+    done: ActionResult[Any] | None
     """The outcome of the action that the user has just submitted."""
     following: Following
     """How up to date the copy of the ledger is."""
@@ -67,7 +67,7 @@ class Frame:
 
 
 @dataclass(frozen=True, kw_only=True)
-class ErrorPage(StillPage):
+class ErrorPage(NonRefreshingPage):
     """What went wrong, and what to do."""
 
     template = "error.html"
@@ -117,7 +117,7 @@ class Pages:
             may_decide=lambda decision: may_decide(request, organisation, decision),
             done=self.outcomes.of(request),
             following=service.following,
-            news=service.news.number,
+            news=service.changes.number,
             counts_for=self._counts_for,
         )
 
@@ -125,19 +125,19 @@ class Pages:
         if request.url.path == "/tasks/new":
             return "training"
         if "task" in request.path_params:
-            with suppress(CopyMissing), self._service.reading() as reading:
-                if is_training(Question.of(mirrored_ledger(reading), request.path_params["task"])):
+            with suppress(CopyMissing), self._service.snapshot() as snapshot:
+                if is_training(Question.of(mirrored_ledger(snapshot), request.path_params["task"])):
                     return "training"
         return request.url.path.split("/")[1]
 
     def _counts_for(self, task: str) -> str | None:
-        with self._service.reading() as reading:
-            return queries.counts_for(reading, task)
+        with self._service.snapshot() as snapshot:
+            return queries.counts_for(snapshot, task)
 
     def _names(self) -> dict[str, str]:
         """Return organisations' names by MSP ID; empty while the copy of the ledger is being built."""
-        with suppress(CopyMissing), self._service.reading() as reading:
-            return queries.names(reading)
+        with suppress(CopyMissing), self._service.snapshot() as snapshot:
+            return queries.names(snapshot)
         return {}
 
     def failure(self, request: Request, error: FabricFLError, status: int) -> Response:
@@ -151,31 +151,31 @@ class Pages:
         self,
         path: str,
         make: Callable[[Snapshot, Request], Page],
-        beside: Callable[[Request], Hashable] = lambda _: None,
+        local_key: Callable[[Request], Hashable] = lambda _: None,
     ) -> Route:
         """Return a route whose rendered page is cached until the ledger or its other inputs change.
 
         Args:
             path: The route's path.
             make: Builds the page from a snapshot and the request.
-            beside: Returns a cache key for everything on the page that does not come from the ledger.
+            local_key: Returns a cache key for everything on the page that does not come from the ledger.
         """
 
         def text(request: Request) -> str:
-            with self._service.reading() as reading:
-                page = make(reading, request)
+            with self._service.snapshot() as snapshot:
+                page = make(snapshot, request)
             return self._render(request, page)
 
         async def endpoint(request: Request) -> Response:
-            news, local = self._service.news.number, await run_in_threadpool(beside, request)
+            news, local = self._service.changes.number, await run_in_threadpool(local_key, request)
             key = (request.url.path, request.url.query, news, form_token(request), local)
             return HTMLResponse(await self._remembered.get(key, lambda: text(request)))
 
         return Route(path, endpoint)
 
-    def answer(self, reading: Snapshot, name: str) -> Headline | None:
+    def headline(self, snapshot: Snapshot, name: str) -> Headline | None:
         """Return a question's result in words; None while it has none."""
-        return self.results.of(reading, Question(mirrored_ledger(reading), name), is_brief=True).headline
+        return self.results.of(snapshot, Question(mirrored_ledger(snapshot), name), is_brief=True).headline
 
 
 def person(request: Request) -> Person | None:
@@ -196,7 +196,7 @@ def form_token(request: Request) -> str:
     return str(getattr(request.state, "form_token", ""))
 
 
-def before(request: Request) -> int | None:
+def paging_position(request: Request) -> int | None:
     """Return the paging position from the query parameter `before`; None, for the first page, if it is not valid."""
     text = request.query_params.get("before", "")
     return min(int(text), _MAX_NUMBER) if text.isascii() and text.isdigit() and len(text) <= 9 else None

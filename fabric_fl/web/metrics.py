@@ -34,8 +34,8 @@ class LedgerCollector(Collector):
         yield _gauge("fabric_fl_network_problems", "What `fabric-fl doctor` finds.", len(checks))
         about = "Jobs that have ended while their task runs, and tasks that cannot continue."
         yield _gauge("fabric_fl_job_problems", about, checks.count("jobs"))
-        with self._service.reading() as reading:
-            yield from _rounds(reading)
+        with self._service.snapshot() as snapshot:
+            yield from _rounds(snapshot)
 
 
 def metrics(service: Service) -> Route:
@@ -45,7 +45,7 @@ def metrics(service: Service) -> Route:
     remembered = AsyncLRUCache(1)
 
     async def endpoint(_: Request) -> Response:
-        text = await remembered.get(service.news.number, lambda: generate_latest(registry))
+        text = await remembered.get(service.changes.number, lambda: generate_latest(registry))
         return Response(text, headers={"Content-Type": CONTENT_TYPE_LATEST})
 
     return Route("/metrics", endpoint)
@@ -55,10 +55,10 @@ def _gauge(name: str, about: str, value: float) -> Metric:
     return GaugeMetricFamily(name, about, value=value)
 
 
-def _rounds(reading: Snapshot) -> Iterator[Metric]:
+def _rounds(snapshot: Snapshot) -> Iterator[Metric]:
     models = GaugeMetricFamily("fabric_fl_models", "Models that a task has committed.", labels=["task"])
     query = "SELECT json_extract(value, '$.task'), json_extract(value, '$.j') FROM record WHERE key >= ? AND key < ?"
-    for task, count in reading.rows(query, *key_range(Head)):
+    for task, count in snapshot.rows(query, *key_range(Head)):
         models.add_metric([task], count)
     yield models
     about = "Rounds of a task, by status."
@@ -70,7 +70,7 @@ def _rounds(reading: Snapshot) -> Iterator[Metric]:
         "SELECT json_extract(value, '$.task'), json_extract(value, '$.status'), count(*) FROM record"
         " WHERE key >= ? AND key < ? GROUP BY 1, 2"
     )
-    for task, status, count in reading.rows(query, *key_range(Round)):
+    for task, status, count in snapshot.rows(query, *key_range(Round)):
         rounds.add_metric([task, status], count)
         former.add_metric([task, status], count)
     yield rounds
@@ -83,6 +83,6 @@ def _rounds(reading: Snapshot) -> Iterator[Metric]:
         " max(function = 'rounds:Commit') AS ended FROM call WHERE task IS NOT NULL"
         " AND function NOT IN ('rounds:Settle', 'scores:Open') GROUP BY task, round) WHERE ended GROUP BY task"
     )
-    for task, count, lasted in reading.rows(query):
+    for task, count, lasted in snapshot.rows(query):
         seconds.add_metric([task], count, lasted / 1000)
     yield seconds

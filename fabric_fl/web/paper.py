@@ -26,7 +26,7 @@ from fabric_fl.reporting.retraction import Validities, Validity
 from fabric_fl.tasks.taskgroup import BENEFIT, Question, name_of
 from fabric_fl.web.charts.journal_figures import Figure, figures
 from fabric_fl.web.rendering import environment
-from fabric_fl.web.tables import Table, compared, findings, people, typeset
+from fabric_fl.web.tables import Table, comparison_tables, people_tables, results_table, typeset
 from fl_chaincode.records import Head, Model, Reveal, Task
 
 
@@ -84,7 +84,7 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
         models: Returns the committed models of a task.
 
     Raises:
-        FabricFLError: There is no such study, or it has not settled yet.
+        FabricFLError: There is no such analysis, or its fit has not converged yet.
     """
     task = ledger.task(name)
     report = _report(ledger, task, models)
@@ -95,22 +95,26 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
             remedy="`fabric-fl task show TASK` shows what it is waiting for. "
             "The paper can be written once the fit has converged.",
         )
-    studies = _Studies(ledger)
+    studies = _AnalysisLookup(ledger)
     described = studies.described(task, report)
     terms, plan = described.analysis.terms, described.analysis.plan
     target = terms.schema.target
-    own = findings(report, target, name="ratios" if "crude" in report.records[-1] else "results")
-    beside = [
-        (other, more, findings(more, target, name=f"{other.model.kind}-{other.id}"), place)
-        for other, place in studies.beside(task)
+    own = results_table(report, target, name="ratios" if "crude" in report.records[-1] else "results")
+    companions = [
+        (other, more, results_table(more, target, name=f"{other.model.kind}-{other.id}"), place)
+        for other, place in studies.companions(task)
         if (more := _report(ledger, other, models)) is not None and more.records
     ]
-    tables = [*people(report), *(_baseline(table, plan) for *_, table, place in beside if place < 0)]
-    tables += [*compared(described.analysis, report), own, *(table for *_, table, place in beside if place > 0)]
+    tables = [*people_tables(report), *(_baseline(table, plan) for *_, table, place in companions if place < 0)]
+    tables += [
+        *comparison_tables(described.analysis, report),
+        own,
+        *(table for *_, table, place in companions if place > 0),
+    ]
     tables.append(Table("variables", "What each column means", ("", "values"), list(variables(terms))))
-    drawn = [picture for each in (report, *(more for _, more, *_ in beside)) for picture in figures(each, target)]
+    drawn = [picture for each in (report, *(more for _, more, *_ in companions)) for picture in figures(each, target)]
     methods = [*described.methods(f"Table {len(tables)}")]
-    methods.append(("Other studies", " ".join(_others(studies, task, [other for other, *_ in beside], tables))))
+    methods.append(("Other studies", " ".join(_others(studies, task, [other for other, *_ in companions], tables))))
     return Paper(
         title=plan.question or name,
         answer=described.answer,
@@ -148,7 +152,7 @@ def _report(ledger: FLLedger, task: Task, models: Callable[[Task], CommittedMode
     return report
 
 
-class _Studies:
+class _AnalysisLookup:
     """Looks up an analysis, and related ones on the same data, on the ledger.
 
     Args:
@@ -187,7 +191,7 @@ class _Studies:
     def head(self, task: Task) -> Head:
         return Head.from_json(self._ledger.record(Head.key_of(task.id)))
 
-    def beside(self, task: Task) -> Iterator[tuple[Task, int]]:
+    def companions(self, task: Task) -> Iterator[tuple[Task, int]]:
         """Yield the newest analysis of each kind that accompanies this one, with its `Analysis.companion`.
 
         It has the same columns and organisations. If it is of another question, that one is still valid.
@@ -205,7 +209,7 @@ class _Studies:
         return iter(newest.values())
 
     def earlier(self, task: Task) -> Iterator[Task]:
-        """Yield the studies that have read these organisations' tables before, even if only in one round."""
+        """Yield the analyses that have read these organisations' tables before, even if only in one round."""
         created = self.written_ms(Task.key_of(task.id))
         for other in self._ledger.tasks():
             if other.id == task.id or other.data is None or not set(other.trainers) & set(task.trainers):
@@ -224,10 +228,10 @@ def _columns(task: Task) -> list[Any]:
     return [column.to_json() for column in schema.columns]
 
 
-def _others(studies: _Studies, task: Task, beside: Sequence[Task], tables: Sequence[Table]) -> Iterator[str]:
+def _others(studies: _AnalysisLookup, task: Task, companions: Sequence[Task], tables: Sequence[Table]) -> Iterator[str]:
     """Yield sentences about the sources of companion tables, and about earlier analyses of the same data."""
     numbers = {table.name: number for number, table in enumerate(tables, 1)}
-    for other in beside:
+    for other in companions:
         number = numbers[f"{other.model.kind}-{other.id}"]
         digest = studies.head(other).model
         yield f"Table {number} comes from the analysis {other.id}, computed in the same way (model SHA-256 {digest})."

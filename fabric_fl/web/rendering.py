@@ -49,7 +49,7 @@ class Page:
 
 
 @dataclass(frozen=True)
-class StillPage(Page):
+class NonRefreshingPage(Page):
     """A page that does not refresh itself, because that would undo what people type."""
 
     live: bool = field(default=False, kw_only=True)
@@ -83,7 +83,7 @@ def environment() -> jinja2.Environment:
         "sentence": capitalised,
     }
     templates.filters |= {
-        "file_size": table_store.spoken,
+        "file_size": table_store.format_size,
         "local_time": filters.local_time,
         "on_days": on_days,
         "revoke": revoke,

@@ -65,15 +65,15 @@ class Results:
         self.organisation = organisation
         self._remembered = lru_cache(_CACHE_SIZE)(self._read)
 
-    def of(self, reading: Snapshot, question: Question, *, is_brief: bool = False) -> Result:
+    def of(self, snapshot: Snapshot, question: Question, *, is_brief: bool = False) -> Result:
         """Return what a question has found so far.
 
         Args:
-            reading: A snapshot of the copy of the ledger.
+            snapshot: A snapshot of the copy of the ledger.
             question: The question.
             is_brief: Leaves out the cautions that depend on earlier questions, which are slow to find.
         """
-        ledger, task = mirrored_ledger(reading), question.task
+        ledger, task = mirrored_ledger(snapshot), question.task
         if task is None:
             return Result()
         report = curves = benefit = None
@@ -88,7 +88,7 @@ class Results:
         if report is not None:
             context = Context(curves, look=look_of(ledger, task)) if is_brief else context_of(ledger, task, curves)
             summary = headline(task, report, context) or Headline(f"{report.title.rstrip('.')}.")
-        elif (measured := task_outcome(reading, task.to_json())) is None:
+        elif (measured := task_outcome(snapshot, task.to_json())) is None:
             summary = None
         elif (terms := terms_of(task.data)) is None or terms.policy is not None:
             summary = Headline(measured.outcome.sentence)

@@ -18,7 +18,7 @@ from cryptography import x509
 from starlette.types import ASGIApp
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.web.auth.middleware import LOOPBACK, Rules, host_name
+from fabric_fl.web.auth.middleware import LOOPBACK, AccessRules, host_name
 from hlf.osutil import webserver
 from hlf.osutil.portability import allow_most_files
 
@@ -42,25 +42,25 @@ class ListeningError(FabricFLError):
 
 
 @dataclass(frozen=True)
-class Listening:
+class Listener:
     """A listening socket, with its URL, access rules and TLS settings."""
 
     socket: socket.socket
     url: str
-    rules: Rules
+    rules: AccessRules
     certificate: Path | None
     key: Path | None
     tls: ssl.SSLContext | None = None
 
 
-def settle(
+def listen(
     host: str,
     port: int,
     certificate: Path | None = None,
     key: Path | None = None,
     public_host: str = "",
     folder: Path | None = None,
-) -> Listening:
+) -> Listener:
     """Bind a socket, and derive the access rules for its address.
 
     Args:
@@ -96,14 +96,14 @@ def settle(
         raise ListeningError(message, remedy=_PORT_REMEDIES.get(error.errno)) from error
     scheme = "http" if certificate is None else "https"
     url = f"{scheme}://{_bracketed(host)}:{listener.getsockname()[1]}/"
-    rules = Rules(
+    rules = AccessRules(
         hosts,
         secure=bool(certificate or public),
-        open=local and not public,
+        allows_local_reading=local and not public,
         public=f"https://{public}" if public else "",
         owner=None if folder is None else folder.stat().st_uid,
     )
-    return Listening(listener, url, rules, certificate, key, tls)
+    return Listener(listener, url, rules, certificate, key, tls)
 
 
 def load_tls(certificate: Path, key: Path, password: str | None = None) -> ssl.SSLContext:
@@ -131,7 +131,7 @@ def load_tls(certificate: Path, key: Path, password: str | None = None) -> ssl.S
     return context
 
 
-def serve(app: ASGIApp, listening: Listening) -> None:
+def serve(app: ASGIApp, listening: Listener) -> None:
     """Serve until SIGINT or SIGTERM, at a lower priority than training jobs on the same machine."""
     if hasattr(os, "nice"):  # not on Windows
         os.nice(_NICE)
@@ -139,7 +139,7 @@ def serve(app: ASGIApp, listening: Listening) -> None:
     server(app, listening).run([listening.socket])
 
 
-def server(app: ASGIApp, listening: Listening) -> uvicorn.Server:
+def server(app: ASGIApp, listening: Listener) -> uvicorn.Server:
     """Return the uvicorn server. On shutdown, open responses get one second, because event streams never end."""
     configuration = webserver.configuration(app, limit_concurrency=_MAX_CONNECTIONS)
     configuration.load()
@@ -150,7 +150,7 @@ def server(app: ASGIApp, listening: Listening) -> uvicorn.Server:
 class _TLSReloadingServer(uvicorn.Server):
     """A server that uses a renewed TLS certificate without a restart."""
 
-    def __init__(self, configuration: uvicorn.Config, listening: Listening) -> None:
+    def __init__(self, configuration: uvicorn.Config, listening: Listener) -> None:
         super().__init__(configuration)
         self._listening = listening
         self._stamps = self._read_stamps()

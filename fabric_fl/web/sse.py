@@ -16,7 +16,7 @@ from fabric_fl.web.rendering import AsyncLRUCache
 from fabric_fl.web.state import CopyMissing, Service
 
 _QUIET_SECONDS = 15.0
-"""After so long without an event, an empty line keeps the connection open."""
+"""After so long without an event, an SSE comment keeps the connection open."""
 _PAUSE_SECONDS = 1.0
 """Minimum average time between two change notifications to one page."""
 _NOTIFICATIONS_PER_SECOND = 10.0
@@ -31,7 +31,7 @@ _GATHER_SECONDS = 0.2
 """How long events are gathered before a reader gets them."""
 _BATCHES_PER_SECOND = 50.0
 """Rate limit over all API clients. A batch costs about the same, however many events it has."""
-_WELCOME_SECONDS = 10.0
+_SESSION_CHECK_SECONDS = 10.0
 """How often to check whether a reader's session is still valid."""
 EVENT_STREAM = "text/event-stream"
 _NO_BUFFERING_HEADERS = {"Cache-Control": "no-store, no-transform", "X-Accel-Buffering": "no"}
@@ -47,32 +47,32 @@ def event_stream(events: AsyncIterator[str]) -> StreamingResponse:
     return StreamingResponse(events, media_type=EVENT_STREAM, headers=_NO_BUFFERING_HEADERS)
 
 
-class Reader:
+class StreamClient:
     """A client of an event stream, whose session is checked periodically."""
 
     def __init__(self, request: Request) -> None:
         self._welcome: Callable[[], bool] = request.state.welcome
-        self._asked = time.monotonic()
+        self._checked_at = time.monotonic()
 
-    def stays(self) -> bool:
+    def has_access(self) -> bool:
         """Return whether the stream goes on; it ends soon after its reader's session has."""
-        if time.monotonic() - self._asked < _WELCOME_SECONDS:
+        if time.monotonic() - self._checked_at < _SESSION_CHECK_SECONDS:
             return True
-        self._asked = time.monotonic()
+        self._checked_at = time.monotonic()
         return self._welcome()
 
 
-class Crowd:
+class StreamRateLimiter:
     """A rate limiter for the clients of one stream. The more there are, the longer each waits, which spares the CPU.
 
     Args:
-        least: Minimum average pause between two messages to one client, in seconds.
-        together: Maximum number of messages per second to all clients together.
+        min_pause: Minimum average pause between two messages to one client, in seconds.
+        total_rate: Maximum number of messages per second to all clients together.
     """
 
-    def __init__(self, least: float, together: float) -> None:
-        self._least = least
-        self._together = together
+    def __init__(self, min_pause: float, total_rate: float) -> None:
+        self._min_pause = min_pause
+        self._total_rate = total_rate
         self._count = 0
 
     def __enter__(self) -> None:
@@ -83,29 +83,29 @@ class Crowd:
 
     async def pause(self) -> None:
         """Wait before the next message, with random jitter so that clients do not all return at once."""
-        seconds = max(self._least, self._count / self._together)
+        seconds = max(self._min_pause, self._count / self._total_rate)
         await asyncio.sleep(seconds * random.uniform(0.5, 1.5))  # noqa: S311 -- jitter, not security
 
 
-def changes(service: Service) -> Route:
+def changes_route(service: Service) -> Route:
     """Return the route /changes, which notifies open pages that they should reload."""
-    crowd = Crowd(_PAUSE_SECONDS, _NOTIFICATIONS_PER_SECOND)
+    limiter = StreamRateLimiter(_PAUSE_SECONDS, _NOTIFICATIONS_PER_SECOND)
 
-    async def notifications(seen: int, reader: Reader) -> AsyncIterator[str]:
-        with crowd:
-            while reader.stays():
-                number = await service.news.after(seen, _QUIET_SECONDS)
+    async def notifications(seen: int, reader: StreamClient) -> AsyncIterator[str]:
+        with limiter:
+            while reader.has_access():
+                number = await service.changes.wait_after(seen, _QUIET_SECONDS)
                 if number == seen:
                     yield _KEEP_ALIVE
                     continue
                 seen = number
                 yield f"event: changed\nid: {number}\ndata: {json.dumps({'height': service.following.height})}\n\n"
-                await crowd.pause()
+                await limiter.pause()
 
     async def endpoint(request: Request) -> StreamingResponse:
         seen = request.headers.get("last-event-id") or request.query_params.get("seen", "")
         number = int(seen) if seen.isascii() and seen.isdigit() and len(seen) < 19 else -1
-        return event_stream(notifications(number, Reader(request)))
+        return event_stream(notifications(number, StreamClient(request)))
 
     return Route("/changes", endpoint)
 
@@ -118,7 +118,7 @@ def position(identifier: str | None) -> Position | None:
     return int(block), int(index)
 
 
-class Calls:
+class CallStream:
     """Streams the contract's calls as events.
 
     Events are read from the copy of the ledger on demand, so a slow client costs no memory and misses none. Clients
@@ -128,14 +128,14 @@ class Calls:
     def __init__(self, service: Service) -> None:
         self._service = service
         self._read = AsyncLRUCache(_CACHED_BATCHES)
-        self._crowd = Crowd(_GATHER_SECONDS, _BATCHES_PER_SECOND)
+        self._limiter = StreamRateLimiter(_GATHER_SECONDS, _BATCHES_PER_SECOND)
 
-    async def stream(self, reader: Reader, task: str | None, after: Position | None) -> AsyncIterator[str]:
+    async def stream(self, reader: StreamClient, task: str | None, after: Position | None) -> AsyncIterator[str]:
         """Yield the events after a position, or from now on, for ever."""
         seen, number = after, -1
-        with self._crowd:
-            while reader.stays():
-                number = await self._service.news.after(number, _QUIET_SECONDS)
+        with self._limiter:
+            while reader.has_access():
+                number = await self._service.changes.wait_after(number, _QUIET_SECONDS)
                 more = True
                 while more:
                     try:
@@ -144,7 +144,7 @@ class Calls:
                         await asyncio.sleep(_PAUSE_SECONDS)
                         more, news = False, _KEEP_ALIVE
                     yield news
-                await self._crowd.pause()
+                await self._limiter.pause()
 
     async def _after(self, number: int, task: str | None, seen: Position | None) -> tuple[Position, bool, str]:
         news: tuple[Position, bool, str] = await self._read.get(
@@ -158,11 +158,11 @@ def _calls_after(service: Service, task: str | None, after: Position | None) -> 
 
     If `after` is None, return the ledger's end as an event ID without data, from which a client can resume.
     """
-    with service.reading() as reading:
+    with service.snapshot() as snapshot:
         if after is None:
-            end = max(reading.height - 1, 0), _LAST
+            end = max(snapshot.height - 1, 0), _LAST
             return end, False, f"id: {end[0]}-{end[1]}\n\n"
-        rows = reading.rows(
+        rows = snapshot.rows(
             "SELECT block, position, id, function, msp_id, task, round, time_ms FROM call"
             " WHERE (block, position) > (?, ?) AND (? IS NULL OR task = ?) ORDER BY block, position LIMIT ?",
             *(*after, task, task, _BATCH),

@@ -13,7 +13,7 @@ from markupsafe import Markup
 from fabric_fl.web.rendering import STATIC, environment, styles
 
 
-def alone(template: str, script: str, data: Any, values: Mapping[str, Any]) -> str:
+def render_standalone(template: str, script: str, data: Any, values: Mapping[str, Any]) -> str:
     """Return an HTML page with its styles, one script and the script's data embedded.
 
     Its Content Security Policy allows only that script and those styles, and no network access.
@@ -29,11 +29,11 @@ def alone(template: str, script: str, data: Any, values: Mapping[str, Any]) -> s
         f"default-src 'none'; script-src {_digest(code)}; style-src {_digest(style)}; base-uri 'none'; "
         "form-action 'none'"
     )
-    shared = {"styles": style, "script": Markup(code), "policy": policy, "data": embedded(data)}  # noqa: S704 -- our own file
+    shared = {"styles": style, "script": Markup(code), "policy": policy, "data": embedded_json(data)}  # noqa: S704 -- our own file
     return environment().get_template(template).render(dict(values) | shared)
 
 
-def embedded(data: Any) -> Markup:
+def embedded_json(data: Any) -> Markup:
     """Return data as JSON that is safe to embed in HTML."""
     text = json.dumps(data, ensure_ascii=False, separators=(",", ":"))
     return Markup(text.replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e"))  # noqa: S704 -- no markup is left

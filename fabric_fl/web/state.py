@@ -64,12 +64,12 @@ class Service:
         self.caller = caller
         self.mirror = mirror
         self.findings: tuple[Finding, ...] = ()
-        self.news = News(_NEWS_SECONDS)
+        self.changes = ChangeNotifier(_NEWS_SECONDS)
         self._health = health
         self._msps: tuple[int, MSPManager] | None = None
-        self._follower = Follower(network, chaincode, mirror, lambda _: self.news.tell())
+        self._follower = Follower(network, chaincode, mirror, lambda _: self.changes.notify())
         self._closed = threading.Event()
-        self._looking = threading.Thread(target=self._look, name="health", daemon=True)
+        self._health_thread = threading.Thread(target=self._check_health, name="health", daemon=True)
 
     @property
     def following(self) -> Following:
@@ -78,22 +78,22 @@ class Service:
     def start(self) -> None:
         self._follower.start()
         if self._health is not None:
-            self._looking.start()
+            self._health_thread.start()
 
     def close(self) -> None:
         self._closed.set()
         self._follower.close()
 
     @contextlib.contextmanager
-    def reading(self) -> Iterator[Snapshot]:
+    def snapshot(self) -> Iterator[Snapshot]:
         """Yield a consistent snapshot of the copy of the ledger.
 
         Raises:
             CopyMissing: The copy is still being built.
         """
         try:
-            with self.mirror.reading() as reading:
-                yield reading
+            with self.mirror.reading() as snapshot:
+                yield snapshot
         except sqlite3.OperationalError as error:
             if not self.following.problem:
                 self._follower.renew()
@@ -101,8 +101,8 @@ class Service:
 
     def has_ended(self, task: str) -> bool:
         """Return whether a question has ended, as far as the copy knows."""
-        with contextlib.suppress(CopyMissing), self.reading() as reading:
-            return has_ended(reading, task)
+        with contextlib.suppress(CopyMissing), self.snapshot() as snapshot:
+            return has_ended(snapshot, task)
         return False
 
     def await_copy(self, record: Record) -> None:
@@ -110,8 +110,8 @@ class Service:
         wanted = record.encode()
 
         def has_arrived() -> bool:
-            with self.reading() as reading:
-                return reading.get(record.key) == wanted
+            with self.snapshot() as snapshot:
+                return snapshot.get(record.key) == wanted
 
         poll_until(has_arrived, 0.05, _COPY_SECONDS)
 
@@ -121,19 +121,19 @@ class Service:
         Raises:
             CopyMissing: It has not been copied yet, or is still from before this organisation joined.
         """
-        with self.reading() as reading:
-            number = reading.meta("configured")
+        with self.snapshot() as snapshot:
+            number = snapshot.meta("configured")
             if number is None:
                 raise CopyMissing("the channel's configuration has not been read yet")
             if self._msps is None or self._msps[0] != number:
-                block = common_pb2.Block.FromString(reading.meta("configuration"))
+                block = common_pb2.Block.FromString(snapshot.meta("configuration"))
                 self._msps = number, ChannelConfig.from_block(block).msps
         msps, following = self._msps[1], self.following
         if self.caller.msp_id not in msps.msps and (following.behind or not following.height):
             raise CopyMissing("the copy of the ledger has not reached the block that admitted this organisation")
         return msps
 
-    def _look(self) -> None:
+    def _check_health(self) -> None:
         health = self._health
         while health is not None and not self._closed.is_set():
             try:
@@ -143,11 +143,11 @@ class Service:
                 findings = (Finding("network", str(error), "`fabric-fl doctor` says more."),)
             if findings != self.findings:
                 self.findings = findings
-                self.news.tell()
+                self.changes.notify()
             self._closed.wait(_HEALTH_SECONDS)
 
 
-class News:
+class ChangeNotifier:
     """Notifies waiting coroutines of changes, by a counter. Nothing is queued per waiter.
 
     Changes in quick succession are coalesced into one notification, so that each page is rendered once for them all.
@@ -162,18 +162,18 @@ class News:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._changed = asyncio.Event()
         self._lock = threading.Lock()
-        self._told = -seconds
+        self._notified_at = -seconds
         self._late: threading.Timer | None = None
         self.number = 0
 
-    def tell(self, *, at_once: bool = False) -> None:
-        """Notify waiters of a change, from any thread. `at_once` skips the delay, for a user's own action."""
+    def notify(self, *, immediately: bool = False) -> None:
+        """Notify waiters of a change, from any thread. `immediately` skips the delay, for a user's own action."""
         with self._lock:
-            wait = 0.0 if at_once else self._told + self._seconds - time.monotonic()
+            wait = 0.0 if immediately else self._notified_at + self._seconds - time.monotonic()
             if wait <= 0:
                 self._advance()
             elif self._late is None:
-                self._late = threading.Timer(wait, self.tell, kwargs={"at_once": True})
+                self._late = threading.Timer(wait, self.notify, kwargs={"immediately": True})
                 self._late.daemon = True
                 self._late.start()
 
@@ -181,14 +181,14 @@ class News:
         if self._late is not None:
             self._late.cancel()
             self._late = None
-        self._told = time.monotonic()
+        self._notified_at = time.monotonic()
         self.number = next(self._numbers)
         loop = self._loop
         if loop is not None:
             with contextlib.suppress(RuntimeError):  # the server has just ended
                 loop.call_soon_threadsafe(self._wake)
 
-    async def after(self, number: int, seconds: float) -> int:
+    async def wait_after(self, number: int, seconds: float) -> int:
         """Return the number of the newest change as soon as there is one after `number`, or when time is up."""
         self._loop = asyncio.get_running_loop()
         changed = self._changed

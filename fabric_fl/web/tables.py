@@ -62,7 +62,7 @@ def typeset(text: str) -> str:
     return text.replace(" ", _NO_BREAK) if _UNBROKEN.fullmatch(text) else _SIGNS.sub(_NO_BREAK, text)
 
 
-def people(report: Report) -> Iterator[Table]:
+def people_tables(report: Report) -> Iterator[Table]:
     """Yield the table of the participant flow, and the table that describes the people analysed."""
     flow, title = report.flow, "People available, excluded and analysed"
     if isinstance(flow, Flow):
@@ -76,7 +76,7 @@ def people(report: Report) -> Iterator[Table]:
         yield Table("people", "Those who took part", header, report.people, (note,))
 
 
-def compared(analysis: Analysis, report: Report) -> Iterator[Table]:
+def comparison_tables(analysis: Analysis, report: Report) -> Iterator[Table]:
     """Yield the risks or means of the groups in question, with their difference: overall, and in each subgroup."""
     numbers = report.findings
     if not isinstance(analysis, Comparing) or numbers is None or numbers.comparison is None or not numbers.about:
@@ -98,7 +98,7 @@ def compared(analysis: Analysis, report: Report) -> Iterator[Table]:
     yield Table("groups", caption, ("", *groups, "difference (95% interval)"), rows, notes)
 
 
-def findings(report: Report, target: str, *, name: str) -> Table:
+def results_table(report: Report, target: str, *, name: str) -> Table:
     """Return the main results table. For a regression, it has each estimate both crude and adjusted.
 
     Args:

@@ -52,8 +52,8 @@ class Verdict:
     """The result of a dry run of `tasks:Create`.
 
     Attributes:
-        accepted: Whether it would create it.
-        exists: Whether it is on the ledger already, as it is.
+        accepted: Whether the contract would create the task.
+        exists: Whether an identical task is already on the ledger.
         code: The error code; "" if the task is accepted.
         notices: The notices that the SDK and the command line would print on creating it.
     """
@@ -66,7 +66,7 @@ class Verdict:
     notices: tuple[str, ...] = ()
 
 
-def proposal(
+def draft_from_form(
     values: Mapping[str, str], trainers: Sequence[str], validators: Sequence[str], blob: Callable[[Task], bytes] | None
 ) -> TaskDraft:
     """Return the task that a form's fields describe.
@@ -94,7 +94,7 @@ def proposal(
         "training": _training(values, like.get("training", {})),
         "server": like.get("server", {"step": "fedavg"})
         | {"learning_rate": _decimal(values.get("server_learning_rate", "1"))},
-        "aggregation": {"rule": rule, **_part(AggregationSpec, RULES.get(rule, ()), values), **_heaviest(rule, like)},
+        "aggregation": {"rule": rule, **_part(AggregationSpec, RULES.get(rule, ()), values), **_weight_cap(rule, like)},
         "scoring": like["scoring"] if like and like["scoring"]["rule"] == scoring else {"rule": scoring},
     }
     for name in _SIMPLE:
@@ -153,24 +153,24 @@ def _training(values: Mapping[str, str], original: Mapping[str, Any]) -> dict[st
     return {**original, **shown} if shown["optimizer"] == original.get("optimizer") else shown
 
 
-def _heaviest(rule: str, like: Mapping[str, Any]) -> dict[str, int]:
+def _weight_cap(rule: str, like: Mapping[str, Any]) -> dict[str, int]:
     """Return the cap on an update's weight, as a multiple of the median: the original's, or the default."""
     heaviest = like["aggregation"].get("heaviest") if like else MAX_WEIGHT_RATIO
     return {} if heaviest is None or rule not in ROBUST or not ROBUST[rule].weighted else {"heaviest": heaviest}
 
 
-def judge(reading: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verdict:
+def dry_run(snapshot: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verdict:
     """Run `tasks:Create` on the copy of the ledger without submitting it, and return the verdict."""
-    existing = reading.get(Task.key_of(str(spec.get("id", ""))))
+    existing = snapshot.get(Task.key_of(str(spec.get("id", ""))))
     budget = spec.get("budget")
-    ledger = mirrored_ledger(reading, caller)
+    ledger = mirrored_ledger(snapshot, caller)
     entries = ledger.entries(caller.msp_id) if isinstance(budget, int) and budget > 0 else ()
     inputs = entries_covering(entries, budget) if isinstance(budget, int) else ()
     try:
         record = None if existing is None else Task.decode(existing)
         arguments = [canonical.encode(dict(with_newest_versions(spec, record))).decode()]
         arguments += [canonical.encode({"inputs": list(inputs)}).decode()] if inputs else []
-        task = Task.decode(MirrorContract(reading, caller).evaluate("tasks:Create", *arguments))
+        task = Task.decode(MirrorContract(snapshot, caller).evaluate("tasks:Create", *arguments))
         _, notes = checked_draft(ledger, caller.msp_id, TaskDraft(dict(spec), b""))
         if existing is None:
             optimizer, noise = str(spec["training"]["optimizer"]), spec.get("privacy") is not None
@@ -183,7 +183,7 @@ def judge(reading: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verdict
     return Verdict(True, existing is not None, notices=tuple(filter(None, notes)))
 
 
-def packed(draft: TaskDraft) -> bytes:
+def to_zip(draft: TaskDraft) -> bytes:
     """Return a ZIP archive with the task's file, its architecture and its first weights, for `task create`."""
     folder = draft.spec["id"]
     model = draft.spec["model"]

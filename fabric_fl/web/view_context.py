@@ -12,8 +12,8 @@ from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web.queries.questions import QuestionLine, question_line
 from fabric_fl.web.results import Results
 from fabric_fl.workspace.approvals import Approvals
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.job_supervisor import NEEDS, Parts
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.job_supervisor import NEEDS_PERSON, JobStore
 from fl_chaincode.caller import Caller
 
 
@@ -34,17 +34,17 @@ class OwnWork:
     stuck: frozenset[str] = frozenset()
 
 
-def own_work(desk: Desk | None, parts: Parts | None) -> OwnWork:
+def own_work(workspace: Workspace | None, jobs: JobStore | None) -> OwnWork:
     """Return the state of the organisation's own work on open questions, from its workspace."""
-    if desk is None:
+    if workspace is None:
         return OwnWork()
-    approvals = Approvals(desk)
-    states = {} if parts is None else {wish.task: parts.state(wish.task) for wish in parts.wishes()}
+    approvals = Approvals(workspace)
+    states = {} if jobs is None else {desired.task: jobs.state(desired.task) for desired in jobs.desired_jobs()}
     return OwnWork(
         begun=frozenset(states),
-        to_approve=frozenset(asked.task for asked in approvals.waiting()),
+        to_approve=frozenset(request.task for request in approvals.pending_requests()),
         declined=frozenset(filter(approvals.refusal, states)),
-        stuck=frozenset(task for task, state in states.items() if state is not None and state.name == NEEDS),
+        stuck=frozenset(task for task, state in states.items() if state is not None and state.name == NEEDS_PERSON),
     )
 
 
@@ -53,14 +53,14 @@ class View:
     """The consortium as one reader sees it.
 
     Attributes:
-        reading: A snapshot of the copy of the ledger.
+        snapshot: A snapshot of the copy of the ledger.
         caller: The reader's organisation.
         results: Reads committed models.
         roles: The reader's roles.
         own: State of the organisation's own work on open questions.
     """
 
-    reading: Snapshot
+    snapshot: Snapshot
     caller: Caller
     results: Results
     roles: frozenset[str] = frozenset()
@@ -69,11 +69,11 @@ class View:
     @cached_property
     def ledger(self) -> FLLedger:
         """The ledger at that moment."""
-        return mirrored_ledger(self.reading, self.caller)
+        return mirrored_ledger(self.snapshot, self.caller)
 
     def line(self, question: Question) -> QuestionLine:
         """Return what every page says about a question."""
-        return question_line(self.reading, self.ledger, question, self._validities.of(question))
+        return question_line(self.snapshot, self.ledger, question, self._validities.of(question))
 
     @cached_property
     def _validities(self) -> Validities:

@@ -39,21 +39,21 @@ if TYPE_CHECKING:
     from fabric_fl.blobs import BlobReader, BlobStore
     from fabric_fl.data import ReadingOptions
     from fabric_fl.jobs.privacy_budget import Spending
-    from fabric_fl.workspace.approvals import Asked
+    from fabric_fl.workspace.approvals import ApprovalRequest
 
 R_co = TypeVar("R_co", bound=Record | None, covariant=True)
-_KEYED = (
+_KEYED_DIGEST_NOTICE = (
     "All members can read this. It reveals the number of examples, and whether you declare the same file again, also "
     "for another purpose. It does not reveal the file's content."
 )
-_OLD = (
+_PLAIN_DIGEST_NOTICE = (
     "An earlier version has declared this file, and the declaration stays valid. Its digest is the file's SHA-256: "
     "anyone who knows all records but one can guess that one."
 )
 _NO_MAJORITY = "FL-MARKET-VOTES"
 
 
-class Connected(Protocol):
+class OrganisationConnection(Protocol):
     """An organisation's connection to its gateway, with its blob stores and its record of spent privacy budgets."""
 
     @property
@@ -73,23 +73,23 @@ class Connected(Protocol):
 
 
 @dataclass(frozen=True)
-class Done(Generic[R_co]):
+class ActionResult(Generic[R_co]):
     """The outcome of an action, for the person who requested it.
 
     Attributes:
-        said: The outcome in a sentence. If it is a `Sentence`, organisations can be shown by name.
+        message: The outcome in a sentence. If it is a `Sentence`, organisations can be shown by name.
         record: The resulting record on the ledger; None if the action has none.
-        follows: Further notices, each a sentence and a command for the next step, or "" instead of a command.
+        notices: Further notices, each a sentence and a command for the next step, or "" instead of a command.
     """
 
-    said: str
+    message: str
     record: R_co
-    follows: tuple[tuple[str, str], ...] = ()
+    notices: tuple[tuple[str, str], ...] = ()
 
 
 def vote(
     ledger: FLLedger, kind: str, subject: str, request_id: str | None = None, *, against: bool = False
-) -> Done[Motion]:
+) -> ActionResult[Motion]:
     """Vote for or against a motion: to add or remove a member, to suspend or reinstate one, or to cancel a task.
 
     Args:
@@ -104,28 +104,30 @@ def vote(
     sentence = _motion_title(motion) + ": for it are " + (organisations(motion.votes) or "nobody")
     if motion.against:
         sentence += ", against it " + organisations(motion.against)
-    return Done(sentence + ("; carried." if motion.carried else "; no majority yet."), motion)
+    return ActionResult(sentence + ("; carried." if motion.carried else "; no majority yet."), motion)
 
 
-def retract(ledger: FLLedger, request_id: str) -> Done[Motion]:
+def retract(ledger: FLLedger, request_id: str) -> ActionResult[Motion]:
     """Retract the organisation's vote for or against a motion that is not carried yet."""
     motion = ledger.retract_vote(request_id)
-    return Done(_motion_title(motion) + ": for it is still " + (organisations(motion.votes) or "nobody") + ".", motion)
+    return ActionResult(
+        _motion_title(motion) + ": for it is still " + (organisations(motion.votes) or "nobody") + ".", motion
+    )
 
 
 def _motion_title(motion: Motion) -> str:
     return f"{motion.kind.capitalize()} " + (motion.subject if motion.kind == CANCEL else called(motion.subject))
 
 
-def issue(ledger: FLLedger, to: str, amount: int, request_id: str) -> Done[Issue]:
+def issue(ledger: FLLedger, to: str, amount: int, request_id: str) -> ActionResult[Issue]:
     """Agree to issue tokens; a majority of the consortium must agree."""
     record = ledger.issue(request_id, to, amount)
     state = "issued to " + called(to) if record.issued else "not issued yet"
-    return Done(f"{amount} tokens, agreed by " + organisations(record.votes) + ": " + state + ".", record)
+    return ActionResult(f"{amount} tokens, agreed by " + organisations(record.votes) + ": " + state + ".", record)
 
 
-def vote_on_order(ledger: FLLedger, buyer: str, order: str, outcome: str) -> Done[Order]:
-    """Vote to settle or to refund an order, and end it so if a majority of the consortium has voted for it."""
+def vote_on_order(ledger: FLLedger, buyer: str, order: str, outcome: str) -> ActionResult[Order]:
+    """Vote to settle or to refund an order, and carry that out if a majority of the consortium has voted for it."""
     ledger.vote_on_order(buyer, order, outcome)
     try:
         record = ledger.decide_order(buyer, order, outcome)
@@ -133,17 +135,17 @@ def vote_on_order(ledger: FLLedger, buyer: str, order: str, outcome: str) -> Don
         if error.code != _NO_MAJORITY:
             raise
         record = ledger.order(buyer, order)
-    return Done(order_told(record), record)
+    return ActionResult(order_sentence(record), record)
 
 
-def order_told(order: Order) -> str:
+def order_sentence(order: Order) -> str:
     """Return a sentence with an order's status."""
     status = f"Order {order.request_id} of " + called(order.buyer) + f" is {order.status}: "
     return status + f"{order.quantity} {order.service} of " + called(order.provider) + f" for {order.amount} tokens."
 
 
-def vote_on_offer(ledger: FLLedger, seller: str, offer: str, outcome: str) -> Done[Offer]:
-    """Vote to settle or to cancel an offer that was taken, and end it so if a majority has voted for it."""
+def vote_on_offer(ledger: FLLedger, seller: str, offer: str, outcome: str) -> ActionResult[Offer]:
+    """Vote to settle or to cancel an offer that was taken, and carry that out if a majority has voted for it."""
     ledger.vote_on_offer(seller, offer, outcome)
     try:
         record = ledger.decide_offer(seller, offer, outcome)
@@ -151,24 +153,24 @@ def vote_on_offer(ledger: FLLedger, seller: str, offer: str, outcome: str) -> Do
         if error.code != _NO_MAJORITY:
             raise
         record = ledger.offer(seller, offer)
-    return Done(offer_told(record), record)
+    return ActionResult(offer_sentence(record), record)
 
 
-def offer_told(offer: Offer) -> str:
+def offer_sentence(offer: Offer) -> str:
     """Return a sentence with the status of an offer of tokens."""
     buyer = " by " + called(offer.buyer) + f", reference {offer.reference}" if offer.buyer else ""
     status = f"Offer {offer.request_id} of " + called(offer.seller) + f" is {offer.status}" + buyer
     return status + f": {offer.amount} tokens for {money(offer.price, offer.currency)}."
 
 
-def start(ledger: FLLedger, task: str) -> Done[Round]:
+def start(ledger: FLLedger, task: str) -> ActionResult[Round]:
     """Start a task, as its creator, without the trainers that have not joined yet; they can still join later."""
     record = ledger.start_task(task)
     absent = ledger.status(task).absent
-    return Done(f"{task} has started" + (", without " + organisations(absent) if absent else "") + ".", record)
+    return ActionResult(f"{task} has started" + (", without " + organisations(absent) if absent else "") + ".", record)
 
 
-def cancel(ledger: FLLedger, task: str) -> Done[Cancellation]:
+def cancel(ledger: FLLedger, task: str) -> ActionResult[Cancellation]:
     """Request that a task be cancelled. Its creator's request suffices; its validators need their quorum.
 
     The task ends with the current round. A task that still waits for its trainers ends at once.
@@ -184,10 +186,10 @@ def cancel(ledger: FLLedger, task: str) -> Done[Cancellation]:
         effect = f"ends with round {status.round.number}"
     else:
         effect = "continues until more of them vote to end it"
-    return Done(f"{task} is to end for " + organisations(status.cancel_wanted_by) + f": it {effect}.", record)
+    return ActionResult(f"{task} is to end for " + organisations(status.cancel_wanted_by) + f": it {effect}.", record)
 
 
-def withdraw_question(ledger: FLLedger, task: str, reason: str) -> Done[Cancellation]:
+def withdraw_question(ledger: FLLedger, task: str, reason: str) -> ActionResult[Cancellation]:
     """Withdraw a question, as its creator: its tasks end, and its result is marked with the reason.
 
     Args:
@@ -215,11 +217,11 @@ def withdraw_question(ledger: FLLedger, task: str, reason: str) -> Done[Cancella
         if part.sponsor == current.sponsor and ledger.head(part.id).status == RUNNING:
             ledger.cancel_task(part.id)
             end_task(ledger, part.id)
-    return Done("The question is withdrawn. All members can read the reason.", record)
+    return ActionResult("The question is withdrawn. All members can read the reason.", record)
 
 
-def go_on(
-    own: Connected,
+def continue_task(
+    connection: OrganisationConnection,
     task: str,
     name: str,
     *,
@@ -227,11 +229,11 @@ def go_on(
     including: Collection[str] = (),
     plain: bool = False,
     accept: Accept = False,
-) -> Done[Task]:
+) -> ActionResult[Task]:
     """Create a task that continues from another task's latest model, also with other trainers; an analysis restarts.
 
     Args:
-        own: The creating organisation's connection and stores.
+        connection: The creating organisation's connection and stores.
         task: The old task.
         name: The new one's id.
         without: Trainers to remove, by registered name or MSP id.
@@ -246,46 +248,50 @@ def go_on(
     from fabric_fl.tasks.masking_check import require_no_exposed_update
     from fabric_fl.tasks.resolve import msp_id_of
 
-    ledger = own.ledger
+    ledger = connection.ledger
     if without or including:
         known = ledger.participants()
         without, including = ([msp_id_of(who, known) for who in names] for names in (without, including))
     status = ledger.status(task)
-    newest = CommittedModels(ledger, own.reader, status.task).weights(status.head.j).path.read_bytes()
+    newest = CommittedModels(ledger, connection.reader, status.task).weights(status.head.j).path.read_bytes()
     draft = next_task(status.task, status.head, newest, name, without=without, including=including, plain=plain)
     notes = [] if REVEALED_UPDATE in waived(accept) else list(require_no_exposed_update(ledger, draft.spec))
-    created = create_task(ledger, own.store, own.msp_id, draft, notes.append)
+    created = create_task(ledger, connection.store, connection.msp_id, draft, notes.append)
     follows = [(note, "") for note in (*notes, difference(status.task, created))]
     if not status.finished:
         follows.append(
             (f"{task} still runs. To end it, which returns its reward budget:", command_line("task", "cancel", task))
         )
     origin = f"continues from model {status.head.j} of {task}" if created.series is None else f"is {task} again"
-    return Done(f"Task {name} {origin}.", created, tuple(follows))
+    return ActionResult(f"Task {name} {origin}.", created, tuple(follows))
 
 
-def elect(ledger: FLLedger, task: str, validators: Sequence[str], q: int) -> Done[Election]:
+def elect(ledger: FLLedger, task: str, validators: Sequence[str], q: int) -> ActionResult[Election]:
     """Vote, as a validator of a task, for its validators from the next round on, and for their quorum `q`."""
     record = ledger.elect(task, ledger.electorate(task).term, validators, q)
     present = ledger.electorate(task)
     same = sum((given.validators, given.q) == (record.validators, record.q) for given in present.votes)
-    return Done(f"{same} of {present.q} votes for " + organisations(record.validators) + f" with q = {q}.", record)
+    return ActionResult(
+        f"{same} of {present.q} votes for " + organisations(record.validators) + f" with q = {q}.", record
+    )
 
 
-def register(ledger: FLLedger, name: str, description: str = "", contact: str | None = None) -> Done[Participant]:
+def register(
+    ledger: FLLedger, name: str, description: str = "", contact: str | None = None
+) -> ActionResult[Participant]:
     """Record the organisation on the ledger under the name that people know; repeating it changes nothing."""
     _require_one_direction(name, description, contact)
     record = ledger.register(name, description, contact)
-    return Done(f"{record.msp_id} takes part as {record.name}.", record)
+    return ActionResult(f"{record.msp_id} takes part as {record.name}.", record)
 
 
-def introduce(
+def update_profile(
     ledger: FLLedger, name: str | None = None, description: str | None = None, contact: str | None = None
-) -> Done[Participant]:
+) -> ActionResult[Participant]:
     """Update the organisation's name, description or contact on the ledger; None leaves a field unchanged."""
     _require_one_direction(name, description, contact)
     record = ledger.update_profile(name=name, description=description, contact=contact)
-    return Done(f"{record.msp_id} takes part as {record.name}.", record)
+    return ActionResult(f"{record.msp_id} takes part as {record.name}.", record)
 
 
 def _require_one_direction(*texts: str | None) -> None:
@@ -297,19 +303,19 @@ def _require_one_direction(*texts: str | None) -> None:
         )
 
 
-def suspend(ledger: FLLedger) -> Done[Participant]:
+def suspend(ledger: FLLedger) -> ActionResult[Participant]:
     """Suspend this organisation: none of its certificates can write any more, until it is reinstated."""
     record = ledger.suspend()
-    return Done(called(record.msp_id) + f" is {record.status} by the {record.suspended_by}.", record)
+    return ActionResult(called(record.msp_id) + f" is {record.status} by the {record.suspended_by}.", record)
 
 
-def reinstate(ledger: FLLedger) -> Done[Participant]:
+def reinstate(ledger: FLLedger) -> ActionResult[Participant]:
     """End a suspension that the organisation began itself."""
     record = ledger.reinstate()
-    return Done(called(record.msp_id) + f" is {record.status}.", record)
+    return ActionResult(called(record.msp_id) + f" is {record.status}.", record)
 
 
-def withdraw(ledger: FLLedger, msp_id: str, private: Path | None, store: str) -> Done[Participant]:
+def withdraw(ledger: FLLedger, msp_id: str, private: Path | None, store: str) -> ActionResult[Participant]:
     """End the organisation's participation for good; what it owns and has contributed stays.
 
     Args:
@@ -323,50 +329,60 @@ def withdraw(ledger: FLLedger, msp_id: str, private: Path | None, store: str) ->
     record = ledger.withdraw()
     if private is not None:
         forget_secrets(private)
-    return Done(called(record.msp_id) + " has withdrawn.", record, tuple(after_withdrawal(ledger, msp_id, store)))
+    return ActionResult(
+        called(record.msp_id) + " has withdrawn.", record, tuple(after_withdrawal(ledger, msp_id, store))
+    )
 
 
 def declare(
-    own: Connected,
+    connection: OrganisationConnection,
     purpose: str,
     data: Path,
     last_round: int | None = None,
     reading: ReadingOptions | None = None,
     private: Path | None = None,
     *,
-    on_page: bool = False,
-) -> Done[Declaration]:
+    in_subprocess: bool = False,
+) -> ActionResult[Declaration]:
     """Declare the data that the organisation trains on for a purpose: a keyed digest and its size, never the data.
 
     Args:
-        own: The connection of the organisation that owns the data.
+        connection: The connection of the organisation that owns the data.
         purpose: The purpose, as tasks name it.
         data: A table, a packed folder, or an .npz file with x and y.
         last_round: The last round of any task that may use the data; None for no limit.
         reading: The table's reading options, such as its sheet.
         private: The organisation's private folder, which has the key of the digest.
-        on_page: Whether a web server calls this, which reads tables only in a separate process.
+        in_subprocess: Whether to read the table in a separate process, as a web server must.
     """
     from fabric_fl.tasks.declarations import count_examples, declare_data, is_plain
     from fabric_fl.workspace.isolated import run_in_subprocess, seconds_for
 
     count = (
-        run_in_subprocess(count_examples, data, reading, seconds=seconds_for(data.stat().st_size)) if on_page else None
+        run_in_subprocess(count_examples, data, reading, seconds=seconds_for(data.stat().st_size))
+        if in_subprocess
+        else None
     )
-    record = declare_data(own.ledger, own.msp_id, purpose, data, last_round, reading, private, num_examples=count)
+    record = declare_data(
+        connection.ledger, connection.msp_id, purpose, data, last_round, reading, private, num_examples=count
+    )
     end = f"up to round {record.last_round}" if record.last_round else "without an end"
     sentence = f"Declaration {record.number} for {purpose}: {record.num_examples} examples, {end}, {record.digest}."
-    return Done(sentence, record, ((_OLD if is_plain(record, data) else _KEYED, ""),))
+    return ActionResult(
+        sentence, record, ((_PLAIN_DIGEST_NOTICE if is_plain(record, data) else _KEYED_DIGEST_NOTICE, ""),)
+    )
 
 
-def declare_approved(own: Connected, asked: Asked, private: Path | None, *, on_page: bool = False) -> None:
+def declare_approved(
+    connection: OrganisationConnection, request: ApprovalRequest, private: Path | None, *, in_subprocess: bool = False
+) -> None:
     """Declare the table of an approval for the task's purpose. The previous declaration's last round is kept.
 
     Args:
-        own: The connection of the organisation that owns the data.
-        asked: The request that is being approved.
+        connection: The connection of the organisation that owns the data.
+        request: The request that is being approved.
         private: The organisation's private folder, which has the key of the digest.
-        on_page: As for `declare`.
+        in_subprocess: As for `declare`.
 
     Raises:
         ApprovalError: The table is not there any more or has changed, or the ledger refuses its declaration.
@@ -374,7 +390,7 @@ def declare_approved(own: Connected, asked: Asked, private: Path | None, *, on_p
     from fabric_fl.tasks.declarations import plain_digest
     from fabric_fl.workspace.approvals import ApprovalError
 
-    wanted = asked.declares
+    wanted = request.declares
     if wanted is None:
         return
     cannot = f"nothing is approved, because the table cannot be declared for {wanted.purpose}"
@@ -382,27 +398,31 @@ def declare_approved(own: Connected, asked: Asked, private: Path | None, *, on_p
     data = Path(wanted.data)
     if not data.exists():
         raise ApprovalError(f"{cannot}: it is not on this computer any more", remedy=again)
-    if plain_digest(data) != asked.basis.table:
-        raise ApprovalError(f"{cannot}: it has changed since {asked.by} asked", remedy=again)
-    before = [each for each in own.ledger.declarations(own.msp_id) if each.purpose == wanted.purpose][-1:]
+    if plain_digest(data) != request.basis.table:
+        raise ApprovalError(f"{cannot}: it has changed since {request.by} asked", remedy=again)
+    before = [each for each in connection.ledger.declarations(connection.msp_id) if each.purpose == wanted.purpose][-1:]
     last_round = next((each.last_round for each in before if not each.revoked), None)
     try:
-        declare(own, wanted.purpose, data, last_round, wanted.reading, private, on_page=on_page)
+        declare(connection, wanted.purpose, data, last_round, wanted.reading, private, in_subprocess=in_subprocess)
     except FabricFLError as error:
         raise ApprovalError(f"{cannot}: {error.message}", code=error.code, remedy=error.remedy) from error
 
 
-def revoke(ledger: FLLedger, purpose: str, number: int) -> Done[Declaration]:
+def revoke(ledger: FLLedger, purpose: str, number: int) -> ActionResult[Declaration]:
     """Revoke a declaration for good: it is refused from now on, and the models it went into are marked."""
     record = ledger.revoke(purpose, number)
-    return Done(f"Declaration {number} for {purpose} is revoked.", record, tuple(after_revocation(ledger, record)))
+    return ActionResult(
+        f"Declaration {number} for {purpose} is revoked.", record, tuple(after_revocation(ledger, record))
+    )
 
 
-def set_budget(own: Connected, purpose: str, epsilon: str, delta: str | None = None) -> Done[Budget]:
+def set_budget(
+    connection: OrganisationConnection, purpose: str, epsilon: str, delta: str | None = None
+) -> ActionResult[Budget]:
     """Set the privacy budget (epsilon, delta) of all training for a purpose. What is spent stays spent.
 
     Args:
-        own: The connection of the organisation whose budget is set.
+        connection: The connection of the organisation whose budget is set.
         purpose: The purpose, as tasks name it.
         epsilon: The budget's epsilon, as decimal text.
         delta: The budget's delta, as decimal text; None keeps the present one, or is 0.00001 for a new budget.
@@ -412,14 +432,14 @@ def set_budget(own: Connected, purpose: str, epsilon: str, delta: str | None = N
     """
     from fabric_fl.tasks.dp_calibration import set_privacy_budget
 
-    ledger, msp_id = own.ledger, own.msp_id
+    ledger, msp_id = connection.ledger, connection.msp_id
     set_privacy_budget(ledger, msp_id, purpose, epsilon, delta)
-    own.spending.recall()  # the ledger may be older than the first budget
+    connection.spending.recall()  # the ledger may be older than the first budget
     budget = ledger.budget(msp_id, purpose)
-    return Done(f"{budget.purpose}: {spent_of(budget)} of {budget.epsilon} spent. {meaning(budget)}.", budget)
+    return ActionResult(f"{budget.purpose}: {spent_of(budget)} of {budget.epsilon} spent. {meaning(budget)}.", budget)
 
 
-def forget_patient(ledger: FLLedger, private: Path, name: str) -> Done[None]:
+def forget_patient(ledger: FLLedger, private: Path, name: str) -> ActionResult[None]:
     """Erase a patient from the stored data of earlier analyses. The reply does not repeat the name.
 
     Args:
@@ -431,4 +451,4 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> Done[None]:
 
     tasks = forget(ledger, private, name)
     kept = f"The patient is deleted from what is kept of {listed(tasks)}."
-    return Done(kept if tasks else "No stored analysis includes this patient.", None)
+    return ActionResult(kept if tasks else "No stored analysis includes this patient.", None)

@@ -19,11 +19,18 @@ from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.reporting.withdrawal_text import REFUSED
 from fabric_fl.tabular.plan_check import require_plan
 from fabric_fl.tasks.taskgroup import COUNTS, Question, name_of
-from fabric_fl.workspace.approval_text import Basis, statement
-from fabric_fl.workspace.approvals import Answer, ApprovalMissing, Approvals, Asked, Decision, Declaring
-from fabric_fl.workspace.disclosure_preview import Leaving, leaving
-from fabric_fl.workspace.export_match import Export
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.approval_text import ApprovalDigests, statement
+from fabric_fl.workspace.approvals import (
+    Answer,
+    ApprovalMissing,
+    ApprovalRequest,
+    Approvals,
+    Decision,
+    PendingDeclaration,
+)
+from fabric_fl.workspace.disclosure_preview import DisclosurePreview, preview_disclosure
+from fabric_fl.workspace.export_match import TableSketch
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Actor
 from fl_chaincode.records import Join, Masking, Task
 
@@ -32,7 +39,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True)
-class Part:
+class RunInputs:
     """The data and settings with which an organisation takes part: the arguments of `participant run`.
 
     Attributes:
@@ -51,9 +58,9 @@ class Part:
     is_log: bool = False
     options: tuple[str, ...] = ()
 
-    def basis(self, task: Task) -> Basis:
+    def basis(self, task: Task) -> ApprovalDigests:
         """Return the digests of the task, the reading options and the data, which an approval covers."""
-        return Basis.of(task, self.data, self.holdout, self.reading)
+        return ApprovalDigests.of(task, self.data, self.holdout, self.reading)
 
     def stamps(self) -> list[tuple[int, int]]:
         """Return values that change when the data is written or replaced."""
@@ -69,83 +76,87 @@ class Part:
         if self.stamps() != stamps:
             raise ApprovalMissing(f"{self.data} changed while it was read", remedy="Run the same command again.")
 
-    def export(self) -> Export | None:
+    def export(self) -> TableSketch | None:
         """Return the sketch that recognises a newer export of the data; None unless it is a table in one file."""
         is_table = self.data is not None and self.data.is_file() and not self.is_log and _is_table(self.data)
-        return Export.of(self.data, self.reading) if self.data is not None and is_table else None
+        return TableSketch.of(self.data, self.reading) if self.data is not None and is_table else None
 
 
 @dataclass(frozen=True)
-class Examined:
+class Examination:
     """The result of `examine`, which is small enough to be returned from another process.
 
     Attributes:
         basis: The digests that an approval would cover.
-        leaving: A preview of what would be sent from a table; None for other data.
+        preview: A preview of what would be sent from a table; None for other data.
         export: The sketch that recognises a newer export of the table.
     """
 
-    basis: Basis
-    leaving: Leaving | None
-    export: Export | None
+    basis: ApprovalDigests
+    preview: DisclosurePreview | None
+    export: TableSketch | None
 
 
-def examine(task: Task, part: Part) -> Examined:
+def examine(task: Task, inputs: RunInputs) -> Examination:
     """Read the data, and rehearse the organisation's part in a task. Nothing is sent.
 
     Raises:
         FabricFLError: The table does not fit, or was replaced while it was read.
     """
-    stamps, leaves = part.stamps(), None
-    if part.data is not None and task.data is not None and not part.is_log and _is_table(part.data):
-        share = part.holdout if isinstance(part.holdout, float) else None
-        leaves = leaving(task, DataSpec.from_text(task.data), part.data, share, part.reading, part.settings)
-    examined = Examined(part.basis(task), leaves, part.export())
-    part.require_unchanged(stamps)
+    stamps, preview = inputs.stamps(), None
+    if inputs.data is not None and task.data is not None and not inputs.is_log and _is_table(inputs.data):
+        share = inputs.holdout if isinstance(inputs.holdout, float) else None
+        preview = preview_disclosure(
+            task, DataSpec.from_text(task.data), inputs.data, share, inputs.reading, inputs.settings
+        )
+    examined = Examination(inputs.basis(task), preview, inputs.export())
+    inputs.require_unchanged(stamps)
     return examined
 
 
-def ask(
-    desk: Desk,
+def request_approval(
+    workspace: Workspace,
     ledger: FLLedger,
     task: str,
-    part: Part,
+    inputs: RunInputs,
     by: Actor | str,
-    called: str = "",
+    table_name: str = "",
     *,
-    hands: Iterable[Actor] = (),
-    read: Callable[[Task, Part], Examined] = examine,
-) -> Asked:
+    contributors: Iterable[Actor] = (),
+    read: Callable[[Task, RunInputs], Examination] = examine,
+) -> ApprovalRequest:
     """Work out what would be sent for a task, and ask for an approval of exactly that. Nothing is sent.
 
     Args:
-        desk: The organisation's workspace.
+        workspace: The organisation's workspace.
         ledger: The ledger, accessed as the organisation.
         task: The question's name.
-        part: The data and settings with which the organisation would take part.
+        inputs: The data and settings with which the organisation would take part.
         by: The person who requests the approval.
-        called: What people call the table; by default the file's name.
-        hands: The other people who have added or matched the table.
+        table_name: What people call the table; by default the file's name.
+        contributors: The other people who have added or matched the table.
         read: Runs `examine`; a web server does that in a separate process.
 
     Raises:
         FabricFLError: There is no such task, or the table does not fit.
     """
     record = Question(ledger, task).current
-    me, known = part.settings.msp_id, MaskedTasks(ledger) if record.masking else None
+    me, masked_tasks = inputs.settings.msp_id, MaskedTasks(ledger) if record.masking else None
     names = distinct({participant.msp_id: participant.name for participant in ledger.participants()})
-    examined = read(record, part)
+    examined = read(record, inputs)
     text = statement(
-        *(record, me, names, known),
-        leaving=examined.leaving,
-        file=called or (part.data.name if part.data else ""),
-        reading=part.reading,
+        *(record, me, names, masked_tasks),
+        preview=examined.preview,
+        file=table_name or (inputs.data.name if inputs.data else ""),
+        reading=inputs.reading,
         earlier=_joined_questions(ledger, me, name_of(record)),
     )
     declares = None
-    if record.purpose is not None and part.data is not None and not part.is_log:
-        declares = Declaring(record.purpose, str(part.data.absolute()), part.reading)
-    return Approvals(desk).ask(name_of(record), text, examined.basis, by, declares, hands=hands, export=examined.export)
+    if record.purpose is not None and inputs.data is not None and not inputs.is_log:
+        declares = PendingDeclaration(record.purpose, str(inputs.data.absolute()), inputs.reading)
+    return Approvals(workspace).create_request(
+        name_of(record), text, examined.basis, by, declares, contributors=contributors, export=examined.export
+    )
 
 
 def require_open(ledger: FLLedger, task: str) -> None:
@@ -169,19 +180,19 @@ def decline(ledger: FLLedger, task: str) -> str:
     return REFUSED
 
 
-class Permission:
+class ApprovalCheck:
     """Whether an organisation may take part in a question. Create it before anything reads the data.
 
     Args:
-        desk: The organisation's workspace.
-        part: The data and settings with which the organisation takes part.
+        workspace: The organisation's workspace.
+        inputs: The data and settings with which the organisation takes part.
     """
 
-    def __init__(self, desk: Desk, part: Part) -> None:
-        self._approvals = Approvals(desk)
-        self._part = part
-        self._stamps = part.stamps()
-        self._held: tuple[Basis, Export | None] | None = None
+    def __init__(self, workspace: Workspace, inputs: RunInputs) -> None:
+        self._approvals = Approvals(workspace)
+        self._part = inputs
+        self._stamps = inputs.stamps()
+        self._held: tuple[ApprovalDigests, TableSketch | None] | None = None
 
     def require(self, task: Task, load: Callable[[], object] = lambda: None) -> Decision | None:
         """Return the approval for a task; None if the organisation needs none.

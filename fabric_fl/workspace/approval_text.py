@@ -26,7 +26,7 @@ from fabric_fl.reporting.task_text import sentences, thousands
 from fabric_fl.reporting.visibility import ALONE, SEVERAL, TWO, who_learns
 from fabric_fl.tasks.declarations import plain_digest
 from fabric_fl.tasks.taskgroup import COUNTS, has_rounded_counts, name_of
-from fabric_fl.workspace.disclosure_preview import Leaving
+from fabric_fl.workspace.disclosure_preview import DisclosurePreview
 from fabric_fl.workspace.dry_run import planned_kind
 from fl_chaincode.records import Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
@@ -41,7 +41,7 @@ KNOWING, OUTSIDE = "A person who knows a patient very well", "Anyone outside the
 
 
 @dataclass(frozen=True)
-class Basis:
+class ApprovalDigests:
     """The digests that an approval covers. If one changes, a new approval is needed.
 
     Attributes:
@@ -69,7 +69,7 @@ class Basis:
 
 
 def plan_digest(task: Task, *, is_first_formula: bool = False) -> str:
-    """Return the digest of what an approval says about a task: `Basis.plan`.
+    """Return the digest of what an approval says about a task: `ApprovalDigests.plan`.
 
     Args:
         task: The task.
@@ -77,7 +77,7 @@ def plan_digest(task: Task, *, is_first_formula: bool = False) -> str:
             for any number of masked groups.
     """
     terms = json.loads(task.data) if task.data else {}
-    if "plan" not in terms or not (is_first_formula or _is_study(task)):
+    if "plan" not in terms or not (is_first_formula or _is_analysis(task)):
         return _digest(task.to_json())
     shared = {name: value for name, value in terms.items() if name not in ("counts", "scaling", "counted")}
     plan = {"data": shared, "trainers": list(task.trainers), "masked": task.masking is not None}
@@ -140,9 +140,9 @@ def statement(
     task: Task,
     member: str,
     names: Mapping[str, str],
-    known: MaskedTasks | None,
+    masked_tasks: MaskedTasks | None,
     *,
-    leaving: Leaving | None = None,
+    preview: DisclosurePreview | None = None,
     file: str = "",
     reading: ReadingOptions | None = None,
     earlier: Sequence[str] = (),
@@ -153,8 +153,8 @@ def statement(
         task: The task, or that of its initial counts.
         member: The MSP id of the approving organisation.
         names: Registered names, by MSP id.
-        known: The masked tasks on the ledger.
-        leaving: A preview of what would be sent from its table; None if it has no table with columns.
+        masked_tasks: The masked tasks on the ledger.
+        preview: A preview of what would be sent from its table; None if it has no table with columns.
         file: The table's display name.
         reading: The table's reading options.
         earlier: The other questions that the organisation has joined.
@@ -163,13 +163,13 @@ def statement(
     about = "Asked by " + called(task.sponsor) + "."
     if others:
         about += " Also invited: " + all_of(others) + "."
-    if leaving is not None:
-        about += f" {thousands(leaving.records)} records of {file} are prepared."
+    if preview is not None:
+        about += f" {thousands(preview.records)} records of {file} are prepared."
     elif file:
         about += f" The examples in {file} are prepared."
     learnt = [
         (who, (_pair_clause(task, member) if who == TWO else "") or clause)
-        for who, clause in who_learns(task, member, known)
+        for who, clause in who_learns(task, member, masked_tasks)
     ]
     across_tasks = [named(clause, names, ids=False) for who, clause in learnt if who == SEVERAL]
     joined = (
@@ -177,18 +177,18 @@ def statement(
         if earlier
         else []
     )
-    warnings = () if leaving is None else leaving.told
+    warnings = () if preview is None else preview.warnings
     return Statement(
         title=f"May {names.get(member, member)} take part in {_title(task)}",
         about=named(about, names, ids=False),
         plan=tuple(_plan_sentences(task, names.get(task.sponsor, task.sponsor))),
         match=tuple(_mapping_sentences(reading or ReadingOptions())),
-        stays=tuple(_what_stays(task, leaving)),
-        leaves=tuple(_what_is_sent(task, member, leaving)),
-        known=tuple(_what_members_learn(task, leaving)),
-        learn=tuple(_exposure(task, [(who, named(clause, names, ids=False)) for who, clause in learnt], leaving)),
+        stays=tuple(_what_stays(task, preview)),
+        leaves=tuple(_what_is_sent(task, member, preview)),
+        known=tuple(_what_members_learn(task, preview)),
+        learn=tuple(_exposure(task, [(who, named(clause, names, ids=False)) for who, clause in learnt], preview)),
         earlier=(*(joined or ["No earlier question used your records."]), *map(_sentence, across_tasks), *warnings),
-        records=None if leaving is None else leaving.records,
+        records=None if preview is None else preview.records,
     )
 
 
@@ -205,7 +205,7 @@ def _title(task: Task) -> str:
     return f"“{title}”" if title.endswith("?") else f"“{title}”?"
 
 
-def _is_study(task: Task) -> bool:
+def _is_analysis(task: Task) -> bool:
     """Return whether a task is an analysis, or its initial counts: one approval covers both."""
     return bool(kind_of(planned_kind(task)).results)
 
@@ -231,41 +231,41 @@ def _plan_sentences(task: Task, sponsor: str) -> Iterator[str]:
     yield from sentences(task.to_json(), readers=False)
 
 
-def _what_stays(task: Task, leaving: Leaving | None) -> Iterator[str]:
+def _what_stays(task: Task, preview: DisclosurePreview | None) -> Iterator[str]:
     if task.crossing is None:
         yield "All your records. None of them is sent."
     else:
         yield "The file itself."
-    if leaving is None:
+    if preview is None:
         return
-    if leaving.unread:
-        more = len(leaving.unread) - _MAX_LISTED_COLUMNS
-        shown = listed([*leaving.unread[:_MAX_LISTED_COLUMNS], *[f"{more} more"] * (more > 0)])
+    if preview.unread:
+        more = len(preview.unread) - _MAX_LISTED_COLUMNS
+        shown = listed([*preview.unread[:_MAX_LISTED_COLUMNS], *[f"{more} more"] * (more > 0)])
         yield _sentence(f"Columns that this question does not use: {shown}")
-    if leaving.schema.group is not None:
-        group = leaving.schema.group.name
+    if preview.schema.group is not None:
+        group = preview.schema.group.name
         yield f"The column {group}, which only keeps each person's records together."
-    if leaving.held_out:
-        yield f"{thousands(leaving.held_out)} held-out records, which test the model. No model is trained on them."
+    if preview.held_out:
+        yield f"{thousands(preview.held_out)} held-out records, which test the model. No model is trained on them."
 
 
-def _what_is_sent(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
+def _what_is_sent(task: Task, member: str, preview: DisclosurePreview | None) -> Iterator[str]:
     if task.crossing is not None:
-        yield from _what_linked_sends(leaving)
+        yield from _what_linked_sends(preview)
         return
-    if leaving is not None and leaving.counts:
+    if preview is not None and preview.counts:
         protection = (
             "Each count is rounded to a multiple of three"
             if has_rounded_counts(task.id if task.model.kind == COUNTS else DataSpec.from_text(task.data or "").counted)
-            else f"Each count is 0, or at least {leaving.schema.least}"
+            else f"Each count is 0, or at least {preview.schema.least}"
         )
-        when = "Already sent" if leaving.sent_before else "Once"
-        first = leaving.schema.columns[0].name
+        when = "Already sent" if preview.sent_before else "Once"
+        first = preview.schema.columns[0].name
         yield f"{when}: counts, such as how many of your records have a value in {first}. {protection}."
     elif task.model.kind == COUNTS:  # The counts are of a log, or of the organisation's devices.
         first = DataSpec.from_text(task.data or "").schema.columns[0].name
         yield f"Once: counts, such as how many of your records have a value in {first}."
-    if task.model.kind == COUNTS and _is_study(task):
+    if task.model.kind == COUNTS and _is_analysis(task):
         yield f"After that, in each round until the result is available: {_totals(task)}."
     elif task.model.kind == COUNTS:
         yield "Nothing else. The model that follows needs a separate approval."
@@ -274,14 +274,14 @@ def _what_is_sent(task: Task, member: str, leaving: Leaving | None) -> Iterator[
     else:
         numbers = thousands(task.model.size // 4)
         yield f"In each round: an update of the model, about {numbers} numbers that are computed from your records."
-    if _is_study(task):
+    if _is_analysis(task):
         yield (
             "With these totals: exactly how many people are analysed, and rounded, how many are excluded for each "
             "reason and how many of those had the outcome."
         )
         yield "Depending on the question, also: risks or survival curves by group, and how well the model predicts."
-    holds_out = (task.model.kind != COUNTS or _is_study(task)) and kind_of(planned_kind(task)).holds_out
-    if holds_out and task.masking is not None and leaving is not None and leaving.held_out:
+    holds_out = (task.model.kind != COUNTS or _is_analysis(task)) and kind_of(planned_kind(task)).holds_out
+    if holds_out and task.masking is not None and preview is not None and preview.held_out:
         yield "After the last model: its errors on your held-out records, and those of your own model."
     if task.masking is not None:
         yield (
@@ -294,15 +294,15 @@ def _what_is_sent(task: Task, member: str, leaving: Leaving | None) -> Iterator[
             "not check that this task and another differ in at least ten of them."
         )
     is_measured = task.model.kind != COUNTS and (task.scoring.rule != "none" or task.worst is not None)
-    if holds_out and is_measured and member in task.validators and (leaving is None or leaving.held_out):
+    if holds_out and is_measured and member in task.validators and (preview is None or preview.held_out):
         yield "As a validator, unmasked: how well each model does on your held-out records, and how many these are."
     if task.privacy is not None:
         yield f"Noise hides single records. It is paid from your privacy budget for {task.purpose}."
 
 
-def _what_linked_sends(leaving: Leaving | None) -> Iterator[str]:
-    if leaving is not None:
-        columns = listed([column.name for column in leaving.schema.columns])
+def _what_linked_sends(preview: DisclosurePreview | None) -> Iterator[str]:
+    if preview is not None:
+        columns = listed([column.name for column in preview.schema.columns])
         yield f"The values of every record in {columns}, encrypted."
         yield "Keyed hashes of the columns that identify people, to link the records."
     yield "Encrypted messages with which the four organisations compute the result."
@@ -316,12 +316,12 @@ def _totals(task: Task) -> str:
     return f"totals over your records, such as {example}"
 
 
-def _what_members_learn(task: Task, leaving: Leaving | None) -> Iterator[str]:
+def _what_members_learn(task: Task, preview: DisclosurePreview | None) -> Iterator[str]:
     if task.model.kind == COUNTS:
         yield "How the values of each column are spread among the records of all who take part."
     if task.crossing is not None:
         yield "The result, and how many people the tables have in common."
-    elif _is_study(task):
+    elif _is_analysis(task):
         yield "The result, from the records of all organisations."
         yield (
             "How many people in all organisations share a combination of properties. This can be very few people, or "
@@ -329,15 +329,17 @@ def _what_members_learn(task: Task, leaving: Leaving | None) -> Iterator[str]:
         )
     elif task.model.kind != COUNTS:
         yield "The common model, after each round."
-    if not _is_study(task) and task.model.kind != COUNTS:  # each update is weighted by this number
+    if not _is_analysis(task) and task.model.kind != COUNTS:  # each update is weighted by this number
         yield "That you take part, and with how many records."
-    if task.purpose is not None and leaving is not None:
+    if task.purpose is not None and preview is not None:
         yield f"That this table may be used for {task.purpose}, and how many records it has. This is declared now."
 
 
-def _exposure(task: Task, learnt: Sequence[tuple[str, str]], leaving: Leaving | None) -> Iterator[tuple[str, str]]:
+def _exposure(
+    task: Task, learnt: Sequence[tuple[str, str]], preview: DisclosurePreview | None
+) -> Iterator[tuple[str, str]]:
     yield OTHERS, " ".join(_sentence(clause) for who, clause in learnt if who == ALONE)
-    few = [] if leaving is None else leaving.few
+    few = [] if preview is None else preview.small_groups
     small = ""
     if few:
         more = f", and {thousands(len(few) - _MAX_GROUPS)} more such groups" if len(few) > _MAX_GROUPS else ""
@@ -347,7 +349,7 @@ def _exposure(task: Task, learnt: Sequence[tuple[str, str]], leaving: Leaving | 
     two += [f"{ANY_TWO}."] * (task.crossing is not None)
     yield TOGETHER, " ".join((*two, *[small] * bool(small))) or "No more than each of them separately."
     among = "With expert knowledge, whether this person is in the data."
-    if _is_study(task) and task.crossing is None:
+    if _is_analysis(task) and task.crossing is None:
         among += " If nobody else has this person's combination of properties, perhaps also their other values."
     yield KNOWING, among
     if task.masking is None:

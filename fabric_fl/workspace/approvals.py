@@ -24,15 +24,15 @@ from typing import Any
 from fabric_fl.data import ReadingOptions
 from fabric_fl.data.options import reading_of
 from fabric_fl.errors import FabricFLError
-from fabric_fl.workspace.approval_text import Basis, Statement, plan_digest
-from fabric_fl.workspace.export_match import Export
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.approval_text import ApprovalDigests, Statement, plan_digest
+from fabric_fl.workspace.export_match import TableSketch
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import CERTIFICATE, Actor, UserStore, open_private
 from fl_chaincode.records import Task
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
-APPROVED, REFUSED, TAKEN_BACK = "approved", "refused", "taken back"
+APPROVED, REFUSED, WITHDRAWN = "approved", "refused", "taken back"
 ON_PAPER = "on paper, stated by the data manager"
 BY_PASSKEY, BY_CERTIFICATE = "with a passkey", "logged in with the organisation's certificate"
 _TASK = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
@@ -54,7 +54,7 @@ class ApprovalError(FabricFLError):
 
 
 @dataclass(frozen=True)
-class Declaring:
+class PendingDeclaration:
     """The data declaration that an approval writes to the ledger, because the task accepts only declared data.
 
     Attributes:
@@ -69,7 +69,7 @@ class Declaring:
 
 
 @dataclass(frozen=True)
-class Asked:
+class ApprovalRequest:
     """A request for an approval.
 
     Attributes:
@@ -80,19 +80,19 @@ class Asked:
         at: The time of the request, in UTC.
         secret: The HMAC key of the page's digest, in hex.
         declares: The declaration that the approval makes; None if the task accepts undeclared data.
-        hands: Everyone who added or matched the table, or asked. None of them counts as a second person.
+        hands: Everyone who added or matched the table, or made the request. None of them counts as a second person.
         export: The sketch that recognises a newer export of the table; None for other data.
     """
 
     task: str
     statement: Statement
-    basis: Basis
+    basis: ApprovalDigests
     by: str
     at: str
     secret: str = field(repr=False)
-    declares: Declaring | None = None
+    declares: PendingDeclaration | None = None
     hands: tuple[Actor, ...] = ()
-    export: Export | None = None
+    export: TableSketch | None = None
 
     @property
     def digest(self) -> str:
@@ -138,7 +138,7 @@ class Decision:
     """
 
     what: str
-    asked: Asked
+    asked: ApprovalRequest
     who: str
     how: str
     at: str
@@ -146,7 +146,7 @@ class Decision:
     newer: bool = False
     proof: Mapping[str, str] | None = None
 
-    def covers(self, basis: Basis, export: Export | None = None) -> bool:
+    def covers(self, basis: ApprovalDigests, export: TableSketch | None = None) -> bool:
         """Return whether this lets the organisation take part with a table."""
         approved, earlier = self.asked.basis, self.asked.export
         is_newer = self.newer and export is not None and earlier is not None and export.continues(earlier)
@@ -178,37 +178,37 @@ class Consent:
 class Approvals:
     """The approval requests and decisions in one organisation's workspace."""
 
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, workspace: Workspace) -> None:
         """Use the approvals in this workspace."""
-        self._desk = desk
-        self._house = UserStore(desk)
+        self._workspace = workspace
+        self._users = UserStore(workspace)
 
-    def ask(
+    def create_request(
         self,
         task: str,
         statement: Statement,
-        basis: Basis,
+        basis: ApprovalDigests,
         by: Actor | str,
-        declares: Declaring | None = None,
+        declares: PendingDeclaration | None = None,
         *,
-        hands: Iterable[Actor] = (),
-        export: Export | None = None,
-    ) -> Asked:
+        contributors: Iterable[Actor] = (),
+        export: TableSketch | None = None,
+    ) -> ApprovalRequest:
         """Request a decision about a page. It replaces an earlier request that is still open."""
-        asker, known = Actor.of(by), self.asked(task)
-        involved = [*hands, asker]
+        requester, known = Actor.of(by), self.latest_request(task)
+        involved = [*contributors, requester]
         if known is not None and known.basis.table == basis.table:  # asking again does not remove anyone
             involved[:0] = known.hands or (Actor(known.by),)
-        request = Asked(task, statement, basis, asker.name, _now(), secrets.token_hex(32))
+        request = ApprovalRequest(task, statement, basis, requester.name, _now(), secrets.token_hex(32))
         if known is not None and (known.statement, known.basis) == (statement, basis):
             request = known
         else:
-            self._house.log(asker.name, f"asked for an approval of {task}")
+            self._users.log(requester.name, f"asked for an approval of {task}")
         request = replace(request, declares=declares, hands=tuple(dict.fromkeys(involved)), export=export)
         _write(self._folder(task) / "asked.json", asdict(request))
         return request
 
-    def asked(self, task: str) -> Asked | None:
+    def latest_request(self, task: str) -> ApprovalRequest | None:
         """Return the latest request for a question; None if there is none."""
         file = self._folder(task) / "asked.json"
         return _request_from_json(_read(file)) if file.exists() else None
@@ -238,16 +238,18 @@ class Approvals:
                 return Consent(Answer.YES, decision)
         return Consent(Answer.NOT_YET if is_needed else Answer.NOT_NEEDED, next(iter(decisions), None))
 
-    def consent_to(self, asked: Asked) -> Consent:
+    def consent_to(self, request: ApprovalRequest) -> Consent:
         """Return the answer to a request."""
-        return self.consent(asked.task, is_needed=True, is_covered=lambda each: each.covers(asked.basis, asked.export))
+        return self.consent(
+            request.task, is_needed=True, is_covered=lambda each: each.covers(request.basis, request.export)
+        )
 
-    def given(self, task: str, basis: Basis) -> Decision | None:
+    def approval_for(self, task: str, basis: ApprovalDigests) -> Decision | None:
         """Return the approval of exactly this plan and table, if it still counts."""
         consent = self.consent(task, is_needed=True, is_covered=lambda each: each.covers(basis))
         return consent.decision if consent.allows else None
 
-    def stands(self, task: str) -> Decision | None:
+    def current_approval(self, task: str) -> Decision | None:
         """Return the latest decision if it is an approval."""
         consent = self.consent(task, is_needed=True, is_covered=lambda _: True)
         return consent.decision if consent.allows else None
@@ -263,17 +265,19 @@ class Approvals:
         Raises:
             ApprovalMissing: It names the approver and the reason.
         """
-        has_decisions = (self._desk.profile / "desk" / "approvals" / task).exists()  # a job creates no folders here
+        has_decisions = (
+            self._workspace.profile / "desk" / "approvals" / task
+        ).exists()  # a job creates no folders here
         if has_decisions and (no := self.refusal(task)) is not None:
             raise ApprovalMissing(
                 f"{no.who} has {no.what} the approval of {task}: {no.why}",
                 remedy="Nothing is sent for this question unless an approver approves it.",
             )
 
-    def waiting(self) -> list[Asked]:
+    def pending_requests(self) -> list[ApprovalRequest]:
         """Return the requests that wait for a decision, of all questions."""
-        folders = sorted(folder.name for folder in self._desk.approvals.iterdir() if _TASK.fullmatch(folder.name))
-        requests = filter(None, map(self.asked, folders))
+        folders = sorted(folder.name for folder in self._workspace.approvals.iterdir() if _TASK.fullmatch(folder.name))
+        requests = filter(None, map(self.latest_request, folders))
         return [request for request in requests if not self.is_decided(request) and not self.consent_to(request).allows]
 
     def approve(
@@ -285,7 +289,7 @@ class Approvals:
         *,
         newer: bool = False,
         proof: Mapping[str, str] | None = None,
-        declare: Callable[[Asked], None] | None = None,
+        declare: Callable[[ApprovalRequest], None] | None = None,
     ) -> Decision:
         """Approve a page.
 
@@ -301,7 +305,7 @@ class Approvals:
         Raises:
             ApprovalError: The page has changed meanwhile, or this person had a hand in the request.
         """
-        request, approver = self.require(task, digest), Actor.of(who)
+        request, approver = self.require_request(task, digest), Actor.of(who)
         if objection := self.objection(request, approver, how):
             raise objection
         used = {(decision.proof or {}).get("number") for decision in self.decisions(task)}
@@ -311,33 +315,33 @@ class Approvals:
             declare(request)
         return self._decide(Decision(APPROVED, request, approver.name, how, _now(), newer=newer, proof=proof))
 
-    def refuse(self, task: str, digest: str, who: str, how: str, why: str) -> Decision:
+    def decline(self, task: str, digest: str, who: str, how: str, why: str) -> Decision:
         """Decline a request, with the reason `why`."""
-        return self._decide(Decision(REFUSED, self.require(task, digest), who, how, _now(), _reason(why)))
+        return self._decide(Decision(REFUSED, self.require_request(task, digest), who, how, _now(), _reason(why)))
 
-    def take_back(self, task: str, who: str, how: str, why: str) -> Decision:
+    def withdraw(self, task: str, who: str, how: str, why: str) -> Decision:
         """Withdraw an approval, so that nothing more is sent for this question.
 
         Raises:
             ApprovalError: Nothing is approved.
         """
-        given = self.stands(task)
+        given = self.current_approval(task)
         if given is None:
             raise ApprovalError(f"nothing is approved for {task}", remedy="There is nothing to withdraw.")
-        return self._decide(replace(given, what=TAKEN_BACK, who=who, how=how, at=_now(), why=_reason(why), proof=None))
+        return self._decide(replace(given, what=WITHDRAWN, who=who, how=how, at=_now(), why=_reason(why), proof=None))
 
-    def approvers(self, asked: Asked) -> list[str]:
+    def approvers(self, request: ApprovalRequest) -> list[str]:
         """Return the colleagues who could approve a request on the page."""
-        return [each.name for each in self._approvers() if asked.involves(each) is None]
+        return [each.name for each in self._approvers() if request.involves(each) is None]
 
-    def objection(self, asked: Asked, who: Actor, how: str) -> ApprovalError | None:
+    def objection(self, request: ApprovalRequest, who: Actor, how: str) -> ApprovalError | None:
         """Return why a person cannot approve a request; None if they can.
 
         A person with a certificate, or on paper, may approve their own request only while no other approver exists.
         Making a link for an approver does not change that.
         """
-        hand, others = asked.involves(who), self.approvers(asked)
-        hands = asked.hands or (Actor(asked.by),)
+        hand, others = request.involves(who), self.approvers(request)
+        hands = request.hands or (Actor(request.by),)
         has_second = any(not any(map(each.is_same, hands)) for each in self._approvers())
         if hand is None or not (has_second or how == BY_PASSKEY):
             return None
@@ -351,21 +355,21 @@ class Approvals:
 
     def require_approvals(self, by: Actor) -> None:
         """Let the organisation take part only with an approval from now on."""
-        need(self._desk.profile, yes=True)
+        set_approval_required(self._workspace.profile, required=True)
         self._ending.unlink(missing_ok=True)
-        self._house.mark_set_up()
-        self._house.notify(by, "made approvals required")
+        self._users.mark_set_up()
+        self._users.notify(by, "made approvals required")
 
     def propose_ending(self, by: Actor) -> None:
         """Make approvals optional once an approver confirms it; at once if no second person could."""
-        self._house.mark_set_up()
-        if not needed(self._desk.profile):
+        self._users.mark_set_up()
+        if not is_approval_required(self._workspace.profile):
             return
         if by.id.startswith(CERTIFICATE) and not self._approvers():
             self._end(by, "made approvals optional")
             return
         _write(self._ending, asdict(by))
-        self._house.notify(by, "proposed to make approvals optional")
+        self._users.notify(by, "proposed to make approvals optional")
 
     def ending_proposed_by(self) -> Actor | None:
         """Return who waits for an approver's confirmation that approvals become optional."""
@@ -382,7 +386,7 @@ class Approvals:
             raise ApprovalError("no administrator has proposed to make approvals optional")
         if not confirms:
             self._ending.unlink(missing_ok=True)
-            self._house.notify(by, "kept approvals required")
+            self._users.notify(by, "kept approvals required")
         elif by.may_be(proposer) or proposer.may_be(by):
             remedy = f"Ask an approver who neither gave {proposer.name} a link nor got one from them."
             raise ApprovalError("making approvals optional takes a second person", remedy=remedy)
@@ -390,57 +394,57 @@ class Approvals:
             self._end(by, f"confirmed {proposer.name}'s proposal: approvals are optional")
 
     def _end(self, by: Actor, did: str) -> None:
-        need(self._desk.profile, yes=False)
+        set_approval_required(self._workspace.profile, required=False)
         self._ending.unlink(missing_ok=True)
-        self._house.notify(by, did)
+        self._users.notify(by, did)
 
     @property
     def _ending(self) -> Path:
-        return self._desk.root / "approvals-optional.json"
+        return self._workspace.root / "approvals-optional.json"
 
     def _approvers(self) -> list[Actor]:
-        return [each.actor for each in self._house.colleagues() if each.can_approve]
+        return [each.actor for each in self._users.colleagues() if each.can_approve]
 
-    def require(self, task: str, digest: str | None = None) -> Asked:
+    def require_request(self, task: str, digest: str | None = None) -> ApprovalRequest:
         """Return the latest request for a question, and reject the digest of an earlier page.
 
         Raises:
             ApprovalError: Nobody has asked, or the page has changed.
         """
-        request = self.asked(task)
+        request = self.latest_request(task)
         if request is None:
             raise ApprovalError(f"nobody has asked for an approval of {task}", remedy=ApprovalMissing.remedy)
         if digest is not None and not hmac.compare_digest(request.digest.encode(), digest.encode()):
             raise ApprovalError("the page has changed since you read it")
         return request
 
-    def is_decided(self, asked: Asked) -> bool:
+    def is_decided(self, request: ApprovalRequest) -> bool:
         """Return whether the latest decision is about this request."""
-        newest = next(iter(self.decisions(asked.task)), None)
-        return newest is not None and newest.asked.digest == asked.digest
+        newest = next(iter(self.decisions(request.task)), None)
+        return newest is not None and newest.asked.digest == request.digest
 
     def _decide(self, decision: Decision) -> Decision:
         task = decision.asked.task
-        with open_private(self._desk.approvals / ".lock") as lock:
+        with open_private(self._workspace.approvals / ".lock") as lock:
             portability.lock(lock, wait=True)
             _write(self._folder(task) / f"{len(self.decisions(task)) + 1:06}.json", asdict(decision))
-        self._house.log(decision.who, f"{decision.what}: {task}, {decision.how}")
+        self._users.log(decision.who, f"{decision.what}: {task}, {decision.how}")
         return decision
 
     def _folder(self, task: str) -> Path:
         if not _TASK.fullmatch(task):
             raise ApprovalError(f"{task!r} is not a question", remedy="`fabric-fl task list` shows the tasks.")
-        return self._desk.approvals / task
+        return self._workspace.approvals / task
 
 
-def needed(profile: Path) -> bool:
+def is_approval_required(profile: Path) -> bool:
     """Return whether an organisation takes part only with an approval, as its participant.json says."""
     from hlf.profile import ParticipantFile
 
     return ParticipantFile.load(profile / "participant.json").approval
 
 
-def need(profile: Path, *, yes: bool) -> None:
+def set_approval_required(profile: Path, *, required: bool) -> None:
     """Set in participant.json whether the organisation needs approvals. Its other fields are kept.
 
     Raises:
@@ -450,7 +454,7 @@ def need(profile: Path, *, yes: bool) -> None:
     try:
         fields = json.loads(file.read_text(encoding="utf-8"))
         before = fields.pop("approval", None)
-        fields |= {"approval": "always" if before == "always" else "needed"} if yes else {}
+        fields |= {"approval": "always" if before == "always" else "needed"} if required else {}
         write_whole(file, json.dumps(fields, indent=2, ensure_ascii=False) + "\n", mode=file.stat().st_mode & 0o777)
     except (OSError, ValueError) as error:
         raise ApprovalError(
@@ -481,14 +485,14 @@ def _read(file: Path) -> dict[str, Any]:
         raise ApprovalError(f"{file} cannot be read: {error}", remedy="Restore it from a backup.") from error
 
 
-def _request_from_json(fields: dict[str, Any]) -> Asked:
+def _request_from_json(fields: dict[str, Any]) -> ApprovalRequest:
     declares = fields.get("declares")
     if declares is not None:
-        declares = Declaring(**declares | {"reading": reading_of(declares["reading"])})
-    known = {"statement": Statement.from_json(fields["statement"]), "basis": Basis(**fields["basis"])}
+        declares = PendingDeclaration(**declares | {"reading": reading_of(declares["reading"])})
+    known = {"statement": Statement.from_json(fields["statement"]), "basis": ApprovalDigests(**fields["basis"])}
     hands, export = tuple(map(Actor.from_json, fields.get("hands", ()))), fields.get("export")
-    export = export and Export(export["rows"], tuple(export["sample"]))
-    return Asked(**fields | known | {"declares": declares, "hands": hands, "export": export})
+    export = export and TableSketch(export["rows"], tuple(export["sample"]))
+    return ApprovalRequest(**fields | known | {"declares": declares, "hands": hands, "export": export})
 
 
 def _decision_from_json(fields: dict[str, Any]) -> Decision:

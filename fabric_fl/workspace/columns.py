@@ -13,7 +13,7 @@ from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.workbook import is_workbook
 from fabric_fl.data.mapping.infer_schema import draft_schema, flow, headers_of
 
-MOST_BYTES = 900_000
+MAX_BYTES = 900_000
 """The number of bytes of a file that the page's script sends. A longer text file is truncated."""
 
 
@@ -26,7 +26,7 @@ def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
     Raises:
         TableError: It is not a table, or has no such column.
     """
-    if len(content) >= MOST_BYTES and not is_workbook(content[:8]):
+    if len(content) >= MAX_BYTES and not is_workbook(content[:8]):
         content = content[: content.rfind(b"\n") + 1]  # without the row that was cut
     with _in_memory(content) as table:
         try:

@@ -14,7 +14,7 @@ from fabric_fl.data.options import column_of, meanings, reading_of
 from fabric_fl.errors import FabricFLError
 from fabric_fl.tasks.declarations import plain_digest
 from fabric_fl.tasks.taskgroup import counted_task
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 
@@ -22,16 +22,16 @@ class ConfirmedMatch:
     """How an organisation reads its table for one task, and any other table with the same headers.
 
     Args:
-        desk: The organisation's workspace.
+        workspace: The organisation's workspace.
         task: ID of the task, or of its initial counts.
     """
 
-    def __init__(self, desk: Desk, task: str) -> None:
-        self._desk, self._name = desk, re.sub("[^a-z0-9-]", "_", counted_task(task))
+    def __init__(self, workspace: Workspace, task: str) -> None:
+        self._workspace, self._name = workspace, re.sub("[^a-z0-9-]", "_", counted_task(task))
 
     @property
     def _file(self) -> Path:
-        return self._desk.parts / f"{self._name}.confirmed"
+        return self._workspace.jobs / f"{self._name}.confirmed"
 
     def save(self, table: Path, schema: Schema, reading: ReadingOptions) -> None:
         """Store the options. Answers that are only about this table, such as its hidden rows, hold for no other."""

@@ -32,7 +32,7 @@ _MAX_RARE = 4  # A category with at most this many people gets a warning.
 
 
 @dataclass(frozen=True)
-class Leaving:
+class DisclosurePreview:
     """A preview of what an organisation would send from its table.
 
     Attributes:
@@ -42,8 +42,8 @@ class Leaving:
         records: The number of records that would be used.
         held_out: The number of further records that would be held out.
         unread: Headers of the file that the schema does not name.
-        told: Warnings about the organisation's own patients, to read before it joins; a sentence or two each.
-        few: Groups of too few people who share several properties, the smallest first.
+        warnings: Warnings about the organisation's own patients, to read before it joins; a sentence or two each.
+        small_groups: Groups of too few people who share several properties, the smallest first.
         obstacle: Message, code and remedy of what would keep the organisation from joining.
     """
 
@@ -53,14 +53,14 @@ class Leaving:
     records: int
     held_out: int
     unread: Sequence[str]
-    told: tuple[str, ...]
-    few: Sequence[SmallGroup] = ()
+    warnings: tuple[str, ...]
+    small_groups: Sequence[SmallGroup] = ()
     obstacle: tuple[str, str, str] | None = None
 
 
-def leaving(
+def preview_disclosure(
     task: Task, terms: DataSpec, file: Path, holdout: float | None, reading: ReadingOptions, settings: ParticipantFile
-) -> Leaving:
+) -> DisclosurePreview:
     """Read a table as `participant run` would, and return what it would send.
 
     Args:
@@ -111,7 +111,9 @@ def leaving(
     few, analysis = small_groups(trained, columns, schema.least), analysis_in(task)
     if analysis is not None and analysis.reveals_categories:
         warnings += _rare_category_warnings(small_groups(trained, columns, _MAX_RARE + 1, together=1), schema)
-    return Leaving(schema, counts, sent_before, len(trained), held_out, unread, tuple(warnings), few, obstacle)
+    return DisclosurePreview(
+        schema, counts, sent_before, len(trained), held_out, unread, tuple(warnings), few, obstacle
+    )
 
 
 def _rare_category_warnings(groups: Sequence[SmallGroup], schema: Schema) -> Iterator[str]:
@@ -130,7 +132,7 @@ def _rare_category_warnings(groups: Sequence[SmallGroup], schema: Schema) -> Ite
     )
 
 
-def _linked_preview(terms: DataSpec, crossing: Crossing, table: OwnTable, file: Path, owner: str) -> Leaving:
+def _linked_preview(terms: DataSpec, crossing: Crossing, table: OwnTable, file: Path, owner: str) -> DisclosurePreview:
     """Return what one party of a linked analysis would send: its own columns, and keys that identify people."""
     part = crossing.part(owner)
     if part is None:
@@ -139,4 +141,4 @@ def _linked_preview(terms: DataSpec, crossing: Crossing, table: OwnTable, file: 
     schema, dates = crossing.schema_of(terms.schema, owner), [w for w, kind in crossing.words.items() if kind == "date"]
     records, _ = table.with_people(schema, part.people, dates, lambda whole: whole)
     unread = [header for header in unread_headers(file, schema, table.reading) if header not in part.people.values()]
-    return Leaving(schema, {}, False, len(records), 0, unread, ())
+    return DisclosurePreview(schema, {}, False, len(records), 0, unread, ())

@@ -16,7 +16,7 @@ from typing import Any
 
 from fabric_fl.analyses.questions.form import QuestionForm
 from fabric_fl.errors import FabricFLError
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Actor
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
@@ -67,50 +67,50 @@ class Draft:
 class Drafts:
     """The draft questions in one organisation's workspace."""
 
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, workspace: Workspace) -> None:
         """Use the drafts in this workspace."""
-        self._desk = desk
+        self._workspace = workspace
 
-    def begin(self, file: str, name: str, person: Actor | str, said: QuestionForm | None = None) -> Draft:
+    def create(self, file: str, name: str, person: Actor | str, form: QuestionForm | None = None) -> Draft:
         """Create a draft question about a table, optionally with answers that are already known."""
         now = datetime.datetime.now(datetime.UTC)
         owner, since = Actor.of(person), f"{now:%Y-%m-%d %H:%M}"
-        draft = Draft(secrets.token_hex(8), file, name, owner.name, since, said or QuestionForm(), person_id=owner.id)
+        draft = Draft(secrets.token_hex(8), file, name, owner.name, since, form or QuestionForm(), person_id=owner.id)
         self.folder(draft.id).mkdir(mode=0o700)
-        self.keep(draft)
+        self.save(draft)
         return draft
 
-    def find(self, number: str) -> Draft:
-        """Return the draft with the ID `number`.
+    def find(self, draft_id: str) -> Draft:
+        """Return the draft with the ID `draft_id`.
 
         Raises:
             DraftMissing: There is none of this id.
         """
-        if len(number) == 16 and number.isalnum() and number.isascii():  # an id, never a path
+        if len(draft_id) == 16 and draft_id.isalnum() and draft_id.isascii():  # an id, never a path
             with suppress(OSError, ValueError, TypeError, KeyError):
-                return _read(json.loads((self.folder(number) / _DRAFT).read_text(encoding="utf-8")))
+                return _read(json.loads((self.folder(draft_id) / _DRAFT).read_text(encoding="utf-8")))
         raise DraftMissing("this draft does not exist, or was deleted")
 
-    def of(self, person: Actor, number: str) -> Draft:
+    def of(self, person: Actor, draft_id: str) -> Draft:
         """Return a person's own question. Use this for every ID that comes from a request.
 
         Raises:
             DraftMissing: There is none with this ID, or another person writes it.
         """
-        draft = self.find(number)
+        draft = self.find(draft_id)
         if not draft.owner.is_same(person):
             raise DraftMissing("another person added this table", code="FL-PAGE-ROLE", remedy="Add your own table.")
         return draft
 
     def all(self) -> list[Draft]:
-        """Return all questions, the newest first."""
+        """Return all drafts, also those that were sent, the newest first."""
         drafts = []
-        for folder in self._desk.drafts.iterdir():
+        for folder in self._workspace.drafts.iterdir():
             with suppress(DraftMissing):
                 drafts.append(self.find(folder.name))
         return sorted(drafts, key=lambda draft: (draft.since, draft.id), reverse=True)
 
-    def keep(self, draft: Draft) -> None:
+    def save(self, draft: Draft) -> None:
         """Save a draft."""
         text = json.dumps(asdict(draft), ensure_ascii=False, indent=1)
         write_whole(self.folder(draft.id) / _DRAFT, text, mode=PRIVATE)
@@ -122,14 +122,14 @@ class Drafts:
         write_whole(folder / TASK, task, mode=PRIVATE)
         return folder / TASK
 
-    def delete(self, number: str) -> None:
+    def delete(self, draft_id: str) -> None:
         """Delete a draft, if it exists."""
         with suppress(DraftMissing):
-            shutil.rmtree(self.folder(self.find(number).id), ignore_errors=True)
+            shutil.rmtree(self.folder(self.find(draft_id).id), ignore_errors=True)
 
-    def folder(self, number: str) -> Path:
-        """Return the folder of the draft with the ID `number`."""
-        return self._desk.drafts / number
+    def folder(self, draft_id: str) -> Path:
+        """Return the folder of the draft with the ID `draft_id`."""
+        return self._workspace.drafts / draft_id
 
 
 def _read(fields: dict[str, Any]) -> Draft:

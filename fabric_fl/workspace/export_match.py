@@ -19,7 +19,7 @@ _GROWTH = 2
 
 
 @dataclass(frozen=True)
-class Export:
+class TableSketch:
     """A sketch of a table's rows, with all of their columns.
 
     Attributes:
@@ -43,7 +43,7 @@ class Export:
         hashes = (hashlib.sha256(text.encode()).hexdigest()[:10] for text in copies)
         return cls(rows.total(), tuple(heapq.nsmallest(_SAMPLE, hashes)))
 
-    def continues(self, earlier: Export) -> bool:
+    def continues(self, earlier: TableSketch) -> bool:
         """Return whether most rows of an earlier export are here unchanged, in a table at most twice as long."""
         if not self.sample or self.rows > _GROWTH * earlier.rows:
             return False

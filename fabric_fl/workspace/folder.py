@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 
-class Desk:
+class Workspace:
     """An organisation's workspace, in which pages and commands store tables, drafts, jobs and approvals.
 
     Each folder is made when it is first asked for. Files in it are written with `write_whole(…, mode=PRIVATE)`.
@@ -21,34 +21,34 @@ class Desk:
     @property
     def root(self) -> Path:
         """Return the workspace's top folder, for files that belong to no single question, such as the users."""
-        return self._made(self.profile / "desk")
+        return self._ensure_folder(self.profile / "desk")
 
     @property
-    def files(self) -> Path:
+    def tables(self) -> Path:
         """Return the folder of the tables that people have added."""
-        return self._made(self.root / "files")
+        return self._ensure_folder(self.root / "files")
 
     @property
     def drafts(self) -> Path:
         """Return the folder of questions that are being written."""
-        return self._made(self.root / "drafts")
+        return self._ensure_folder(self.root / "drafts")
 
     @property
-    def parts(self) -> Path:
+    def jobs(self) -> Path:
         """Return the folder of the desired jobs, their logs, and the saved column mappings."""
-        return self._made(self.root / "parts")
+        return self._ensure_folder(self.root / "parts")
 
     @property
     def approvals(self) -> Path:
         """Return the folder of what was approved, by whom and when."""
-        return self._made(self.root / "approvals")
+        return self._ensure_folder(self.root / "approvals")
 
     @property
-    def checks(self) -> Path:
+    def validations(self) -> Path:
         """Return the folder of the results of validating models on the organisation's own patients."""
-        return self._made(self.root / "checks")
+        return self._ensure_folder(self.root / "checks")
 
     @staticmethod
-    def _made(folder: Path) -> Path:
+    def _ensure_folder(folder: Path) -> Path:
         folder.mkdir(mode=0o700, exist_ok=True)
         return folder

@@ -19,8 +19,8 @@ from hlf.osutil import portability
 logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
-SECONDS = 120.0
-BYTES = 3 << 30
+MAX_SECONDS = 120.0
+MAX_BYTES = 3 << 30
 """The subprocess's memory limit, in addition to what the program itself takes."""
 _PRELOADED_MODULES = [
     "fabric_fl.workspace.approval_requests",
@@ -29,23 +29,25 @@ _PRELOADED_MODULES = [
 ]
 _BYTES_A_SECOND = 2 << 20
 _SLOTS = threading.BoundedSemaphore(2)
-"""Limits how many tables are read at once, because each may take `BYTES`."""
+"""Limits how many tables are read at once, because each may take `MAX_BYTES`."""
 
 
-def run_in_subprocess(function: Callable[..., T], *arguments: Any, seconds: float = SECONDS, most: int = BYTES) -> T:
+def run_in_subprocess(
+    function: Callable[..., T], *arguments: Any, seconds: float = MAX_SECONDS, max_bytes: int = MAX_BYTES
+) -> T:
     """Call a function in another process, with limits on time and memory, and return its result.
 
     Args:
         function: A module-level function, which the subprocess imports by name.
         arguments: The function's arguments. They are pickled, as its result is.
         seconds: The time after which the subprocess is killed.
-        most: The subprocess's memory limit, in bytes.
+        max_bytes: The subprocess's memory limit, in bytes.
 
     Raises:
         TableError: As the function raises it; or it took too long or too much memory (FL-DATA-SIZE).
     """
     with _SLOTS, tempfile.TemporaryDirectory(prefix="fabric-fl-table-") as folder:
-        result, refused = _await(seconds, (most, folder, function, arguments))
+        result, refused = _await(seconds, (max_bytes, folder, function, arguments))
     if refused is not None:
         message, code, remedy = refused
         raise TableError(message, code=code, remedy=remedy)
@@ -55,7 +57,7 @@ def run_in_subprocess(function: Callable[..., T], *arguments: Any, seconds: floa
 
 def seconds_for(size: int) -> float:
     """Return how long reading a table of this many bytes may take."""
-    return SECONDS + size / _BYTES_A_SECOND
+    return MAX_SECONDS + size / _BYTES_A_SECOND
 
 
 def _await(seconds: float, work: tuple[Any, ...]) -> Any:
@@ -91,8 +93,10 @@ def _start(arguments: tuple[Any, ...]) -> BaseProcess:
     return process
 
 
-def _run(sender: Connection, most: int, folder: str, function: Callable[..., Any], arguments: tuple[Any, ...]) -> None:
-    portability.limit_memory(most)
+def _run(
+    sender: Connection, max_bytes: int, folder: str, function: Callable[..., Any], arguments: tuple[Any, ...]
+) -> None:
+    portability.limit_memory(max_bytes)
     tempfile.tempdir = folder  # the parent deletes it, also after killing this process
     try:
         sender.send((function(*arguments), None))

@@ -28,8 +28,8 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.exit_status import ExitStatus, clear_exit_status, read_exit_status
 from fabric_fl.jobs.lock import LockOwner, is_job_running, running_job
 from fabric_fl.workspace.approvals import Approvals
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.table_store import Files
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.table_store import TableStore
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 logger = logging.getLogger(__name__)
@@ -47,10 +47,10 @@ _KEPT_PIDS = 7
 _outliving: list[subprocess.Popen[bytes]] = []
 """The child processes that may outlive this one. Python warns if a running `Popen` is garbage-collected."""
 
-RUNS, WAITS, NEEDS, DONE = "runs", "waits", "needs", "done"
+RUNNING, WAITING, NEEDS_PERSON, DONE = "runs", "waits", "needs", "done"
 
 
-class PartError(FabricFLError):
+class JobError(FabricFLError):
     """A job cannot be started or stopped as requested."""
 
     code = "FL-PART"
@@ -63,7 +63,7 @@ class DesiredJob:
 
     Attributes:
         task: The task's id, as people know it.
-        words: Options of `participant run`.
+        words: The command-line options of `participant run`.
         person: The name of the person who started the job.
         since: The time at which it was started, in UTC.
         file: The ID of a stored table to delete when the task has ended; "" if there is none.
@@ -79,32 +79,32 @@ class DesiredJob:
 
 
 @dataclass(frozen=True)
-class State:
+class JobState:
     """The state of an organisation's job for one task.
 
     Attributes:
         name: runs, waits (to be started again), needs (a person), or done.
-        wish: The desired job; None if the job was started only at the command line.
+        desired: The desired job; None if the job was started only at the command line.
         job: The running process; None if there is none.
-        last: The exit status of the previous process; None if it left none, as when it was killed.
+        exit_status: The exit status of the previous process; None if it left none, as when it was killed.
     """
 
     name: str
-    wish: DesiredJob | None
+    desired: DesiredJob | None
     job: LockOwner | None = None
-    last: ExitStatus | None = None
+    exit_status: ExitStatus | None = None
 
 
-class Parts:
+class JobStore:
     """The desired jobs of one organisation, and their states.
 
     Args:
-        desk: The organisation's workspace.
+        workspace: The organisation's workspace.
         private: The organisation's private folder, which holds the jobs' locks.
     """
 
-    def __init__(self, desk: Desk, private: Path) -> None:
-        self._desk = desk
+    def __init__(self, workspace: Workspace, private: Path) -> None:
+        self._workspace = workspace
         self._private = private
 
     def begin(
@@ -129,16 +129,16 @@ class Parts:
             PartError: A job for this task is already running.
         """
         if is_job_running(self._private, task):
-            raise PartError(f"this organisation takes part in {task} already", remedy="Stop that job first.")
+            raise JobError(f"this organisation takes part in {task} already", remedy="Stop that job first.")
         clear_exit_status(self._private, task)  # The exit status belongs to an earlier job.
         if reading is not None:
             options = self._file(task).with_suffix(".reading").absolute()
             write_whole(options, json.dumps(asdict(reading), ensure_ascii=False), mode=PRIVATE, durable=True)
             words = [*words, "--reading", str(options)]
         now = datetime.datetime.now(datetime.UTC)
-        wish = DesiredJob(task, tuple(words), person, f"{now:%Y-%m-%d %H:%M}", file)
-        self._write(wish)
-        return wish
+        desired = DesiredJob(task, tuple(words), person, f"{now:%Y-%m-%d %H:%M}", file)
+        self._write(desired)
+        return desired
 
     def end(self, task: str) -> None:
         """Remove a desired job, and stop its process. Nothing is lost: it can resume later.
@@ -146,74 +146,74 @@ class Parts:
         Raises:
             PartError: The running process was not started by the web interface. It keeps running.
         """
-        wish = self.wish(task)
+        desired = self.desired_job(task)
         self._file(task).unlink(missing_ok=True)
         job = running_job(self._private, task)
         if job is None:
             return
-        if wish is None or job.process not in wish.processes or job.machine != socket.gethostname():
-            raise PartError(
+        if desired is None or job.process not in desired.processes or job.machine != socket.gethostname():
+            raise JobError(
                 f"{job} is taking part in {task}, and this web interface did not start it",
                 remedy="Stop that job where it was started.",
             )
         with suppress(ProcessLookupError):
             os.kill(job.process, signal.SIGTERM)
 
-    def wish(self, task: str) -> DesiredJob | None:
+    def desired_job(self, task: str) -> DesiredJob | None:
         """Return the desired job for a task; None if there is none."""
         with suppress(OSError, ValueError, TypeError):
             return DesiredJob(**json.loads(self._file(task).read_text(encoding="utf-8")))
         return None
 
-    def wishes(self) -> list[DesiredJob]:
+    def desired_jobs(self) -> list[DesiredJob]:
         """Return all desired jobs."""
-        names = sorted(file.stem for file in self._desk.parts.glob("*.json") if _TASK.fullmatch(file.stem))
-        return [wish for name in names if (wish := self.wish(name)) is not None]
+        names = sorted(file.stem for file in self._workspace.jobs.glob("*.json") if _TASK.fullmatch(file.stem))
+        return [desired for name in names if (desired := self.desired_job(name)) is not None]
 
-    def need(self, file: str) -> bool:
+    def is_table_in_use(self, file: str) -> bool:
         """Return whether an unfinished job reads the stored table with this ID."""
-        tasks = [wish.task for wish in self.wishes() if wish.file == file]
+        tasks = [desired.task for desired in self.desired_jobs() if desired.file == file]
         return any((state := self.state(task)) is not None and state.name != DONE for task in tasks)
 
-    def state(self, task: str) -> State | None:
+    def state(self, task: str) -> JobState | None:
         """Return the state of a task's job; None if it is neither desired nor running."""
-        wish, job = self.wish(task), running_job(self._private, task)
+        desired, job = self.desired_job(task), running_job(self._private, task)
         if job is not None:
-            return State(RUNS, wish, job)
-        if wish is None:
+            return JobState(RUNNING, desired, job)
+        if desired is None:
             return None
         last = read_exit_status(self._private, task)
         if last is None:
-            return State(WAITS, wish)
+            return JobState(WAITING, desired)
         if not last.code:
-            return State(DONE, wish, last=last)
+            return JobState(DONE, desired, exit_status=last)
         is_open = last.needs_person and not self._was_approved(task, last)
-        return State(NEEDS if is_open else WAITS, wish, last=last)
+        return JobState(NEEDS_PERSON if is_open else WAITING, desired, exit_status=last)
 
     def _was_approved(self, task: str, last: ExitStatus) -> bool:
         """Return whether a job stopped for lack of an approval, and one has been given since."""
         if not last.code.startswith("FL-APPROVAL-"):
             return False
-        approval = Approvals(self._desk).stands(task)
+        approval = Approvals(self._workspace).current_approval(task)
         return approval is not None and approval.at >= last.at
 
-    def log(self, task: str) -> Path:
+    def log_path(self, task: str) -> Path:
         """Return the path of a job's log file."""
         return self._file(task).with_suffix(".log")
 
-    def started(self, wish: DesiredJob, process: int) -> None:
+    def record_process(self, desired: DesiredJob, process: int) -> None:
         """Record the process that was started for a job, if that job is still desired."""
-        if (now := self.wish(wish.task)) is not None:
+        if (now := self.desired_job(desired.task)) is not None:
             self._write(replace(now, processes=(*now.processes[-_KEPT_PIDS:], process)))
 
-    def _write(self, wish: DesiredJob) -> None:
-        text = json.dumps(asdict(wish), ensure_ascii=False)
-        write_whole(self._file(wish.task), text, mode=PRIVATE, durable=True)
+    def _write(self, desired: DesiredJob) -> None:
+        text = json.dumps(asdict(desired), ensure_ascii=False)
+        write_whole(self._file(desired.task), text, mode=PRIVATE, durable=True)
 
     def _file(self, task: str) -> Path:
         if not _TASK.fullmatch(task):
-            raise PartError(f"{task!r} is not a task")
-        return self._desk.parts / f"{task}.json"
+            raise JobError(f"{task!r} is not a task")
+        return self._workspace.jobs / f"{task}.json"
 
 
 @dataclass
@@ -230,29 +230,29 @@ class JobSupervisor:
     """Starts every desired job that is not running, and restarts it with exponential backoff.
 
     Args:
-        parts: The organisation's desired jobs.
-        files: The organisation's stored tables. A table is deleted when its tasks have ended.
+        jobs: The organisation's desired jobs.
+        tables: The organisation's stored tables. A table is deleted when its tasks have ended.
         command: The command that runs a job, without the task and its options.
         clock: A monotonic clock, in seconds.
     """
 
     def __init__(
         self,
-        parts: Parts,
-        files: Files,
+        jobs: JobStore,
+        tables: TableStore,
         command: Sequence[str] = (sys.executable, "-m", "fabric_fl.cli", "participant", "run"),
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._parts = parts
-        self._files = files
+        self._jobs = jobs
+        self._tables = tables
         self._command = command
         self._clock = clock
-        self._tries: dict[str, _Backoff] = {}
-        self._looking = threading.Lock()
+        self._backoffs: dict[str, _Backoff] = {}
+        self._lock = threading.Lock()
         self._woken = threading.Event()
         self._closed = False
         self._tidy: Callable[[], None] = lambda: None
-        self._thread = threading.Thread(target=self._keep, name="participations", daemon=True)
+        self._thread = threading.Thread(target=self._supervise, name="participations", daemon=True)
 
     def start(self, tidy: Callable[[], None] = lambda: None) -> None:
         """Start the supervising thread, which calls `tidy` after each check."""
@@ -270,41 +270,41 @@ class JobSupervisor:
         """Trigger a check now, because a desired job was just added."""
         self._woken.set()
 
-    def look(self) -> float:
+    def reconcile(self) -> float:
         """Start the desired jobs that are due, and return the seconds until the next check."""
-        with self._looking:
-            wishes = {wish.task: wish for wish in self._parts.wishes()}
-            for gone in self._tries.keys() - wishes.keys():
-                del self._tries[gone]
-            return min([_POLL_S, *map(self._look_at, wishes.values())])
+        with self._lock:
+            desired_jobs = {desired.task: desired for desired in self._jobs.desired_jobs()}
+            for gone in self._backoffs.keys() - desired_jobs.keys():
+                del self._backoffs[gone]
+            return min([_POLL_S, *map(self._reconcile_job, desired_jobs.values())])
 
-    def _look_at(self, wish: DesiredJob) -> float:
-        tries = self._tries.setdefault(wish.task, _Backoff())
-        if tries.process is not None and tries.process.poll() is not None:  # Polling also reaps the process.
-            tries.process = None
-            has_lasted = self._clock() - tries.began > _STEADY_S
-            tries.count = 1 if has_lasted else tries.count + 1
-            tries.next = self._clock() + min(_MAX_DELAY_S, _FIRST_DELAY_S * 2 ** (tries.count - 1))
-        state = self._parts.state(wish.task)
-        if state is not None and state.name == DONE and wish.file and not self._parts.need(wish.file):
-            self._files.delete(wish.file)
-        if state is None or state.name != WAITS or tries.process is not None:
+    def _reconcile_job(self, desired: DesiredJob) -> float:
+        backoff = self._backoffs.setdefault(desired.task, _Backoff())
+        if backoff.process is not None and backoff.process.poll() is not None:  # Polling also reaps the process.
+            backoff.process = None
+            has_lasted = self._clock() - backoff.began > _STEADY_S
+            backoff.count = 1 if has_lasted else backoff.count + 1
+            backoff.next = self._clock() + min(_MAX_DELAY_S, _FIRST_DELAY_S * 2 ** (backoff.count - 1))
+        state = self._jobs.state(desired.task)
+        if state is not None and state.name == DONE and desired.file and not self._jobs.is_table_in_use(desired.file):
+            self._tables.delete(desired.file)
+        if state is None or state.name != WAITING or backoff.process is not None:
             return _POLL_S
-        wait = tries.next - self._clock()
-        if wait > 0 and wish.processes:  # A job without processes was just requested, and starts at once.
+        wait = backoff.next - self._clock()
+        if wait > 0 and desired.processes:  # A job without processes was just requested, and starts at once.
             return wait
-        tries.began, tries.process = self._clock(), self._run(wish)
-        self._parts.started(wish, tries.process.pid)
+        backoff.began, backoff.process = self._clock(), self._run(desired)
+        self._jobs.record_process(desired, backoff.process.pid)
         return _POLL_S
 
-    def _run(self, wish: DesiredJob) -> subprocess.Popen[bytes]:
+    def _run(self, desired: DesiredJob) -> subprocess.Popen[bytes]:
         """Start a job in a process that outlives this one."""
-        log = self._parts.log(wish.task)
+        log = self._jobs.log_path(desired.task)
         if log.exists() and log.stat().st_size > _LOG_BYTES:
             log.replace(log.with_suffix(".log.1"))
         with os.fdopen(os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, PRIVATE), "ab") as out:
             process = subprocess.Popen(
-                [*self._command, wish.task, *wish.words],
+                [*self._command, desired.task, *desired.words],
                 stdin=subprocess.DEVNULL,
                 stdout=out,
                 stderr=out,
@@ -314,11 +314,11 @@ class JobSupervisor:
         _outliving[:] = [*(other for other in _outliving if other.poll() is None), process]
         return process
 
-    def _keep(self) -> None:
+    def _supervise(self) -> None:
         while not self._closed:
             self._woken.clear()
             try:
-                wait = self.look()
+                wait = self.reconcile()
                 self._tidy()
             except Exception:  # The next check may succeed.
                 logger.exception("running jobs cannot be monitored")

@@ -25,12 +25,12 @@ def own_schema(terms: DataSpec, msp_id: str) -> Schema:
     return terms.schema if terms.crossing is None else terms.crossing.schema_of(terms.schema, msp_id)
 
 
-def look_for(
+def preview_table(
     terms: DataSpec,
     file: Path,
-    said: ReadingOptions,
+    reading: ReadingOptions,
     known: Mapping[str, Known],
-    own: ParticipantFile,
+    settings: ParticipantFile,
     task: Task | None = None,
 ) -> TablePreview:
     """Return the preview of a table for a question. Once the table fits, add the questions about its patients.
@@ -38,19 +38,19 @@ def look_for(
     Args:
         terms: The question's data specification.
         file: The table.
-        said: The reading options that the data manager has given so far.
+        reading: The reading options that the data manager has given so far.
         known: Each column's mapping in an earlier table.
-        own: The organisation's participant.json.
+        settings: The organisation's participant.json.
         task: The task, if its analysis is to ask its own questions.
 
     Raises:
         TableError: It is not a table.
     """
-    preview = look(file, own_schema(terms, own.msp_id), said, known)
+    preview = look(file, own_schema(terms, settings.msp_id), reading, known)
     if not preview.is_ready or terms.crossing is not None:
         return preview
     table = OwnTable(file, reading=preview.reading)
-    questions = [*patients_of(terms, table, Notes(own.private)).questions] if terms.population else []
+    questions = [*patients_of(terms, table, Notes(settings.private)).questions] if terms.population else []
     if task is not None and (analysis := analysis_in(task)):
         questions += analysis.table_questions(table.records(terms.schema, held_out=False)[0])
-    return replace(preview, needs=[Need.of(question) for question in questions if question.key not in said.answers])
+    return replace(preview, needs=[Need.of(question) for question in questions if question.key not in reading.answers])

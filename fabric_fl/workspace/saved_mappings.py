@@ -12,7 +12,7 @@ from pathlib import Path
 from fabric_fl.data import ReadingOptions
 from fabric_fl.data.mapping.build_preview import Known
 from fabric_fl.data.options import column_of, meanings, reading_of
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Actor
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
@@ -20,7 +20,7 @@ _MAPPINGS_FILE, _MISSING_WORDS_FILE = "match.json", "nothing.json"
 
 
 @dataclass(frozen=True)
-class Choice:
+class TableChoice:
     """The table and reading options that were chosen for a task.
 
     Attributes:
@@ -34,35 +34,35 @@ class Choice:
     hands: tuple[Actor, ...] = ()
 
 
-class Choices:
+class ChoiceStore:
     """The saved table choices and column mappings in one organisation's workspace."""
 
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, workspace: Workspace) -> None:
         """Use the choices in this workspace."""
-        self._desk = desk
+        self._workspace = workspace
 
-    def of(self, task: str) -> Choice:
+    def of(self, task: str) -> TableChoice:
         """Return the saved choice for a task; by default, one with only the remembered missing-value words."""
         with suppress(OSError, ValueError, KeyError, TypeError):
             fields = json.loads(self._file(task).read_text(encoding="utf-8"))
             hands = tuple(map(Actor.from_json, fields.get("hands", ())))
-            return Choice(fields["file"], reading_of(fields["said"]), hands)
-        return Choice(said=ReadingOptions(missing=self.nothing))
+            return TableChoice(fields["file"], reading_of(fields["said"]), hands)
+        return TableChoice(said=ReadingOptions(missing=self.missing_words))
 
-    def with_tables(self) -> dict[str, Choice]:
+    def with_tables(self) -> dict[str, TableChoice]:
         """Return the choices that name a table, by task."""
-        tasks = (file.stem for file in self._desk.parts.glob("*.match"))
+        tasks = (file.stem for file in self._workspace.jobs.glob("*.match"))
         return {task: choice for task in tasks if (choice := self.of(task)).file}
 
-    def keep(self, task: str, choice: Choice) -> None:
+    def save(self, task: str, choice: TableChoice) -> None:
         """Save the choice for a task, in place of an earlier one."""
         _write(self._file(task), asdict(choice))
 
     @property
-    def known(self) -> Mapping[str, Known]:
+    def earlier_mappings(self) -> Mapping[str, Known]:
         """Return each column's mapping in earlier tables."""
         with suppress(OSError, ValueError, TypeError):
-            fields = json.loads((self._desk.root / _MAPPINGS_FILE).read_text(encoding="utf-8"))
+            fields = json.loads((self._workspace.root / _MAPPINGS_FILE).read_text(encoding="utf-8"))
             return {name: Known(**known) for name, known in fields.items()}
         return {}
 
@@ -80,23 +80,25 @@ class Choices:
             for name in meanings(said)
         }
         replaced = {column_of(name) for name in new}  # a time is either a column or counted between dates
-        old = {name: known for name, known in self.known.items() if column_of(name) not in replaced}
-        _write(self._desk.root / _MAPPINGS_FILE, {name: asdict(known) for name, known in (old | new).items()})
-        self.remember_nothing(reading)
+        old = {name: known for name, known in self.earlier_mappings.items() if column_of(name) not in replaced}
+        _write(self._workspace.root / _MAPPINGS_FILE, {name: asdict(known) for name, known in (old | new).items()})
+        self.remember_missing_words(reading)
 
     @property
-    def nothing(self) -> tuple[str, ...]:
+    def missing_words(self) -> tuple[str, ...]:
         """Return the words that meant a missing value in the last table."""
         with suppress(OSError, ValueError, TypeError):
-            return tuple(map(str, json.loads((self._desk.root / _MISSING_WORDS_FILE).read_text(encoding="utf-8"))))
+            return tuple(map(str, json.loads((self._workspace.root / _MISSING_WORDS_FILE).read_text(encoding="utf-8"))))
         return ()
 
-    def remember_nothing(self, reading: ReadingOptions) -> None:
+    def remember_missing_words(self, reading: ReadingOptions) -> None:
         """Remember the missing-value words for later tables, except those with digits, which may be values there."""
-        _write(self._desk.root / _MISSING_WORDS_FILE, [word for word in reading.missing if not re.search(r"\d", word)])
+        _write(
+            self._workspace.root / _MISSING_WORDS_FILE, [word for word in reading.missing if not re.search(r"\d", word)]
+        )
 
     def _file(self, task: str) -> Path:
-        return self._desk.parts / f"{re.sub('[^a-z0-9-]', '_', task)}.match"
+        return self._workspace.jobs / f"{re.sub('[^a-z0-9-]', '_', task)}.match"
 
 
 def _words(given: Mapping[str, str | Sequence[str]], name: str) -> list[str]:

@@ -14,9 +14,9 @@ from typing import Any
 from fabric_fl.data import ReadingOptions
 from fabric_fl.tabular.local_table import OwnTable
 from fabric_fl.tasks.taskgroup import BENEFIT, name_of
-from fabric_fl.workspace.approval_requests import Part, Permission
+from fabric_fl.workspace.approval_requests import ApprovalCheck, RunInputs
 from fabric_fl.workspace.approvals import ApprovalMissing, Approvals
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import UserStore
 from fl_chaincode.records import Task
 from hlf.profile import ParticipantFile
@@ -26,7 +26,7 @@ _WHO = "A Python program"
 
 def require_no_refusal(profile: Path, question: str) -> None:
     """Raise `ApprovalMissing` if an approver of this organisation has declined the question."""
-    Approvals(Desk(profile)).require_no_refusal(question)
+    Approvals(Workspace(profile)).require_no_refusal(question)
 
 
 def approval_of(
@@ -44,34 +44,34 @@ def approval_of(
     Raises:
         ApprovalMissing: An approver has declined, or there is no approval and programs need one.
     """
-    desk = Desk(profile)
-    approvals, name = Approvals(desk), name_of(task)
+    workspace = Workspace(profile)
+    approvals, name = Approvals(workspace), name_of(task)
     approvals.require_no_refusal(name)
     is_benefit = task.model.kind == BENEFIT  # The approval of the training has announced it.
     if approvals.consent(name, is_needed=True, is_covered=lambda each: is_benefit or each.asked.digest == given).allows:
         return given
-    settings = ParticipantFile.load(desk.profile / "participant.json")
+    settings = ParticipantFile.load(workspace.profile / "participant.json")
     try:
-        decision = Permission(desk, _part(settings, table)).require(task)
+        decision = ApprovalCheck(workspace, _run_inputs(settings, table)).require(task)
     except ApprovalMissing:
         if settings.approval_for_programs:
             raise
         warn(f'{name} has no approval for these data. Programs need one only with `"approval": "always"`.')
-        users, did = UserStore(desk), f"took part in {name} without an approval"
+        users, did = UserStore(workspace), f"took part in {name} without an approval"
         if not any(notice["did"] == did for notice in users.notices()):
             users.notify(_WHO, did)
         return given
     return given if decision is None else decision.asked.digest
 
 
-def _part(settings: ParticipantFile, table: OwnTable | None) -> Part:
+def _run_inputs(settings: ParticipantFile, table: OwnTable | None) -> RunInputs:
     """Return a program's data and settings. An approval of data in its memory can only cover the task."""
     data, holdout = (None, None) if table is None else map(_as_path, table.source)
     if table is None or not isinstance(data, Path) or not isinstance(holdout, Path | float | None):
-        return Part(settings)
+        return RunInputs(settings)
     reading = table.reading or ReadingOptions()
     words = ("--data", str(data), *(() if holdout is None else ("--holdout", str(holdout))), *reading.arguments())
-    return Part(settings, data, holdout, reading, options=words)
+    return RunInputs(settings, data, holdout, reading, options=words)
 
 
 def _as_path(source: Any) -> Any:

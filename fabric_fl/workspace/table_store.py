@@ -20,17 +20,17 @@ from typing import IO
 from fabric_fl.data.clarifications import without_options
 from fabric_fl.data.errors import TableError
 from fabric_fl.errors import FabricFLError
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Actor
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
-MOST_BYTES = 2 << 30
+MAX_BYTES = 2 << 30
 """The size limit of one table, in bytes."""
 QUOTA = 10 << 30
 """The size limit of all tables in a workspace, in bytes."""
 _RECHECK_BYTES = 32 << 20  # Free space is measured again after this many bytes, because other tables may be arriving.
-_TABLE, _ABOUT, _COMING = "table", "about.json", ".coming-"
+_TABLE, _ABOUT, _INCOMPLETE = "table", "about.json", ".coming-"
 _MAX_NAME_LENGTH = 200
 
 
@@ -42,7 +42,7 @@ class FileRefused(FabricFLError):  # noqa: N818 -- what it is
 
 
 @dataclass(frozen=True)
-class BroughtFile:
+class StoredTable:
     """A table that is stored in the workspace.
 
     Attributes:
@@ -68,7 +68,7 @@ class BroughtFile:
         """The person who added the table."""
         return Actor(self.person, self.person_id)
 
-    def named(self, error: TableError) -> TableError:
+    def page_error(self, error: TableError) -> TableError:
         """Return an error about this table for a page: with the name that its owner gave it, and without options."""
         message = re.sub(rf"^\S*{_TABLE}(?= (?:is|has|cannot)\b)", lambda _: self.name, error.message)
         remedy = (error.remedy or "").replace(repr(_TABLE), repr(self.name))
@@ -76,7 +76,7 @@ class BroughtFile:
         return TableError(without_options(message), code=error.code, remedy=remedy)
 
 
-class Arriving:
+class TableWriter:
     """A table that is being written.
 
     Attributes:
@@ -84,13 +84,13 @@ class Arriving:
         file: The stored table, once it has arrived completely.
     """
 
-    def __init__(self, files: Files, out: IO[bytes]) -> None:
+    def __init__(self, files: TableStore, out: IO[bytes]) -> None:
         self.size = 0
-        self.file: BroughtFile | None = None
+        self.file: StoredTable | None = None
         self._files = files
         self._out = out
-        self._free = files.free()
-        self._looked = 0
+        self._free = files.free_bytes()
+        self._measured_at = 0
 
     def write(self, piece: bytes) -> None:
         """Write the next bytes.
@@ -99,10 +99,10 @@ class Arriving:
             FileRefused: The table is too large, or the workspace or the disk is full.
         """
         self.size += len(piece)
-        if self.size - self._looked > _RECHECK_BYTES:
-            self._looked = self.size
-            self._free = self._files.free() + self.size  # what has come so far counts as used
-        self._files.require(self.size, self._free)
+        if self.size - self._measured_at > _RECHECK_BYTES:
+            self._measured_at = self.size
+            self._free = self._files.free_bytes() + self.size  # what has come so far counts as used
+        self._files.require_room(self.size, self._free)
         try:
             self._out.write(piece)
         except OSError as error:
@@ -113,22 +113,22 @@ class Arriving:
             ) from error
 
 
-class Files:
+class TableStore:
     """The stored tables of one organisation's workspace.
 
     Args:
-        desk: The organisation's workspace.
-        most: The size limit of one table, in bytes.
+        workspace: The organisation's workspace.
+        max_bytes: The size limit of one table, in bytes.
         quota: The size limit of all tables, in bytes.
     """
 
-    def __init__(self, desk: Desk, most: int = MOST_BYTES, quota: int = QUOTA) -> None:
-        self._desk = desk
-        self.most = most
+    def __init__(self, workspace: Workspace, max_bytes: int = MAX_BYTES, quota: int = QUOTA) -> None:
+        self._workspace = workspace
+        self.max_bytes = max_bytes
         self._quota = quota
 
     @contextmanager
-    def arriving(self, name: str, person: Actor | str) -> Iterator[Arriving]:
+    def receive(self, name: str, person: Actor | str) -> Iterator[TableWriter]:
         """Yield a writer that receives a table piece by piece. An incomplete table is deleted.
 
         Args:
@@ -140,79 +140,81 @@ class Files:
         """
         owner = Actor.of(person)
         with self._only_one(owner.id or owner.name):
-            number = secrets.token_hex(8)
-            folder = self._desk.files / f"{_COMING}{number}"
+            table_id = secrets.token_hex(8)
+            folder = self._workspace.tables / f"{_INCOMPLETE}{table_id}"
             folder.mkdir(mode=0o700)
             try:
                 with (folder / _TABLE).open("xb") as out:
                     portability.set_mode(out.fileno(), PRIVATE)
                     portability.lock(out, wait=False)  # The lock keeps `delete_broken` from deleting the file.
-                    coming = Arriving(self, out)
-                    yield coming
-                if not coming.size:
+                    writer = TableWriter(self, out)
+                    yield writer
+                if not writer.size:
                     raise FileRefused("the file is empty", remedy="Save the table again, and then add it.")
                 now = datetime.datetime.now(datetime.UTC)
-                about = {"name": label(name), "size": coming.size, "since": f"{now:%Y-%m-%d %H:%M}"}
+                about = {"name": display_name(name), "size": writer.size, "since": f"{now:%Y-%m-%d %H:%M}"}
                 about |= {"person": owner.name, "person_id": owner.id}
                 write_whole(folder / _ABOUT, json.dumps(about, ensure_ascii=False), mode=PRIVATE)
-                folder.rename(self._desk.files / number)
-                coming.file = self.find(number)
+                folder.rename(self._workspace.tables / table_id)
+                writer.file = self.find(table_id)
             finally:
                 shutil.rmtree(folder, ignore_errors=True)
 
-    def find(self, number: str) -> BroughtFile:
-        """Return the table with the ID `number`.
+    def find(self, table_id: str) -> StoredTable:
+        """Return the table with the ID `table_id`.
 
         Raises:
             FileRefused: There is none of this id.
         """
-        folder = self._desk.files / number
-        if len(number) == 16 and number.isalnum() and number.isascii():  # an id, never a path
+        folder = self._workspace.tables / table_id
+        if len(table_id) == 16 and table_id.isalnum() and table_id.isascii():  # an id, never a path
             with suppress(OSError, ValueError, TypeError):
-                return BroughtFile(number, folder / _TABLE, **json.loads((folder / _ABOUT).read_text(encoding="utf-8")))
+                return StoredTable(
+                    table_id, folder / _TABLE, **json.loads((folder / _ABOUT).read_text(encoding="utf-8"))
+                )
         raise FileRefused("this table is no longer stored", code="FL-FILE-UNKNOWN")
 
-    def of(self, person: Actor, number: str) -> BroughtFile:
+    def of(self, person: Actor, table_id: str) -> StoredTable:
         """Return a person's own table. Use this for every ID that comes from a request.
 
         Raises:
             FileRefused: There is none with this ID, or another person added it.
         """
-        file = self.find(number)
+        file = self.find(table_id)
         if not file.owner.is_same(person):
             raise FileRefused("another person added this table", code="FL-PAGE-ROLE", remedy="Add your own table.")
         return file
 
-    def all(self) -> list[BroughtFile]:
+    def all(self) -> list[StoredTable]:
         """Return the tables, the newest first."""
         files = []
-        for folder in self._desk.files.iterdir():
+        for folder in self._workspace.tables.iterdir():
             with suppress(FileRefused):
                 files.append(self.find(folder.name))
         return sorted(files, key=lambda file: (file.since, file.id), reverse=True)
 
-    def delete(self, number: str) -> None:
+    def delete(self, table_id: str) -> None:
         """Delete a table; one that is not there (any more) is no error."""
         with suppress(FileRefused):
-            shutil.rmtree(self.find(number).path.parent, ignore_errors=True)
+            shutil.rmtree(self.find(table_id).path.parent, ignore_errors=True)
 
     def delete_broken(self) -> None:
         """Delete incomplete tables that a killed process has left."""
-        for folder in self._desk.files.glob(f"{_COMING}*"):
+        for folder in self._workspace.tables.glob(f"{_INCOMPLETE}*"):
             with suppress(OSError):
                 with (folder / _TABLE).open("r+b") as file:
                     portability.lock(file, wait=False)  # This fails while the table is still arriving.
                 shutil.rmtree(folder, ignore_errors=True)
 
-    def free(self) -> int:
+    def free_bytes(self) -> int:
         """Return how many bytes of the workspace's quota are free."""
         used = 0
-        for file in self._desk.files.rglob(_TABLE):
+        for file in self._workspace.tables.rglob(_TABLE):
             with suppress(OSError):  # deleted meanwhile
                 used += file.stat().st_size
         return self._quota - used
 
-    def require(self, size: int, free: int | None = None) -> None:
+    def require_room(self, size: int, free: int | None = None) -> None:
         """Refuse a table of this size if there is no room for it.
 
         Args:
@@ -222,16 +224,16 @@ class Files:
         Raises:
             FileRefused: The table is too large, or the workspace is full.
         """
-        if size > self.most:
+        if size > self.max_bytes:
             raise FileRefused(
-                f"the table has more than {spoken(self.most)}",
+                f"the table has more than {format_size(self.max_bytes)}",
                 code="FL-FILE-SIZE",
                 remedy="Remove the columns that are not needed, or use `fabric-fl data pack FILE --task TASK --out "
                 "FOLDER`, which has no limit.",
             )
-        if size > (self.free() if free is None else free):
+        if size > (self.free_bytes() if free is None else free):
             raise FileRefused(
-                f"the stored tables have reached their limit of {spoken(self._quota)}",
+                f"the stored tables have reached their limit of {format_size(self._quota)}",
                 code="FL-FILE-FULL",
                 remedy="Delete one that you no longer need, and add this table again.",
             )
@@ -239,7 +241,7 @@ class Files:
     @contextmanager
     def _only_one(self, person: str) -> Iterator[None]:
         """Keep one person from adding two tables at once, even through two web servers of one organisation."""
-        lock = self._desk.files / f".person-{hashlib.sha256(person.encode()).hexdigest()[:16]}"
+        lock = self._workspace.tables / f".person-{hashlib.sha256(person.encode()).hexdigest()[:16]}"
         with lock.open("w") as file:
             try:
                 portability.lock(file, wait=False)
@@ -252,13 +254,13 @@ class Files:
             yield
 
 
-def label(name: str) -> str:
+def display_name(name: str) -> str:
     """Return a file's display name: the last part of its path, without unprintable characters."""
     last = name.replace("\\", "/").rpartition("/")[2]
     return "".join(letter for letter in last if letter.isprintable())[:_MAX_NAME_LENGTH].strip() or "table"
 
 
-def spoken(size: int) -> str:
+def format_size(size: int) -> str:
     """Return a size in bytes as text, such as "1.5 GB"."""
     for unit, bytes_ in (("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10)):
         if size >= bytes_:

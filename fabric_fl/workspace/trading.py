@@ -12,14 +12,14 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import called, organisations
 from fabric_fl.ledger.wallet import Wallet
-from fabric_fl.workspace.actions import Done, offer_told, order_told
+from fabric_fl.workspace.actions import ActionResult, offer_sentence, order_sentence
 from fl_chaincode.records import Offer, Order, Publication, Transfer
 
 
-def transfer(wallet: Wallet, to: str, amount: int, request_id: str) -> Done[Transfer]:
+def transfer(wallet: Wallet, to: str, amount: int, request_id: str) -> ActionResult[Transfer]:
     """Pay tokens to another organisation."""
     record = wallet.transfer(to, amount, request_id)
-    return Done(f"{amount} tokens paid to " + called(to) + f" (request {request_id}).", record)
+    return ActionResult(f"{amount} tokens paid to " + called(to) + f" (request {request_id}).", record)
 
 
 def parse_prices(entries: Iterable[str]) -> dict[str, int]:
@@ -41,59 +41,63 @@ def parse_prices(entries: Iterable[str]) -> dict[str, int]:
     return prices
 
 
-def publish_prices(ledger: FLLedger, prices: Mapping[str, int], description: str, request_id: str) -> Done[Publication]:
+def publish_prices(
+    ledger: FLLedger, prices: Mapping[str, int], description: str, request_id: str
+) -> ActionResult[Publication]:
     """Replace the organisation's price list."""
     record = ledger.publish_prices(request_id, prices, description)
-    return Done(f"Price list {record.version} of " + called(record.provider) + " published.", record)
+    return ActionResult(f"Price list {record.version} of " + called(record.provider) + " published.", record)
 
 
 def place_order(
     wallet: Wallet, provider: str, service: str, quantity: int, job: str, request_id: str, *, version: int | None = None
-) -> Done[Order]:
+) -> ActionResult[Order]:
     """Order compute and lock what it costs; see `Wallet.order`."""
     return _order(wallet.order(provider, service, quantity, job, request_id, version=version))
 
 
-def confirm_order(ledger: FLLedger, order: str) -> Done[Order]:
+def confirm_order(ledger: FLLedger, order: str) -> ActionResult[Order]:
     """Confirm that the organisation's order was carried out, which pays the provider."""
     return _order(ledger.confirm_order(order))
 
 
-def refund_order(ledger: FLLedger, buyer: str, order: str) -> Done[Order]:
+def refund_order(ledger: FLLedger, buyer: str, order: str) -> ActionResult[Order]:
     """Return an order's tokens to its buyer, as its provider."""
     return _order(ledger.refund_order(buyer, order))
 
 
-def make_offer(wallet: Wallet, amount: int, price: int, currency: str, terms: str, request_id: str) -> Done[Offer]:
+def make_offer(
+    wallet: Wallet, amount: int, price: int, currency: str, terms: str, request_id: str
+) -> ActionResult[Offer]:
     """Offer tokens for a price in the currency's minor unit, and lock them."""
     return _offer(wallet.offer(amount, price, currency, terms, request_id))
 
 
-def take_offer(ledger: FLLedger, seller: str, offer: str, reference: str) -> Done[Offer]:
+def take_offer(ledger: FLLedger, seller: str, offer: str, reference: str) -> ActionResult[Offer]:
     """Accept an offer, and name the reference under which the money will be paid."""
     return _offer(ledger.take_offer(seller, offer, reference))
 
 
-def withdraw_offer(ledger: FLLedger, offer: str) -> Done[Offer]:
+def withdraw_offer(ledger: FLLedger, offer: str) -> ActionResult[Offer]:
     """Withdraw the organisation's offer, if nobody has taken it."""
     return _offer(ledger.withdraw_offer(offer))
 
 
-def confirm_offer(ledger: FLLedger, offer: str, reference: str) -> Done[Offer]:
+def confirm_offer(ledger: FLLedger, offer: str, reference: str) -> ActionResult[Offer]:
     """Confirm that the money for the organisation's offer has arrived, which gives the buyer the tokens."""
     return _offer(ledger.confirm_offer(offer, reference))
 
 
-def cancel_offer(ledger: FLLedger, seller: str, offer: str) -> Done[Offer]:
+def cancel_offer(ledger: FLLedger, seller: str, offer: str) -> ActionResult[Offer]:
     """Ask to cancel an offer that was taken. It is cancelled when both buyer and seller have asked."""
     record = ledger.cancel_offer(seller, offer)
     requesters = " Asked for by " + organisations(record.cancelled_by) + "." if record.ended_by is None else ""
-    return Done(offer_told(record) + requesters, record)
+    return ActionResult(offer_sentence(record) + requesters, record)
 
 
-def _order(record: Order) -> Done[Order]:
-    return Done(order_told(record), record)
+def _order(record: Order) -> ActionResult[Order]:
+    return ActionResult(order_sentence(record), record)
 
 
-def _offer(record: Offer) -> Done[Offer]:
-    return Done(offer_told(record), record)
+def _offer(record: Offer) -> ActionResult[Offer]:
+    return ActionResult(offer_sentence(record), record)

@@ -20,18 +20,18 @@ from pathlib import Path
 from typing import IO, Any
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
-READER, DATA_MANAGER, APPROVER, ASKER, ADMINISTRATOR = ROLES = (
+READER, DATA_MANAGER, APPROVER, ANALYST, ADMINISTRATOR = ROLES = (
     "reader",
     "data manager",
     "approver",
     "asker",
     "administrator",
 )
-INVITED_SECONDS = 3 * 86400
+INVITATION_SECONDS = 3 * 86400
 """How long an invitation link is valid, in seconds."""
 CERTIFICATE = "certificate:"
 """Begins the ID of a person who logs in with a certificate."""
@@ -40,14 +40,14 @@ _NOTICE_DAYS = 14
 _ROLES_BY_LEDGER_ROLE = {
     "trainer": {DATA_MANAGER},
     "validator": {DATA_MANAGER},
-    "coordinator": {ASKER},
+    "coordinator": {ANALYST},
     "admin": set(ROLES),
 }
 
 
 def role_name(role: str) -> str:
     """Return what people call a role. Stored files have an earlier name for the analyst."""
-    return "analyst" if role == ASKER else role
+    return "analyst" if role == ANALYST else role
 
 
 class PeopleError(FabricFLError):
@@ -143,22 +143,22 @@ class Colleague:
         return Actor(self.name, self.id, self.linked_by)
 
 
-def too_old() -> PeopleError:
+def expired_link_error() -> PeopleError:
     """Return the error for a link that is no longer valid."""
     return PeopleError("the link was used before, or is too old", remedy="Ask your administrator for a new one.")
 
 
-def roles_of(ledgers: Iterable[str]) -> frozenset[str]:
+def roles_of(ledger_roles: Iterable[str]) -> frozenset[str]:
     """Return the roles in the web interface that follow from a certificate's roles on the ledger."""
-    return frozenset({READER}.union(*(_ROLES_BY_LEDGER_ROLE.get(role, set()) for role in ledgers)))
+    return frozenset({READER}.union(*(_ROLES_BY_LEDGER_ROLE.get(role, set()) for role in ledger_roles)))
 
 
 class UserStore:
     """The organisation's users, their roles and the log of their actions. Several processes may use it at once."""
 
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, workspace: Workspace) -> None:
         """Use the users of this workspace."""
-        self._desk = desk
+        self._workspace = workspace
 
     def colleagues(self) -> tuple[Colleague, ...]:
         """Return all colleagues, in the order of their invitation.
@@ -196,63 +196,63 @@ class UserStore:
             PeopleError: The name is empty or taken, or there is no such role.
         """
         name = checked_name(name)
-        invited, word = self._with_link(Colleague(secrets.token_hex(8), name, _checked_roles(roles)), Actor.of(by))
+        invited, token = self._with_link(Colleague(secrets.token_hex(8), name, _checked_roles(roles)), Actor.of(by))
         with self._changing() as people:
             if name.casefold() in (other.name.casefold() for other in people.values()):
                 raise PeopleError(f"{name} has already been invited", remedy="Give a new link, or another name.")
             people[invited.id] = invited
         self.notify(by, f"invited {name} as {', '.join(map(role_name, invited.roles))}")
-        return invited, word
+        return invited, token
 
     def invite_again(self, id_: str, by: Actor | str) -> tuple[Colleague, str]:
         """Return a colleague and the token of a new link, after a passkey was lost or the first link expired."""
-        word = ""
+        token = ""
 
         def linked(colleague: Colleague) -> Colleague:
-            nonlocal word
-            invited, word = self._with_link(colleague, Actor.of(by))
+            nonlocal token
+            invited, token = self._with_link(colleague, Actor.of(by))
             return invited
 
         colleague = self._change(id_, linked)
         self.notify(by, f"gave {colleague.name} a new link")
-        return colleague, word
+        return colleague, token
 
-    def invited(self, word: str) -> Colleague | None:
+    def find_invited(self, token: str) -> Colleague | None:
         """Return the colleague whose invitation link has this token; None if it is unknown, used or expired."""
-        digest, now = _digest(word), time.time()
+        digest, now = _digest(token), time.time()
         for colleague in self.colleagues():
             if colleague.invited and secrets.compare_digest(colleague.invited, digest) and colleague.until > now:
                 return colleague
         return None
 
-    def exchange(self, word: str) -> str:
+    def replace_token(self, token: str) -> str:
         """Replace a link's token by a new one, and return that; "" if the old token is not valid."""
-        colleague, new = self.invited(word), secrets.token_urlsafe(24)
+        colleague, new = self.find_invited(token), secrets.token_urlsafe(24)
         if colleague is None:
             return ""
         self._change(colleague.id, lambda now: replace(now, invited=_digest(new)) if now == colleague else now)
         return new
 
-    def accept(self, word: str, passkey: Passkey) -> Colleague:
+    def accept(self, token: str, passkey: Passkey) -> Colleague:
         """Accept a passkey from the person who has the link. The link is used up, and earlier passkeys end.
 
         Raises:
             PeopleError: The link was used, or is too old.
         """
-        colleague = self.invited(word)
+        colleague = self.find_invited(token)
         if colleague is None:
-            raise too_old()
+            raise expired_link_error()
 
         def accepted(now: Colleague) -> Colleague:
-            if now.invited != _digest(word):
-                raise too_old()
+            if now.invited != _digest(token):
+                raise expired_link_error()
             return replace(now, invited="", until=0, passkeys=(passkey,), linked_by=now.link_makers, link_makers=())
 
         colleague = self._change(colleague.id, accepted)
         self.log(colleague.name, "made a passkey")
         return colleague
 
-    def count(self, id_: str, passkey: str, count: int) -> None:
+    def set_signature_count(self, id_: str, passkey: str, count: int) -> None:
         """Store a passkey's signature counter.
 
         Raises:
@@ -301,7 +301,7 @@ class UserStore:
     def log(self, who: str, did: str, **more: str) -> None:
         """Log who did what in the web interface, including actions that the organisation's identity signed for them."""
         now = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
-        with open_private(self._desk.root / "people.log") as file:
+        with open_private(self._workspace.root / "people.log") as file:
             file.write(json.dumps({"at": now, "who": who, "did": did, **more}, ensure_ascii=False) + "\n")
 
     def notify(self, who: Actor | str, did: str) -> None:
@@ -311,24 +311,24 @@ class UserStore:
     def notices(self) -> list[dict[str, str]]:
         """Return the entries that `notify` logged in the last two weeks, newest first."""
         since = (datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=_NOTICE_DAYS)).isoformat()
-        return [line for line in self.logged(sys.maxsize) if line.get("about") == "people" and line["at"] > since]
+        return [line for line in self.log_entries(sys.maxsize) if line.get("about") == "people" and line["at"] > since]
 
-    def logged(self, newest: int) -> list[dict[str, str]]:
+    def log_entries(self, newest: int) -> list[dict[str, str]]:
         """Return the newest lines of the log, the last one first."""
         try:
-            lines = (self._desk.root / "people.log").read_text(encoding="utf-8").splitlines()
+            lines = (self._workspace.root / "people.log").read_text(encoding="utf-8").splitlines()
         except FileNotFoundError:
             return []
         return [json.loads(line) for line in reversed(lines[-newest:])]
 
     @property
     def _path(self) -> Path:
-        return self._desk.root / "people.json"
+        return self._workspace.root / "people.json"
 
     @property
     def _approver_mark(self) -> Path:
         """A file that exists once an approver has had a passkey, so that removing all approvers does not undo it."""
-        return self._desk.root / "had-an-approver"
+        return self._workspace.root / "had-an-approver"
 
     def _with_link(self, colleague: Colleague, by: Actor) -> tuple[Colleague, str]:
         """Return a colleague with a new invitation link, and the link's token.
@@ -336,11 +336,11 @@ class UserStore:
         Someone has to make the first links. So the holder of a certificate is not recorded until the organisation has
         had an approver: until then, they may approve their own requests anyway.
         """
-        word, until = secrets.token_urlsafe(24), int(time.time()) + INVITED_SECONDS
+        token, until = secrets.token_urlsafe(24), int(time.time()) + INVITATION_SECONDS
         is_founding = not self._approver_mark.exists() and not any(each.can_approve for each in self.colleagues())
         is_recorded = by.id and not (is_founding and by.id.startswith(CERTIFICATE))
         makers = tuple(dict.fromkeys((by.id, *by.linked_by))) if is_recorded else ()
-        return replace(colleague, invited=_digest(word), until=until, link_makers=makers), word
+        return replace(colleague, invited=_digest(token), until=until, link_makers=makers), token
 
     def _change(self, id_: str, change: Callable[[Colleague], Colleague]) -> Colleague:
         with self._changing() as people:
@@ -352,7 +352,7 @@ class UserStore:
     @contextmanager
     def _changing(self) -> Iterator[dict[str, Colleague]]:
         """Yield all colleagues by ID, under a lock. Changes are saved if the block ends without an error."""
-        with open_private(self._desk.root / "people.lock") as lock:
+        with open_private(self._workspace.root / "people.lock") as lock:
             portability.lock(lock, wait=True)
             people = {colleague.id: colleague for colleague in self.colleagues()}
             if any(each.can_approve for each in people.values()):
@@ -367,8 +367,8 @@ def open_private(path: Path) -> IO[str]:
     return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, PRIVATE), "a", encoding="utf-8")
 
 
-def _digest(word: str) -> str:
-    return hashlib.sha256(word.encode()).hexdigest()
+def _digest(token: str) -> str:
+    return hashlib.sha256(token.encode()).hexdigest()
 
 
 def checked_name(name: str) -> str:

@@ -9,12 +9,12 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from fabric_fl.analyses.stats.discrimination import Checked
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 
 @dataclass(frozen=True)
-class Check:
+class StoredValidation:
     """The result of one external validation of a model.
 
     Attributes:
@@ -36,23 +36,23 @@ class Check:
     signed: bool = False
 
 
-class Checks:
+class ValidationStore:
     """The latest validation result of each task's model in one organisation's workspace."""
 
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, workspace: Workspace) -> None:
         """Use the validation results in this workspace."""
-        self._desk = desk
+        self._workspace = workspace
 
-    def of(self, task: str) -> Check | None:
+    def of(self, task: str) -> StoredValidation | None:
         """Return the latest result for a task; None if its model has not been validated here."""
         with suppress(OSError, ValueError, KeyError, TypeError):
             fields = json.loads(self._file(task).read_text(encoding="utf-8"))
-            return Check(**{**fields, "made": Checked(**fields["made"]), "notes": tuple(fields["notes"])})
+            return StoredValidation(**{**fields, "made": Checked(**fields["made"]), "notes": tuple(fields["notes"])})
         return None
 
-    def keep(self, task: str, check: Check) -> None:
+    def save(self, task: str, check: StoredValidation) -> None:
         """Save a task's result, in place of an earlier one."""
         write_whole(self._file(task), json.dumps(asdict(check), ensure_ascii=False), mode=PRIVATE)
 
     def _file(self, task: str) -> Path:
-        return self._desk.checks / f"{re.sub('[^a-z0-9-]', '_', task)}.json"
+        return self._workspace.validations / f"{re.sub('[^a-z0-9-]', '_', task)}.json"

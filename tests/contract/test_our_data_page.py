@@ -15,10 +15,10 @@ from fabric_fl.data import ReadingOptions
 from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.reporting.disclosure_log import SILENT, TELLING, departed, on_days
 from fabric_fl.tasks.declarations import plain_digest
-from fabric_fl.workspace.approval_text import Basis
-from fabric_fl.workspace.approvals import Approvals, Declaring
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.table_store import Files
+from fabric_fl.workspace.approval_text import ApprovalDigests
+from fabric_fl.workspace.approvals import Approvals, PendingDeclaration
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.table_store import TableStore
 from fl_chaincode.caller import Caller
 from fl_chaincode.function_spec import Write
 from fl_chaincode.routes import FUNCTIONS
@@ -41,8 +41,8 @@ def scenario():
 
 @pytest.fixture
 def desk(tmp_path):
-    desk = Desk(tmp_path)
-    with Files(desk).arriving("patients.csv", "Anna") as table:
+    desk = Workspace(tmp_path)
+    with TableStore(desk).receive("patients.csv", "Anna") as table:
         table.write(b"age,died\n" + b"".join(b"%d,%s\n" % (40 + n, b"yn"[n % 2 : n % 2 + 1]) for n in range(20)))
     return desk
 
@@ -67,7 +67,7 @@ def test_every_call_that_writes_is_known_to_tell_of_the_data_or_to_say_nothing_o
 
 
 def test_all_that_has_left_is_listed_with_who_could_read_it(pages, scenario):
-    with pages.service.reading() as reading:
+    with pages.service.snapshot() as reading:
         gone = departed(mirrored_ledger(reading, Caller(ORG1)), ORG1, lambda records: (len(records), 0))
 
     assert [each.task for each in gone] == [TASK, ""]
@@ -118,21 +118,21 @@ def test_a_budget_is_set_by_a_button_with_what_it_promises(pages, scenario):
 
 
 def test_a_table_that_takes_part_stays_until_the_question_has_ended(pages, desk):
-    (table,) = Files(desk).all()
+    (table,) = TableStore(desk).all()
     person = Visitor(pages)
     assert "none you delete it" in said(person)
     delete = dict(person.read("/data").found)["/data/delete"] | {"table": table.id}
-    pages.taking.parts.begin(TASK, ["--data", str(table.path)], file=table.id)
+    pages.taking.jobs.begin(TASK, ["--data", str(table.path)], file=table.id)
 
     assert f"{TASK} the question has ended" in said(person)
     refused = pages.post("/data/delete", urllib.parse.urlencode(delete), **person.cookie)
     assert "patients.csv is used for t1" in refused.text
-    assert Files(desk).all() == [table]
+    assert TableStore(desk).all() == [table]
 
 
 def test_a_table_is_declared_revoked_and_deleted(pages, scenario, desk):
     person = Visitor(pages)
-    (table,) = Files(desk).all()
+    (table,) = TableStore(desk).all()
     forms = dict(person.read("/data").found)
     assert "patients.csv" in said(person)
     told = person.press("/data/declare", forms["/data/declare"] | {"table": table.id, "purpose": "sepsis"})
@@ -143,24 +143,26 @@ def test_a_table_is_declared_revoked_and_deleted(pages, scenario, desk):
         "/data/delete", forms["/data/delete"] | {"table": table.id}
     )
     assert "patients.csv" not in said(person)
-    assert Files(desk).all() == []
+    assert TableStore(desk).all() == []
 
 
 def test_the_button_approve_declares_the_table(pages, scenario, desk):
-    (table,) = Files(desk).all()
-    basis = Basis("a" * 64, "b" * 64, plain_digest(table.path))
-    Approvals(desk).ask(TASK, STATEMENT, basis, "Max", Declaring("oncology", str(table.path), ReadingOptions()))
+    (table,) = TableStore(desk).all()
+    basis = ApprovalDigests("a" * 64, "b" * 64, plain_digest(table.path))
+    Approvals(desk).create_request(
+        TASK, STATEMENT, basis, "Max", PendingDeclaration("oncology", str(table.path), ReadingOptions())
+    )
     person = Visitor(pages)
     address = f"/tasks/{TASK}/approval"
     person.press(address, dict(person.read(address).found)[address])
 
-    assert Approvals(desk).stands(TASK) is not None
+    assert Approvals(desk).current_approval(TASK) is not None
     declared = [each for each in scenario.read("declarations:List", ORG1) if each["purpose"] == "oncology"]
     assert [each["num_examples"] for each in declared] == [20]
 
 
 def test_nobody_is_asked_to_approve_what_has_ended(pages, scenario, desk):
-    Approvals(desk).ask(TASK, STATEMENT, Basis("a" * 64, "b" * 64, "c" * 64), "Max")
+    Approvals(desk).create_request(TASK, STATEMENT, ApprovalDigests("a" * 64, "b" * 64, "c" * 64), "Max")
     address = f"/tasks/{TASK}/approval"
     assert address in dict(Visitor(pages).read(address).found)
     for number in range(3, 7):

@@ -9,8 +9,8 @@ from node_programs import needs_node, node_environment
 from scenes import consortium
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.table_store import Files
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.table_store import TableStore
 from hlf.devnet.identity import Organization
 
 pytestmark = needs_chromium
@@ -26,8 +26,8 @@ def scenario():
 
 @pytest.fixture
 def pages(scenario, tmp_path):
-    desk = Desk(tmp_path)
-    with Files(desk).arriving("Heart 2026.csv", "Anna") as table:
+    desk = Workspace(tmp_path)
+    with TableStore(desk).receive("Heart 2026.csv", "Anna") as table:
         table.write(TABLE)
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
     with ServedPages(scenario.ledger, tmp_path, organisation, signs=True, desk=desk) as served:
@@ -54,7 +54,7 @@ def test_a_person_votes_declares_sets_a_budget_and_leaves(pages, page, scenario)
     page.get_by_text("Change your name or contact").click()
     page.get_by_label("Whom can they contact?").fill("Dr. Weber")
     with page.expect_response(f"{pages.url}/members*"):
-        pages.service.news.tell(at_once=True)  # what is typed stays though the page follows the ledger
+        pages.service.changes.notify(immediately=True)  # what is typed stays though the page follows the ledger
     page.get_by_role("button", name="Save").click()
     page.get_by_role("cell", name="Dr. Weber").wait_for()
 

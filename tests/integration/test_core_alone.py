@@ -11,9 +11,9 @@ import pytest
 import fabric_fl as fl
 from fabric_fl.learning import describe_mlp
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.workspace.approval_requests import Part, ask
+from fabric_fl.workspace.approval_requests import RunInputs, request_approval
 from fabric_fl.workspace.approvals import ON_PAPER, Approvals
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from hlf.profile import ConnectionProfile
 
 ROOT = Path(__file__).parents[2]
@@ -89,9 +89,9 @@ def test_a_masked_task_keeps_its_disclosure_check(network, run_jobs):
 def test_a_declined_task_sends_nothing(network, run_jobs):
     create(network, "declined", trainers=["South"], validators=["South"])
     south = network["South"]
-    desk, part = Desk(south.profile), Part(ConnectionProfile.load(south.profile).participant)
-    asked = ask(desk, south.ledger, "declined", part, "The data manager")
-    Approvals(desk).refuse("declined", asked.digest, "The approver", ON_PAPER, "Not for this purpose.")
+    desk, part = Workspace(south.profile), RunInputs(ConnectionProfile.load(south.profile).participant)
+    asked = request_approval(desk, south.ledger, "declined", part, "The data manager")
+    Approvals(desk).decline("declined", asked.digest, "The approver", ON_PAPER, "Not for this purpose.")
 
     assert run_jobs("declined", "South") == "FL-APPROVAL-UNAVAILABLE"
     assert south.ledger.status("declined").absent == (south.msp_id,)

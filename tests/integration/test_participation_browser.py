@@ -19,8 +19,8 @@ from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import count_data, create_task, read_task_file
 from fabric_fl.testing import Network
 from fabric_fl.web.auth.login_client import log_in
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.job_supervisor import DONE, RUNS, Parts
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.job_supervisor import DONE, RUNNING, JobStore
 from hlf.profile import ConnectionProfile
 
 pytestmark = [needs_chromium, pytest.mark.timeout(1500)]
@@ -63,7 +63,7 @@ class House:
         self.folder = network.organization(f"org{number + 1}")
         settings = ConnectionProfile.load(self.folder)
         self.identity = settings.identity
-        self.parts = Parts(Desk(settings.folder), settings.participant.private)
+        self.parts = JobStore(Workspace(settings.folder), settings.participant.private)
         self.started = None
 
     def boot(self):
@@ -86,7 +86,7 @@ class House:
             self.started.stderr.close()
 
     def is_running(self):
-        return (state := self.parts.state("heart")) is not None and state.name == RUNS
+        return (state := self.parts.state("heart")) is not None and state.name == RUNNING
 
     def is_done(self):
         return (state := self.parts.state("heart")) is not None and state.name == DONE

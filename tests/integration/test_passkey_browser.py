@@ -10,7 +10,7 @@ from served_pages import ATTRIBUTES, ServedPages
 from fabric_fl.cli.support.icon import forwarding_file
 from fabric_fl.web.auth.login import invitation_path
 from fabric_fl.workspace.approvals import Approvals
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from hlf.devnet.identity import Organization
 
 ORGANISATION = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
@@ -18,10 +18,10 @@ ORGANISATION = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUT
 
 @needs_chromium
 def test_an_officer_comes_in_by_a_link_and_approves_on_a_phone_with_keys_alone(tmp_path):
-    desk = Desk(tmp_path)
+    desk = Workspace(tmp_path)
     asked = ask(desk)
     with ServedPages(None, tmp_path, ORGANISATION, desk=desk) as pages, browser(tmp_path / "profile") as context:
-        _, word = pages.people.house.invite("Anna Weber", ["approver"], "Eve")
+        _, word = pages.people.users.invite("Anna Weber", ["approver"], "Eve")
         page = context.new_page()
         page.set_viewport_size({"width": 390, "height": 844})
         chromiums_passkeys(page)
@@ -39,14 +39,14 @@ def test_an_officer_comes_in_by_a_link_and_approves_on_a_phone_with_keys_alone(t
             page.keyboard.press("Tab")
         page.keyboard.press("Enter")
         page.get_by_role("heading", name="Anna Weber has approved this").wait_for()
-        assert Approvals(desk).stands("heart").asked == asked
+        assert Approvals(desk).current_approval("heart").asked == asked
         assert len(re.findall(rb"/Type\s*/Page\b", page.pdf(format="A4"))) <= 2
 
 
 @needs_chromium
 def test_a_log_in_link_stays_out_of_addresses_and_failures_name_their_cause(tmp_path):
     with (
-        ServedPages(None, tmp_path, ORGANISATION, desk=Desk(tmp_path)) as pages,
+        ServedPages(None, tmp_path, ORGANISATION, desk=Workspace(tmp_path)) as pages,
         browser(tmp_path / "profile") as context,
     ):
         page, addresses, link = context.new_page(), [], pages.log_in().link

@@ -12,7 +12,7 @@ from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.blobs import BlobStore
 from fabric_fl.workspace.approvals import Approvals
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from hlf.devnet.identity import Organization
 
 pytestmark = needs_chromium
@@ -20,7 +20,7 @@ pytestmark = needs_chromium
 
 @pytest.fixture
 def pages(tmp_path):
-    scenario, desk = RecordedScenario(), Desk(tmp_path)
+    scenario, desk = RecordedScenario(), Workspace(tmp_path)
     commit(scenario.ledger, BlobStore(tmp_path / "store"), "risk", *study("logistic", columns=["age", "stage"]))
     ask(desk, "risk")
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
@@ -29,7 +29,7 @@ def pages(tmp_path):
 
 
 def test_answer_and_approval_have_a_button_that_prints_them_on_two_pages(pages, tmp_path):
-    asked = Approvals(Desk(tmp_path)).require("risk")
+    asked = Approvals(Workspace(tmp_path)).require_request("risk")
     with browser(tmp_path / "browser") as window:
         page = window.new_page()
         page.add_init_script("window.print = () => { document.title = 'printed'; }")

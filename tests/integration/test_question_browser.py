@@ -10,7 +10,7 @@ from contract.contract_scenario import ORG1
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.blobs import BlobStore
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from hlf.devnet.identity import Organization
 
 pytestmark = needs_chromium
@@ -25,7 +25,7 @@ def pages(tmp_path_factory):
     scenario = questions(BlobStore(folder / "store"))
     scenario.play_task("heart", 20, 20, budget=2000)
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
-    with ServedPages(scenario.ledger, folder, organisation, signs=True, desk=Desk(folder)) as served:
+    with ServedPages(scenario.ledger, folder, organisation, signs=True, desk=Workspace(folder)) as served:
         yield served
 
 
@@ -91,7 +91,7 @@ def test_a_question_is_withdrawn_with_a_reason_that_a_refresh_does_not_erase(pag
     tab_to(page, page.get_by_role("textbox", name="Why?"))
     page.keyboard.type("A <b>unit</b>")
     with page.expect_response(f"{pages.url}/tasks/{name}"):
-        pages.service.news.tell(at_once=True)
+        pages.service.changes.notify(immediately=True)
     page.keyboard.type(" was wrong.", delay=20)
     page.keyboard.press("Enter")
 

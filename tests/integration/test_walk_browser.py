@@ -21,8 +21,8 @@ from studies import lifelines
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
 from fabric_fl.web.auth.login_client import log_in
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.job_supervisor import Parts
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.job_supervisor import JobStore
 from hlf.profile import ConnectionProfile
 
 pytestmark = [needs_chromium, pytest.mark.timeout(1800)]
@@ -92,8 +92,8 @@ class Person:
 
 def stop_jobs(profile):
     """End the jobs that a web interface has started, which would outlive it."""
-    parts = Parts(Desk(profile), ConnectionProfile.load(profile).participant.private)
-    for wish in parts.wishes():
+    parts = JobStore(Workspace(profile), ConnectionProfile.load(profile).participant.private)
+    for wish in parts.desired_jobs():
         parts.end(wish.task)
 
 

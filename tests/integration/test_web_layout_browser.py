@@ -191,6 +191,6 @@ def test_a_command_is_copied_and_an_opened_part_stays_open(pages, window):
     page.locator("#rounds summary").click()
     page.evaluate("document.querySelector('footer').textContent = 'as before'")
     with page.expect_response(f"{pages.url}/tasks/heart"):
-        pages.service.news.tell(at_once=True)
+        pages.service.changes.notify(immediately=True)
     page.get_by_role("link", name="Round 39").wait_for()
     page.close()

@@ -17,8 +17,8 @@ from waiting import wait_for
 
 from fabric_fl.web.auth.login_client import log_in
 from fabric_fl.web.auth.middleware import cookie_name
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.table_store import Files
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.table_store import TableStore
 from hlf.devnet.identity import Organization
 from hlf.osutil.ports import free_ports, is_free
 
@@ -102,7 +102,7 @@ def test_people_log_in_through_a_proxy_and_events_come_at_once(tmp_path):
 def test_a_large_table_arrives_through_the_documented_proxy(tmp_path):
     manual = (Path(__file__).parents[2] / "docs" / "operations.md").read_text()
     settings = re.search(r"ssl_certificate_key .*?;(.*?)location /", manual, re.DOTALL)[1]
-    (port,), desk = free_ports(1), Desk(tmp_path)
+    (port,), desk = free_ports(1), Workspace(tmp_path)
     with (
         ServedPages(None, tmp_path, ORG1, public_host=f"localhost:{port}", desk=desk) as pages,
         Proxy(tmp_path, port, pages.url, settings) as proxy,
@@ -110,4 +110,4 @@ def test_a_large_table_arrives_through_the_documented_proxy(tmp_path):
         token = log_in(f"https://localhost:{port}", ORG1.client, proxy.authority).token
         assert proxy.ask("/files?name=ward.csv", b"1,2\n" * 1_000_000, Authorization=f"Bearer {token}")[0] == 201
 
-    assert [file.size for file in Files(desk).all()] == [4_000_000]
+    assert [file.size for file in TableStore(desk).all()] == [4_000_000]

@@ -12,7 +12,7 @@ from fabric_fl.audit import verify
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.testing import Network
 from fabric_fl.web.auth.login_client import log_in
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import UserStore
 from hlf.profile import ConnectionProfile
 
@@ -66,7 +66,7 @@ def served(network):
 
 def test_a_task_from_the_form_to_the_audit_file(network, participants, first_task, served, tmp_path):
     identity = ConnectionProfile.load(network.organization("org1")).identity
-    UserStore(Desk(network.organization("org1"))).mark_set_up()
+    UserStore(Workspace(network.organization("org1"))).mark_set_up()
     with browser(tmp_path / "browser") as window:
         page = window.new_page()
         page.goto(log_in(served, identity).link)

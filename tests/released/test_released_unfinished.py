@@ -12,8 +12,8 @@ from leave_unfinished import APPROVED, HALF_DONE, STOPPED_IN, data_of, outcome, 
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.testing import Network
-from fabric_fl.workspace.approval_requests import Part, Permission
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.approval_requests import ApprovalCheck, RunInputs
+from fabric_fl.workspace.folder import Workspace
 from hlf.profile import ConnectionProfile
 
 VERSION = Path(__file__).with_name("de7777f2")
@@ -44,6 +44,8 @@ def test_a_stored_approval_still_counts(home, task):
     with open_session(profile.folder) as session:
         record = Question(session.ledger, task).current
 
-    decision = Permission(Desk(profile.folder), Part(profile.participant, data and home / data)).require(record)
+    decision = ApprovalCheck(Workspace(profile.folder), RunInputs(profile.participant, data and home / data)).require(
+        record
+    )
 
     assert decision.who == "The approver"

@@ -1,8 +1,8 @@
 """A page that waits for an approval."""
 
-from fabric_fl.workspace.approval_text import Basis, Statement
-from fabric_fl.workspace.approvals import Approvals, Asked
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.approval_text import ApprovalDigests, Statement
+from fabric_fl.workspace.approvals import ApprovalRequest, Approvals
+from fabric_fl.workspace.folder import Workspace
 
 STATEMENT = Statement(
     title="May Clinique Est take part in “heart”?",
@@ -18,5 +18,5 @@ STATEMENT = Statement(
 )
 
 
-def ask(desk: Desk, task: str = "heart", by: str = "Max", table: str = "c" * 64) -> Asked:
-    return Approvals(desk).ask(task, STATEMENT, Basis("a" * 64, "b" * 64, table), by)
+def ask(desk: Workspace, task: str = "heart", by: str = "Max", table: str = "c" * 64) -> ApprovalRequest:
+    return Approvals(desk).create_request(task, STATEMENT, ApprovalDigests("a" * 64, "b" * 64, table), by)

@@ -18,11 +18,11 @@ from fabric_fl.ledger.mirror import Following
 from fabric_fl.web.app import create_app
 from fabric_fl.web.auth.login_client import log_in
 from fabric_fl.web.auth.middleware import cookie_name
-from fabric_fl.web.auth.sessions import People
-from fabric_fl.web.server import server, settle
+from fabric_fl.web.auth.sessions import Authenticator
+from fabric_fl.web.server import listen, server
 from fabric_fl.web.state import Service
-from fabric_fl.web.views.participate import Participating
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.web.views.participate import JobServices
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import UserStore
 from fl_chaincode.caller import ROLES, ROLES_ATTRIBUTE, Caller
 from fl_chaincode.errors import FLError
@@ -114,7 +114,7 @@ class ServedPages:
         public_host: str = "",
         signs: bool = False,
         register: Path | None = None,
-        desk: Desk | None = None,
+        desk: Workspace | None = None,
         approval: bool = False,
         members=None,
         owner: int | None = None,
@@ -134,17 +134,19 @@ class ServedPages:
         session = Session(organisation.msp_id, None, client, self.store, BlobReader(self.store, {}))
         changes = None if members is None else members(client)
         self.acting = ConnectedOrganisation(session, "fl", signs=signs, register=register, members=changes)
-        self.people = People(organisation.msp_id, folder / "session.key", lambda: self.msps, UserStore(Desk(folder)))
+        self.people = Authenticator(
+            organisation.msp_id, folder / "session.key", lambda: self.msps, UserStore(Workspace(folder))
+        )
         files = (None, None)
         if tls:
             files = folder / "tls.crt", folder / "tls.key"
             files[0].write_bytes(organisation.tls.certificate_pem)
             files[1].write_bytes(organisation.tls.private_key_pem)
             (folder / "tls-ca.pem").write_bytes(organisation.tls_ca.certificate_pem)
-        listening = settle("127.0.0.1", 0, *files, public_host)
+        listening = listen("127.0.0.1", 0, *files, public_host)
         rules = dataclasses.replace(
             listening.rules,
-            open=open_ and listening.rules.open,
+            allows_local_reading=open_ and listening.rules.allows_local_reading,
             owner=owner,
             hosts=listening.rules.hosts | ({called} if called else set()),
         )
@@ -153,7 +155,7 @@ class ServedPages:
         self.port = listening.socket.getsockname()[1]
         self.url = listening.url.rstrip("/")
         settings = ParticipantFile(organisation.msp_id, "fl", "fl", folder / "private", "", {}, approval=approval)
-        self.taking = None if desk is None else Participating(desk, settings)
+        self.taking = None if desk is None else JobServices(desk, settings)
         app = create_app(self.service, self.people, rules, self.acting, desk, self.taking)
         self._server = server(app, self.listening)
         self._thread = threading.Thread(target=self._server.run, args=([listening.socket],), daemon=True)
@@ -172,7 +174,7 @@ class ServedPages:
     def follow(self) -> None:
         """Copy what the ledger has got since."""
         copy(self.ledger, self._copy)
-        self.service.news.tell(at_once=True)
+        self.service.changes.notify(immediately=True)
 
     def ask(self, method: str, path: str, body: str | None = None, **headers: str) -> Answer:
         """Send one request; names of headers have _ for -."""

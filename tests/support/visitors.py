@@ -41,6 +41,6 @@ class Visitor:
 
     def come_in(self, name: str, *roles: str) -> "Visitor":
         """Be let in under a name, with these roles."""
-        _, word = self.pages.people.house.invite(name, roles, "Eve")
+        _, word = self.pages.people.users.invite(name, roles, "Eve")
         assert self.enter("/login/invited", self.device.make(self.challenge()), word=word).status == 303
         return self

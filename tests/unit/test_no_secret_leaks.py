@@ -25,10 +25,13 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.data.random_rounding import chance_of
 from fabric_fl.devices.registry import Register
 from fabric_fl.web.auth.login_client import Login
-from fabric_fl.web.auth.sessions import People
+from fabric_fl.web.auth.sessions import Authenticator
 from fabric_fl.web.server import load_tls
-from fabric_fl.workspace.approval_text import Basis
-from fabric_fl.workspace.approvals import Asked
+from fabric_fl.web.views.onboarding import create_join_app
+from fabric_fl.workspace.approval_text import ApprovalDigests
+from fabric_fl.workspace.approvals import ApprovalRequest
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.users import UserStore
 from hlf import clientfiles, profile
 from hlf.ca import CAClient
 from hlf.chaincode import TLSConfig
@@ -97,7 +100,7 @@ def environment(secret, folder):
 
 
 def people(folder):
-    return People("Org1MSP", folder / "sessions.key", dict)
+    return Authenticator("Org1MSP", folder / "sessions.key", dict)
 
 
 def wallet(secret, folder):
@@ -144,15 +147,29 @@ CALLS = {
         lambda _, __: TLSConfig.from_env({"CHAINCODE_TLS_KEY": f"{BODY}\n{BODY}", "CHAINCODE_TLS_CERT": "/x"}),
     ],
     "connect_from_environment": [environment],
-    "Asked": [lambda secret, _: Asked("heart", STATEMENT, Basis("", "", ""), "Max", "today", secret.decode()).digest],
+    "ApprovalRequest": [
+        lambda secret, _: (
+            ApprovalRequest("heart", STATEMENT, ApprovalDigests("", "", ""), "Max", "today", secret.decode()).digest
+        )
+    ],
     "Login": [lambda secret, _: Login("https://localhost:1", secret.decode(), 1)],
-    "People.person": [lambda secret, folder: people(folder).person(secret.decode())],
-    "People.bind": [lambda secret, folder: people(folder).bind(secret.decode(), 1000)],
-    "People.bound_user": [lambda secret, folder: people(folder).bound_user(secret.decode())],
+    "Authenticator.person": [lambda secret, folder: people(folder).person(secret.decode())],
+    "Authenticator.register_passkey": [
+        lambda secret, folder: people(folder).register_passkey(secret.decode(), "{}", "https://localhost:1")
+    ],
+    "UserStore.find_invited": [lambda secret, folder: UserStore(Workspace(folder)).find_invited(secret.decode())],
+    "UserStore.replace_token": [lambda secret, folder: UserStore(Workspace(folder)).replace_token(secret.decode())],
+    "UserStore.accept": [lambda secret, folder: UserStore(Workspace(folder)).accept(secret.decode(), None)],
+    "invitation_path": [],  # returns the link that contains the token
+    "create_join_app": [lambda secret, _: create_join_app(None, secret.decode())],
+    "Authenticator.bind": [lambda secret, folder: people(folder).bind(secret.decode(), 1000)],
+    "Authenticator.bound_user": [lambda secret, folder: people(folder).bound_user(secret.decode())],
     "load_tls": [lambda secret, _: load_tls(Path(__file__), Path(__file__), secret.decode())],
-    "People.end": [lambda secret, folder: people(folder).end(secret.decode())],
-    "People.is_form_token": [lambda secret, folder: people(folder).is_form_token(secret.decode(), secret.decode())],
-    "People.is_metrics_token": [lambda secret, folder: people(folder).is_metrics_token(secret.decode())],
+    "Authenticator.end": [lambda secret, folder: people(folder).end(secret.decode())],
+    "Authenticator.is_form_token": [
+        lambda secret, folder: people(folder).is_form_token(secret.decode(), secret.decode())
+    ],
+    "Authenticator.is_metrics_token": [lambda secret, folder: people(folder).is_metrics_token(secret.decode())],
     # what names and types do not tell
     "SigningIdentity.from_wallet": [wallet],
     "BlobStore": [

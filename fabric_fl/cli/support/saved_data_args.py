@@ -98,12 +98,12 @@ def with_confirmed(
 ) -> ReadingOptions:
     """Return a command's reading options together with those that `data match` has stored for such a table."""
     from fabric_fl.workspace.confirmed_matches import ConfirmedMatch
-    from fabric_fl.workspace.folder import Desk
+    from fabric_fl.workspace.folder import Workspace
     from hlf.profile import ConnectionProfile
 
     if table is None or not table.is_file() or task is None or profile is None:
         return reading
-    completed = ConfirmedMatch(Desk(ConnectionProfile.load(profile).folder), task).complete(table, reading)
+    completed = ConfirmedMatch(Workspace(ConnectionProfile.load(profile).folder), task).complete(table, reading)
     if sorted(completed.arguments()) == sorted(reading.arguments()):
         return reading
     click.echo(f"{table.name} is read with the options that were confirmed in `data match`.", err=True)

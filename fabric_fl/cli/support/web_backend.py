@@ -19,7 +19,7 @@ from fabric_fl.jobs.retry import StoreOutage
 from fabric_fl.models import CommittedModels
 from fabric_fl.tabular.benefit.comparison import Comparison
 from fabric_fl.tasks.taskgroup import Question
-from fabric_fl.web.backend import Devices, Members, Recomputed
+from fabric_fl.web.backend import Devices, Members, RecomputedRound
 from fabric_fl.workspace.approval_requests import decline
 from hlf.gateway import GatewayError
 from hlf.gateway.retry import is_outage
@@ -72,7 +72,7 @@ class ConnectedOrganisation:
         """Return the ledger session that carries out the users' actions."""
         return self._session
 
-    def recompute(self, task: str, number: int | None) -> Iterator[Recomputed]:
+    def recompute(self, task: str, number: int | None) -> Iterator[RecomputedRound]:
         """Recompute round `number`, or all rounds if it is None, and yield the result of each."""
         with tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
             replay = Replay(self._session.ledger, self._session.reader, task, Path(folder))
@@ -81,7 +81,7 @@ class ConnectedOrganisation:
                 return
             yield from map(_recomputed, replay.rounds())
             if replay.left:
-                yield Recomputed(0, "", "", "differs", tuple(map(str, replay.left)))
+                yield RecomputedRound(0, "", "", "differs", tuple(map(str, replay.left)))
 
     def export(self, task: str, file: Path, *, blobs: bool) -> None:
         """Write the evidence for an audit of the task to `file`."""
@@ -164,8 +164,8 @@ class ConnectedOrganisation:
         return ready is not None
 
 
-def _recomputed(replayed: RoundReplay | UncommittedRound) -> Recomputed:
+def _recomputed(replayed: RoundReplay | UncommittedRound) -> RecomputedRound:
     findings = tuple(map(str, (*replayed.findings, *replayed.beside)))
     if isinstance(replayed, UncommittedRound):
-        return Recomputed(replayed.number, "", "", "differs" if replayed.findings else replayed.status, findings)
-    return Recomputed(replayed.number, replayed.committed, replayed.recomputed or "", replayed.outcome, findings)
+        return RecomputedRound(replayed.number, "", "", "differs" if replayed.findings else replayed.status, findings)
+    return RecomputedRound(replayed.number, replayed.committed, replayed.recomputed or "", replayed.outcome, findings)

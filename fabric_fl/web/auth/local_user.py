@@ -16,7 +16,7 @@ _USER_ID = 4
 _FORWARDING = frozenset({"forwarded", "via", "true-client-ip", "x-client-ip", "x-cluster-client-ip", "x-real-ip"})
 
 
-def is_own(client: Address | None, server: Address | None, owner: int | None = None) -> bool:
+def is_own_connection(client: Address | None, server: Address | None, owner: int | None = None) -> bool:
     """Return whether a connection was opened by this process's user, or by `owner`.
 
     Other systems than Linux do not reveal the user, so there every local process is accepted.

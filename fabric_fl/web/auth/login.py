@@ -15,16 +15,16 @@ from starlette.routing import Route
 from fabric_fl.errors import FabricFLError
 from fabric_fl.web.auth import passkeys
 from fabric_fl.web.auth.login_client import LoginError
-from fabric_fl.web.auth.middleware import Rules, cookie_name, local_user, posted
-from fabric_fl.web.auth.sessions import SESSION_SECONDS, People
+from fabric_fl.web.auth.middleware import AccessRules, cookie_name, local_user, posted_form
+from fabric_fl.web.auth.sessions import SESSION_SECONDS, Authenticator
 from fabric_fl.web.frame import Pages
-from fabric_fl.web.rendering import StillPage
+from fabric_fl.web.rendering import NonRefreshingPage
 from fabric_fl.web.state import CopyMissing
-from fabric_fl.workspace.users import Colleague, too_old
+from fabric_fl.workspace.users import Colleague, expired_link_error
 
 
 @dataclass(frozen=True, kw_only=True)
-class LoginPage(StillPage):
+class LoginPage(NonRefreshingPage):
     """The ways to log in."""
 
     template = "login.html"
@@ -42,7 +42,7 @@ class LoginPage(StillPage):
 
 
 @dataclass(frozen=True, kw_only=True)
-class WelcomePage(StillPage):
+class WelcomePage(NonRefreshingPage):
     """The page on which an invited colleague makes a passkey."""
 
     template = "login_invited.html"
@@ -59,27 +59,29 @@ class WelcomePage(StillPage):
     """Another address at which passkeys work; "" if none is needed or known."""
 
 
-def invitation_path(word: str) -> str:
+def invitation_path(token: str) -> str:
     """Return a colleague's link without its host.
 
     Browsers do not send what follows `#`, so no proxy logs it. The log-in page's script posts it instead.
     """
-    return f"/login#/login/invited?{urlencode({'word': word})}"
+    return f"/login#/login/invited?{urlencode({'word': token})}"
 
 
-def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
+def login_routes(authenticator: Authenticator, pages: Pages, rules: AccessRules) -> list[Route]:
     """Return the log-in routes: a signed challenge for programs, and tickets and passkeys for browsers."""
-    cookie = cookie_name(people.organisation, rules)
+    cookie = cookie_name(authenticator.organisation, rules)
 
     def origin(request: Request) -> str:
         return rules.origin(request.headers["host"])
 
     async def challenge(_: Request) -> Response:
-        return JSONResponse({"challenge": people.challenge()})
+        return JSONResponse({"challenge": authenticator.challenge()})
 
     async def answer(request: Request) -> Response:
         try:
-            reply = await run_in_threadpool(people.answer, origin(request), json.loads(await request.body()))
+            reply = await run_in_threadpool(
+                authenticator.verify_challenge, origin(request), json.loads(await request.body())
+            )
         except ValueError:
             return _refused(LoginError("that is not JSON"))
         except LoginError as error:
@@ -100,19 +102,23 @@ def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
 
     def elsewhere(request: Request) -> str:
         here = origin(request)
-        return f"http://localhost:{urlsplit(here).port or 80}" if rules.open and not passkeys.works_at(here) else ""
+        return (
+            f"http://localhost:{urlsplit(here).port or 80}"
+            if rules.allows_local_reading and not passkeys.works_at(here)
+            else ""
+        )
 
     def invited(request: Request) -> Response:
         """Open a link of an earlier version. A proxy may have logged its word, so a new one replaces it."""
-        return welcome(request, people.house.exchange(request.query_params.get("word", "")))
+        return welcome(request, authenticator.users.replace_token(request.query_params.get("word", "")))
 
-    def welcome(request: Request, word: str) -> Response:
-        colleague = people.house.invited(word)
+    def welcome(request: Request, token: str) -> Response:
+        colleague = authenticator.users.find_invited(token)
         if colleague is None:
-            return pages.failure(request, too_old(), 403)
+            return pages.failure(request, expired_link_error(), 403)
         page = WelcomePage(
-            word=word,
-            link=invitation_path(word),
+            word=token,
+            link=invitation_path(token),
             colleague=colleague,
             passkeys=passkeys.works_at(origin(request)),
             elsewhere=elsewhere(request),
@@ -120,24 +126,28 @@ def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
         return pages.show(request, page)
 
     async def come_in(request: Request) -> Response:
-        sent = await posted(request)
+        sent = await posted_form(request)
         if "passkey" not in sent:
             return await run_in_threadpool(welcome, request, sent.get("word", ""))
-        return await entered(request, people.come_in, sent.get("word", ""), sent.get("passkey", ""), origin(request))
+        return await entered(
+            request, authenticator.register_passkey, sent.get("word", ""), sent.get("passkey", ""), origin(request)
+        )
 
     async def by_passkey(request: Request) -> Response:
-        return await entered(request, people.log_in, (await posted(request)).get("passkey", ""), origin(request))
+        return await entered(
+            request, authenticator.log_in, (await posted_form(request)).get("passkey", ""), origin(request)
+        )
 
     async def enter(request: Request) -> Response:
-        sent = (await posted(request)).get("ticket", "")  # without scripts, people paste the whole link
-        return await entered(request, people.redeem, sent.rpartition("=")[2].strip())
+        sent = (await posted_form(request)).get("ticket", "")  # without scripts, people paste the whole link
+        return await entered(request, authenticator.redeem, sent.rpartition("=")[2].strip())
 
     async def entered(request: Request, log_in: Callable[..., str], *answer: str) -> Response:
         try:
             session = await run_in_threadpool(log_in, *answer)
         except FabricFLError as error:
             return pages.failure(request, error, 403)
-        session = people.bind(session, await run_in_threadpool(local_user, request.scope, rules))
+        session = authenticator.bind(session, await run_in_threadpool(local_user, request.scope, rules))
         response = RedirectResponse("/", 303)
         response.set_cookie(
             cookie, session, max_age=SESSION_SECONDS, path="/", secure=rules.secure, httponly=True, samesite="lax"
@@ -145,7 +155,7 @@ def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
         return response
 
     def leave(request: Request) -> Response:
-        people.end(request.state.session)
+        authenticator.end(request.state.session)
         response = RedirectResponse("/login", 303)
         response.delete_cookie(cookie, path="/", secure=rules.secure, httponly=True, samesite="lax")
         return response

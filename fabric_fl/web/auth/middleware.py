@@ -12,17 +12,24 @@ from starlette.requests import Request, cookie_parser
 from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from fabric_fl.web.auth.local_user import is_forwarded, is_own, user_of
-from fabric_fl.web.auth.sessions import People, Person
+from fabric_fl.web.auth.local_user import is_forwarded, is_own_connection, user_of
+from fabric_fl.web.auth.sessions import Authenticator, Person
 
 _SAFE_METHODS = ("GET", "HEAD")
 _STATIC = "/static/"
 _LARGEST_BODY = 1 << 20
-TABLES = "/files"
+TABLES_PATH = "/files"
 """Path to which tables are sent. It is exempt from the size limit, and its endpoint validates the stream."""
-ANSWERS = "/join/answers"
+JOIN_REQUESTS_PATH = "/join/answers"
 """Path to which a newcomer sends its request to join. It needs no session, because it names a secret invitation."""
-_WITHOUT_SESSION = (ANSWERS, "/login", "/login/challenge", "/login/answer", "/login/passkey", "/login/invited")
+_WITHOUT_SESSION = (
+    JOIN_REQUESTS_PATH,
+    "/login",
+    "/login/challenge",
+    "/login/answer",
+    "/login/passkey",
+    "/login/invited",
+)
 _METRICS = "/metrics"
 LOOPBACK = frozenset({"localhost", "127.0.0.1", "[::1]"})
 """Host names that refer to this machine."""
@@ -55,20 +62,20 @@ HEADERS = {
 
 
 @dataclass(frozen=True)
-class Rules:
+class AccessRules:
     """Access rules of the web interface.
 
     Attributes:
         hosts: Allowed host names, without port. Other names are rejected, which prevents DNS rebinding.
         secure: Whether browsers reach it over TLS.
-        open: Whether the user who runs the server may read without a log-in. Only for a server on loopback.
+        allows_local_reading: Whether the user who runs the server may read without a log-in; only on loopback.
         public: Public origin if a proxy forwards to the server, such as https://fl.hospital.example.
         owner: UID of the owner of the organisation's folder, who may also read without a log-in.
     """
 
     hosts: frozenset[str]
     secure: bool
-    open: bool
+    allows_local_reading: bool
     public: str = ""
     owner: int | None = None
 
@@ -91,11 +98,11 @@ class SecurityMiddleware:
     periodically to check that the reader still has access.
     """
 
-    def __init__(self, app: ASGIApp, people: People, rules: Rules) -> None:
+    def __init__(self, app: ASGIApp, authenticator: Authenticator, rules: AccessRules) -> None:
         self._app = app
-        self._people = people
+        self._authenticator = authenticator
         self._rules = rules
-        self._cookie = cookie_name(people.organisation, rules)
+        self._cookie = cookie_name(authenticator.organisation, rules)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -105,21 +112,21 @@ class SecurityMiddleware:
         session, by_header = self._session(headers)
         is_stolen = await self._is_of_another_user(scope, session)
         session = "" if is_stolen else session
-        person = self._people.person(session) if session else None
-        reads = not scope["path"].startswith(_STATIC) and await self._reads(scope, headers, session)
-        is_free = reads or self._needs_nobody(scope["path"])
+        person = self._authenticator.person(session) if session else None
+        reads = not scope["path"].startswith(_STATIC) and await self._can_read_anonymously(scope, headers, session)
+        is_free = reads or self._needs_no_session(scope["path"])
         scope.setdefault("state", {}).update(
             person=person,
             session=session,
-            form_token=self._people.form_token(session) if person and session else "",
+            form_token=self._authenticator.form_token(session) if person and session else "",
             reads=reads,
-            welcome=lambda: is_free or self._people.person(session) is not None,
+            welcome=lambda: is_free or self._authenticator.person(session) is not None,
         )
         refusal = self._refusal(scope, headers, is_free or person is not None)
         if is_stolen and not is_free:
             refusal = _problem(403, "FL-PAGE-STRANGER", "another user of this computer began this session")
-        if refusal is None and scope["path"] == TABLES and scope["method"] == "PUT":
-            refusal = self._without_table(headers, person, session, by_header=by_header)
+        if refusal is None and scope["path"] == TABLES_PATH and scope["method"] == "PUT":
+            refusal = self._table_refusal(headers, person, session, by_header=by_header)
         elif refusal is None and scope["method"] not in _SAFE_METHODS:
             body = await _body(receive)
             if body is None:
@@ -140,19 +147,23 @@ class SecurityMiddleware:
 
     async def _is_of_another_user(self, scope: Scope, session: str) -> bool:
         """Return whether another local user presents the session, as browsers send cookies to every port of a host."""
-        user = self._people.bound_user(session) if session else None
+        user = self._authenticator.bound_user(session) if session else None
         return user is not None and user != await run_in_threadpool(local_user, scope, self._rules)
 
-    def _needs_nobody(self, path: str) -> bool:
+    def _needs_no_session(self, path: str) -> bool:
         return path in _WITHOUT_SESSION or path.startswith(_STATIC)
 
-    async def _reads(self, scope: Scope, headers: Headers, token: str) -> bool:
+    async def _can_read_anonymously(self, scope: Scope, headers: Headers, token: str) -> bool:
         """Return whether a request may read without a session: with the metrics token, or directly from the owner."""
-        if scope["path"] == _METRICS and self._people.is_metrics_token(token):
+        if scope["path"] == _METRICS and self._authenticator.is_metrics_token(token):
             return True
-        if not self._rules.open or is_forwarded(headers) or host_name(headers.get("host", "")) not in LOOPBACK:
+        if (
+            not self._rules.allows_local_reading
+            or is_forwarded(headers)
+            or host_name(headers.get("host", "")) not in LOOPBACK
+        ):
             return False
-        return await run_in_threadpool(is_own, scope.get("client"), scope.get("server"), self._rules.owner)
+        return await run_in_threadpool(is_own_connection, scope.get("client"), scope.get("server"), self._rules.owner)
 
     def _refusal(self, scope: Scope, headers: Headers, is_welcome: bool) -> Response | None:
         host = headers.get("host", "")
@@ -167,12 +178,12 @@ class SecurityMiddleware:
             return None  # endpoints that write check the user's role themselves
         if "text/html" in headers.get("accept", "") and scope["method"] in _SAFE_METHODS:
             return RedirectResponse("/login", 303)
-        if self._rules.open:
+        if self._rules.allows_local_reading:
             message = "without a log-in, only the user who runs this page reads it, and not through a proxy"
             return _problem(403, "FL-PAGE-STRANGER", message, _STRANGERS)
         return _problem(401, "FL-PAGE-LOGIN", "nobody is logged in")
 
-    def _without_table(
+    def _table_refusal(
         self, headers: Headers, person: Person | None, session: str, *, by_header: bool
     ) -> Response | None:
         """Reject a table before reading its body, unless it comes with a valid session and CSRF token."""
@@ -186,7 +197,7 @@ class SecurityMiddleware:
         token = headers.get("x-form-token") or ""
         if not token and headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
             token = form(body).get("form_token", "")
-        return self._people.is_form_token(token, session)
+        return self._authenticator.is_form_token(token, session)
 
     def _guarded(self, send: Send) -> Send:
         async def guarded(message: Message) -> None:
@@ -200,7 +211,7 @@ class SecurityMiddleware:
         return guarded
 
 
-def cookie_name(organisation: str, rules: Rules) -> str:
+def cookie_name(organisation: str, rules: AccessRules) -> str:
     """Return the session cookie's name: pages of several organisations may share a host.
 
     Browsers accept a cookie with the prefix __Host- only from this exact host, and only over TLS.
@@ -208,10 +219,10 @@ def cookie_name(organisation: str, rules: Rules) -> str:
     return f"{'__Host-' if rules.secure else ''}fabric-fl-{organisation}"
 
 
-def local_user(scope: Scope, rules: Rules) -> int | None:
+def local_user(scope: Scope, rules: AccessRules) -> int | None:
     """Return the ID of the user who sent a request to a page that serves this computer only; None if it is unknown."""
     client, server = scope.get("client"), scope.get("server")
-    return user_of(client, server) if rules.open and client and server else None
+    return user_of(client, server) if rules.allows_local_reading and client and server else None
 
 
 def host_name(host: str) -> str:
@@ -225,13 +236,13 @@ def form(body: bytes) -> Mapping[str, str]:
     return dict(parse_qsl(body.decode("utf-8", "replace"), keep_blank_values=True, max_num_fields=10_000))
 
 
-async def posted(request: Request) -> Mapping[str, str]:
+async def posted_form(request: Request) -> Mapping[str, str]:
     """Return the form fields in a request's body."""
     return form(await request.body())
 
 
 async def _body(receive: Receive) -> bytes | None:
-    """Read a request's body; None where it is too long."""
+    """Read a request's body; None if it is too long, or the client has disconnected."""
     parts: list[bytes] = []
     more = True
     while more:

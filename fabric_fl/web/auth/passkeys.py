@@ -69,7 +69,7 @@ def verify_registration(answer: str, origin: str, challenge: bytes) -> Passkey:
     return Passkey(_id(response), base64.b64encode(key).decode(), _count(response), today)
 
 
-def used(answer: str) -> str:
+def passkey_id(answer: str) -> str:
     """Return the ID of the passkey that a response names, without verifying the response."""
     return _id(_read(answer))
 
@@ -82,7 +82,7 @@ def challenge_of(answer: str) -> str:
         raise PasskeyError("the browser sent no valid passkey response") from error
 
 
-def signed(answer: str, passkey: Passkey, origin: str, challenge: bytes) -> int:
+def verify_assertion(answer: str, passkey: Passkey, origin: str, challenge: bytes) -> int:
     """Verify a WebAuthn assertion, and return the device's signature counter.
 
     Raises:
@@ -114,10 +114,10 @@ def _read(answer: str) -> dict[str, Any]:
     return response
 
 
-def _check_response(said: dict[str, Any], origin: str, challenge: bytes, kind: str) -> None:
+def _check_response(response: dict[str, Any], origin: str, challenge: bytes, kind: str) -> None:
     """Reject a response with the wrong type, origin or challenge, or without user verification."""
     try:
-        client = json.loads(_bytes(said, "clientDataJSON"))
+        client = json.loads(_bytes(response, "clientDataJSON"))
         given = client["type"], client["origin"].lower(), _decoded(client["challenge"]), client.get("crossOrigin")
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise PasskeyError("the browser sent no valid passkey response") from error
@@ -125,7 +125,7 @@ def _check_response(said: dict[str, Any], origin: str, challenge: bytes, kind: s
         raise PasskeyError(f"the passkey was used at another page than {origin}")
     if not hmac.compare_digest(given[2], challenge):
         raise PasskeyError("the passkey signed another challenge: the page has changed")
-    data = _bytes(said, "authenticatorData")
+    data = _bytes(response, "authenticatorData")
     host = (urlsplit(origin).hostname or "").encode()
     if len(data) < _AUTH_DATA_BYTES or data[:32] != hashlib.sha256(host).digest():
         raise PasskeyError(f"the passkey was made for another page than {origin}")
@@ -134,17 +134,17 @@ def _check_response(said: dict[str, Any], origin: str, challenge: bytes, kind: s
         raise PasskeyError("the device did not verify the user", remedy=remedy)
 
 
-def _count(said: dict[str, Any]) -> int:
-    return int.from_bytes(_bytes(said, "authenticatorData")[33:_AUTH_DATA_BYTES], "big")
+def _count(response: dict[str, Any]) -> int:
+    return int.from_bytes(_bytes(response, "authenticatorData")[33:_AUTH_DATA_BYTES], "big")
 
 
-def _id(said: dict[str, Any]) -> str:
-    return base64.urlsafe_b64encode(_bytes(said, "id")).decode().rstrip("=")
+def _id(response: dict[str, Any]) -> str:
+    return base64.urlsafe_b64encode(_bytes(response, "id")).decode().rstrip("=")
 
 
-def _bytes(said: dict[str, Any], name: str) -> bytes:
+def _bytes(response: dict[str, Any], name: str) -> bytes:
     try:
-        return _decoded(said[name])
+        return _decoded(response[name])
     except (KeyError, TypeError, ValueError) as error:
         raise PasskeyError("the browser sent no valid passkey response") from error
 

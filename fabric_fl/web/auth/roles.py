@@ -26,7 +26,7 @@ class RoleMissing(FabricFLError):  # noqa: N818 -- it names the condition
     remedy = "Ask an administrator of your organisation for the role. Administrators assign roles under More, People."
 
 
-def held(request: Request) -> frozenset[str]:
+def request_roles(request: Request) -> frozenset[str]:
     """Return the roles of a request's user. A user who is not logged in is only a reader."""
     who: Person | None = getattr(request.state, "person", None)
     return who.may if who is not None else frozenset({READER})
@@ -52,7 +52,7 @@ def for_role(
     @functools.wraps(endpoint)
     async def guarded(request: Request) -> Response:
         is_local = local and getattr(request.state, "person", None) is None
-        if held(request).isdisjoint(roles) and not is_local:
+        if request_roles(request).isdisjoint(roles) and not is_local:
             raise _refused(request, roles)
         if inspect.iscoroutinefunction(endpoint):
             return cast(Response, await endpoint(request))

@@ -66,7 +66,7 @@ class Person:
         return Actor(self.name, self.id or CERTIFICATE + self.name, self.linked_by)
 
 
-class People:
+class Authenticator:
     """Authenticates users, and issues and validates their sessions.
 
     Args:
@@ -74,14 +74,14 @@ class People:
         key: File with the key that signs sessions, created if missing. Next to it, the folder `ended` records
             logged-out sessions, and the file `metrics.token` holds the token for reading the metrics.
         msps: Returns the channel's current MSPs, which validate certificates.
-        house: The colleagues who log in with a passkey; None if there are none.
+        users: The colleagues who log in with a passkey; None if there are none.
     """
 
     def __init__(
-        self, organisation: str, key: Path, msps: Callable[[], MSPManager], house: UserStore | None = None
+        self, organisation: str, key: Path, msps: Callable[[], MSPManager], users: UserStore | None = None
     ) -> None:
         self.organisation = organisation
-        self._house = house
+        self._users = users
         self._msps = msps
         secret = _read_or_create_secret(key, lambda: secrets.token_bytes(_KEY_BYTES))
         self._metrics_token = _read_or_create_secret(
@@ -100,7 +100,7 @@ class People:
         """Return a new challenge to sign. Nothing is stored until it is answered."""
         return str(self._challenges.dumps(secrets.token_hex(16)))
 
-    def answer(self, origin: str, answer: Any) -> dict[str, Any]:
+    def verify_challenge(self, origin: str, answer: Any) -> dict[str, Any]:
         """Verify a signed challenge, and return a session token and a one-time ticket that a browser can redeem.
 
         Raises:
@@ -114,7 +114,7 @@ class People:
             raise LoginError("that is not an answer to a challenge") from error
         if not self._is_fresh(challenge, _CHALLENGE_SECONDS):
             raise LoginError("the challenge is not one of this page's, or too old")
-        self._judge(identity)
+        self._validate_identity(identity)
         if not identity.verify(signed_bytes(origin, challenge), signature):
             raise LoginError(f"the signature is not over this challenge of {origin}")
         self._use_up(challenge)
@@ -123,7 +123,7 @@ class People:
         self._tickets.put(ticket, token, _TICKET_SECONDS)
         return {"token": token, "ticket": ticket, "until": int(time.time()) + SESSION_SECONDS}
 
-    def come_in(self, word: str, answer: str, origin: str) -> str:
+    def register_passkey(self, token: str, answer: str, origin: str) -> str:
         """Register an invited colleague's new passkey, and return a session token.
 
         Raises:
@@ -132,7 +132,7 @@ class People:
         challenge = passkeys.challenge_of(answer)
         self._require_fresh(challenge)
         passkey = passkeys.verify_registration(answer, origin, challenge.encode())
-        colleague = self.house.accept(word, passkey)
+        colleague = self.users.accept(token, passkey)
         self._use_up(challenge)
         return self._colleague_session(colleague, colleague.passkeys[0].id)
 
@@ -142,28 +142,28 @@ class People:
         Raises:
             FabricFLError: No colleague has this passkey, or its signature is not valid.
         """
-        used, challenge = passkeys.used(answer), passkeys.challenge_of(answer)
+        used, challenge = passkeys.passkey_id(answer), passkeys.challenge_of(answer)
         self._require_fresh(challenge)
-        for colleague in self.house.colleagues():
+        for colleague in self.users.colleagues():
             for passkey in colleague.passkeys:
                 if passkey.id == used:
-                    count = passkeys.signed(answer, passkey, origin, challenge.encode())
+                    count = passkeys.verify_assertion(answer, passkey, origin, challenge.encode())
                     self._use_up(challenge)
-                    self.house.count(colleague.id, used, count)
+                    self.users.set_signature_count(colleague.id, used, count)
                     return self._colleague_session(colleague, used)
         remedy = "Ask your administrator for a link, with which you make a new one."
         raise LoginError("no colleague has this passkey", remedy=remedy)
 
-    def number(self) -> str:
+    def approval_nonce(self) -> str:
         """Return a signed nonce for one approval, which the organisation's other servers also accept."""
         return str(self._approvals.dumps(secrets.token_hex(8)))
 
-    def keys(self, who: Person) -> list[str]:
+    def passkey_ids(self, who: Person) -> list[str]:
         """Return the ids of a colleague's passkeys."""
-        colleague = self.house.colleague(who.id)
+        colleague = self.users.colleague(who.id)
         return [] if colleague is None else [passkey.id for passkey in colleague.passkeys]
 
-    def signed(self, who: Person, answer: str, origin: str, challenge: bytes, number: str) -> str:
+    def verify_approval(self, who: Person, answer: str, origin: str, challenge: bytes, number: str) -> str:
         """Verify a colleague's passkey signature on an approval, and return the public key as base64 DER.
 
         Raises:
@@ -173,23 +173,25 @@ class People:
             self._approvals.loads(number, max_age=SESSION_SECONDS)
         except BadData as error:
             raise passkeys.PasskeyError("the page was loaded too long ago") from error
-        used, colleague = passkeys.used(answer), self.house.colleague(who.id)
+        used, colleague = passkeys.passkey_id(answer), self.users.colleague(who.id)
         for passkey in colleague.passkeys if colleague else ():
             if passkey.id == used:
-                self.house.count(who.id, used, passkeys.signed(answer, passkey, origin, challenge))
+                self.users.set_signature_count(
+                    who.id, used, passkeys.verify_assertion(answer, passkey, origin, challenge)
+                )
                 return passkey.public_key
         raise passkeys.PasskeyError(f"this is not a passkey of {who.name}")
 
     @property
-    def house(self) -> UserStore:
+    def users(self) -> UserStore:
         """The store of invited colleagues.
 
         Raises:
             LoginError: This server accepts only log-ins with a certificate.
         """
-        if self._house is None:
+        if self._users is None:
             raise LoginError("no colleagues have been invited here")
-        return self._house
+        return self._users
 
     def _is_fresh(self, challenge: str, seconds: int) -> bool:
         try:
@@ -217,7 +219,7 @@ class People:
 
     def _colleague(self, id_: str, passkey: str) -> Person | None:
         """Return a colleague with their current roles; None if they were removed, or this passkey was."""
-        colleague = None if self._house is None else self._house.colleague(id_)
+        colleague = None if self._users is None else self._users.colleague(id_)
         if colleague is None or passkey not in (key.id for key in colleague.passkeys):
             return None
         return Person(
@@ -237,16 +239,16 @@ class People:
 
     def bind(self, token: str, user: int | None) -> str:
         """Return the same session for one user of this computer only; unchanged if the user is unknown."""
-        return token if user is None else str(self._sessions.dumps(f"{self._opened(token)[0]}{_USER}{user}"))
+        return token if user is None else str(self._sessions.dumps(f"{self._decode_session(token)[0]}{_USER}{user}"))
 
     def bound_user(self, token: str) -> int | None:
         """Return the ID of the only user of this computer who may show a session; None if anyone may."""
         try:
-            return self._opened(token)[1]
+            return self._decode_session(token)[1]
         except BadData:
             return None
 
-    def _opened(self, token: str) -> tuple[str, int | None]:
+    def _decode_session(self, token: str) -> tuple[str, int | None]:
         """Return a session's text and the user to whom it is bound."""
         payload, _, user = self._sessions.loads(token, max_age=SESSION_SECONDS).partition(_USER)
         return payload, int(user) if user else None
@@ -254,7 +256,7 @@ class People:
     def person(self, token: str) -> Person | None:
         """Return the user of a session token; None if it is invalid, expired or ended."""
         try:
-            payload, _ = self._opened(token)
+            payload, _ = self._decode_session(token)
             if payload in self._ended:
                 return None
             who = payload.rpartition(".")[2]
@@ -262,7 +264,7 @@ class People:
                 return self._colleague(*who.removeprefix(_COLLEAGUE).split(":"))
             serialized = base64.b64decode(who)
             identity = Identity.deserialize(serialized)
-            self._judge(identity)
+            self._validate_identity(identity)
             caller = Caller.from_creator(serialized)
         except (BadData, CopyMissing, LoginError, InvalidIdentity, PeopleError, ValueError):
             return None
@@ -276,7 +278,7 @@ class People:
         """
         try:
             # store the payload, not the token: the signature's last base64 character has several encodings
-            self._ended.add(self._opened(token)[0])
+            self._ended.add(self._decode_session(token)[0])
         except BadData:
             return  # already invalid
 
@@ -291,7 +293,7 @@ class People:
         """Return whether this token opens the metrics. It is valid as long as the file that holds it exists."""
         return bool(token) and secrets.compare_digest(token.encode(), self._metrics_token.strip())
 
-    def _judge(self, identity: Identity) -> None:
+    def _validate_identity(self, identity: Identity) -> None:
         if identity.msp_id != self.organisation:
             raise LoginError(f"this is the page of {self.organisation}, and {identity.msp_id} has its own")
         try:

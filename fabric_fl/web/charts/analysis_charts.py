@@ -20,7 +20,7 @@ from fabric_fl.data.labels import spoken
 from fabric_fl.data.parsing.units import SECONDS
 from fabric_fl.ledger.display_names import capitalised, in_words
 from fabric_fl.web.charts.line_charts import round_numbers
-from fabric_fl.web.queries.results import WIDTH, Row, shown
+from fabric_fl.web.queries.results import WIDTH, Row, chart_layout
 
 _TICK_GAP = 17
 """Percent of the width between two labelled times: numbers of four digits must fit side by side on a phone."""
@@ -168,19 +168,21 @@ class Pictures:
     calibration: Table | None = None
 
 
-def pictures(analysis: Analysis | None, report: Report, headline: Headline, beside: Report | None = None) -> Pictures:
+def pictures(
+    analysis: Analysis | None, report: Report, headline: Headline, curves_report: Report | None = None
+) -> Pictures:
     """Return the pictures of a result.
 
     Args:
         analysis: The analysis; None for a task that is not one, but has a results table.
         report: The task's results.
         headline: The result in words, which decides what may be shown and what is emphasised.
-        beside: The survival curves that an earlier version computed in a second task.
+        curves_report: The survival curves that an earlier version computed in a second task.
     """
     table = Table(report.header, tuple(report.lines), report.notes)
     if analysis is None or not report.records:
         return Pictures(Picture.TABLE, table)
-    main, drawn = analysis.picture(report), shown(report)
+    main, drawn = analysis.picture(report), chart_layout(report)
     findings = analysis.findings(report) if isinstance(analysis, Comparing) else None
     column = None if findings is None or headline.shows_ratio else findings.column
     hidden = {effect.label for effect in column.effects if effect.estimate is not None} if column else set()
@@ -192,7 +194,7 @@ def pictures(analysis: Analysis | None, report: Report, headline: Headline, besi
         forest = Forest(capitalised(report.header[1]), groups, _percent(drawn.nothing), ticks)
         charts = replace(charts, forest=forest if groups else None)
     if isinstance(analysis, Comparing) and findings is not None:
-        curves = findings.curves or _pooled(report) or _pooled(beside)
+        curves = findings.curves or _pooled(report) or _pooled(curves_report)
         groups_of = _Groups(analysis, findings, headline)
         charts = replace(
             charts, calibration=_calibration(findings), curves=groups_of.curves(curves) if curves else None

@@ -91,14 +91,17 @@ _Points = Sequence[tuple[int, float]]
 
 
 def plots(
-    measured: Mapping[int, RoundMetrics], guesses: Mapping[str, float], told: str = "", order: Sequence[str] = ()
+    measured: Mapping[int, RoundMetrics],
+    guesses: Mapping[str, float],
+    first_metric: str = "",
+    order: Sequence[str] = (),
 ) -> list[Plot]:
     """Return a chart for each metric, with a line for all organisations together and one for each.
 
     Args:
         measured: What the validators measured, by round.
         guesses: What the simplest guess reaches, by metric.
-        told: The first chart's metric. The loss follows it.
+        first_metric: The first chart's metric. The loss follows it.
         order: Organisations by MSP ID, so that each has the same colour in all charts.
     """
     (overall, label), digits = _overall(measured), _decimals(measured)
@@ -109,7 +112,7 @@ def plots(
             ),
             overall=label,
         )
-        for metric in _ordered(overall, told)
+        for metric in _ordered(overall, first_metric)
     ]
 
 

@@ -62,11 +62,11 @@ class Overview:
     duties: tuple[Duty, ...]
 
 
-def overview(reading: Snapshot, caller: Caller, following: Following, findings: Sequence[Finding] = ()) -> Overview:
+def overview(snapshot: Snapshot, caller: Caller, following: Following, findings: Sequence[Finding] = ()) -> Overview:
     """Return the overall status, as the caller's organisation sees it."""
-    ledger = mirrored_ledger(reading, caller)
+    ledger = mirrored_ledger(snapshot, caller)
     tasks = []
-    for task in running(reading, _TASKS):
+    for task in running(snapshot, _TASKS):
         status = ledger.status(task)
         tasks.append(
             RunningTask(
@@ -88,5 +88,5 @@ def overview(reading: Snapshot, caller: Caller, following: Following, findings: 
         tasks=tuple(tasks),
         participants=sum(participant.status == ACTIVE for participant in participants),
         suspended=tuple(participant.msp_id for participant in participants if participant.status != ACTIVE),
-        duties=duties(reading, caller),
+        duties=duties(snapshot, caller),
     )

@@ -15,7 +15,7 @@ from fabric_fl.reporting.pay_sentences import explain
 from fabric_fl.reporting.payments import Payment, split_round
 from fabric_fl.reporting.round_scores import RoundScore, worth
 from fabric_fl.web.queries.pay_totals import totals
-from fabric_fl.web.queries.records import find_record, needed
+from fabric_fl.web.queries.records import find_record, require_json
 from fabric_fl.web.queries.settlement_cache import until_next_settlement
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import Escrow, Settlement, Task
@@ -37,7 +37,7 @@ class Share:
 
     Attributes:
         score: The sum of its scores, in millionths; None if it has none.
-        paid: In tokens.
+        paid: Its payment, in tokens.
         training: The part of `paid` that is for training.
         checking: The part that is for checking.
     """
@@ -113,14 +113,14 @@ def paid_spans(rounds: Sequence[PaidRound]) -> tuple[PaidSpan, ...]:
     """Group consecutive rounds with the same payments into spans, the newest first."""
     spans: list[list[PaidRound]] = []
     for round_ in rounds:
-        if spans and _alike(spans[-1][0], round_):
+        if spans and _pays_the_same(spans[-1][0], round_):
             spans[-1].append(round_)
         else:
             spans.append([round_])
     return tuple(_span(span) for span in spans)
 
 
-def _alike(before: PaidRound, after: PaidRound) -> bool:
+def _pays_the_same(before: PaidRound, after: PaidRound) -> bool:
     first, second = before.settlement["payments"], after.settlement["payments"]
     return first.keys() == second.keys() and all(abs(first[msp_id] - second[msp_id]) <= 1 for msp_id in first)
 
@@ -147,55 +147,55 @@ def _span(rounds: Sequence[PaidRound]) -> PaidSpan:
     return PaidSpan(rounds[-1].number, rounds[0].number, newest["share"], parts, tuple(newest["scorers"]))
 
 
-def explained(reading: Snapshot, caller: Caller, task: str, msp_id: str) -> tuple[str, ...] | None:
+def explained(snapshot: Snapshot, caller: Caller, task: str, msp_id: str) -> tuple[str, ...] | None:
     """Return sentences that explain an organisation's payments; None without scoring, or beyond 30 rounds.
 
     Raises:
         LedgerRefused: There is no such task.
     """
-    ledger = mirrored_ledger(reading, caller)
+    ledger = mirrored_ledger(snapshot, caller)
     record = ledger.task(task)
-    settled = len(reading.newest(*key_range(Settlement, task), _EXPLAINED + 1))
+    settled = len(snapshot.newest(*key_range(Settlement, task), _EXPLAINED + 1))
     if record.scoring.rule == "none" or settled > _EXPLAINED:
         return None
     return tuple(explain(record, msp_id, tuple(pay_rounds(ledger, record, msp_id))))
 
 
 @until_next_settlement
-def recent_contributions(reading: Snapshot, task: str) -> Contributions:
+def recent_contributions(snapshot: Snapshot, task: str) -> Contributions:
     """Return the contributions in a task's newest rounds. Its payments cover only those; `pay` has the totals.
 
     Raises:
         LedgerRefused: There is no such task.
     """
-    ledger = mirrored_ledger(reading)
+    ledger = mirrored_ledger(snapshot)
     settled = [scored.settlement for scored in ledger.scores(task).rounds if scored.settlement is not None]
     return contributions(ledger.task(task), settled[-_DRAWN:])
 
 
-def unpaid(reading: Snapshot, task: str) -> int:
+def unpaid(snapshot: Snapshot, task: str) -> int:
     """Return what is left of a task's reward budget."""
-    escrow = find_record(reading, Escrow, task)
+    escrow = find_record(snapshot, Escrow, task)
     return escrow.amount if escrow else 0
 
 
-def pay(reading: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> Pay:
+def pay(snapshot: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> Pay:
     """Return each organisation's totals, and one page of settled rounds: the newest, or those before `before`.
 
     Raises:
         LedgerRefused: There is no such task.
     """
-    spec = needed(reading, Task, task)
+    spec = require_json(snapshot, Task, task)
     specification = typed(Task, spec)
     start, end = key_range(Settlement, task)
-    settled = reading.newest(start, Settlement.key_of(task, before) if before else end, limit + 1)
-    board = mirrored_ledger(reading).scores(task)
+    settled = snapshot.newest(start, Settlement.key_of(task, before) if before else end, limit + 1)
+    board = mirrored_ledger(snapshot).scores(task)
     included = {scored.round: scored.included or () for scored in board.rounds}
     rounds = tuple(_paid(specification, settlement, included[settlement["round"]]) for settlement in settled[:limit])
     return Pay(
         task=task,
         budget=specification.budget,
-        unpaid=unpaid(reading, task),
+        unpaid=unpaid(snapshot, task),
         scoring=spec["scoring"],
         shares=_shares(specification, board),
         rounds=rounds,

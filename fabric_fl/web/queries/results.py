@@ -18,7 +18,7 @@ WIDTH = 300
 CURVES_WIDTH, CURVES_HEIGHT = 640, 260
 _LEFT, _RIGHT, _TOP, _BOTTOM = 52, 28, 10, 26
 _PAD = 6
-_MOST_RATIOS = 4
+_MAX_RATIO_TICKS = 4
 _MAX_LOG_RATIO = math.log(50)
 """Limit of a forest plot's log axis. Larger ratios would squeeze the others, so their intervals end at the edge."""
 
@@ -60,7 +60,7 @@ class Line:
 
 
 @dataclass(frozen=True)
-class Shown:
+class ChartLayout:
     """An analysis's results with the geometry of their chart.
 
     Attributes:
@@ -78,7 +78,7 @@ class Shown:
     lines: tuple[Line, ...] = field(default=())
 
 
-def shown(report: Report) -> Shown:
+def chart_layout(report: Report) -> ChartLayout:
     """Return an analysis's results with the geometry of their chart."""
     if report.picture in ("ratios", "differences"):
         return _forest(report, ratios=report.picture == "ratios")
@@ -90,11 +90,11 @@ def shown(report: Report) -> Shown:
             Row(cells, 0.0, 0.0, WIDTH * share / max(*shares, 1e-9))
             for cells, share in zip(report.lines, shares, strict=True)
         )
-        return Shown(report, tuple(rows))
-    return Shown(report, tuple(map(Row, report.lines)))
+        return ChartLayout(report, tuple(rows))
+    return ChartLayout(report, tuple(map(Row, report.lines)))
 
 
-def _forest(report: Report, *, ratios: bool) -> Shown:
+def _forest(report: Report, *, ratios: bool) -> ChartLayout:
     records = {record["label"]: record for record in report.records if not record["why"] and not record.get("withheld")}
     drawn = [record for label, record in records.items() if label != "intercept" and record["low"] is not None]
 
@@ -120,7 +120,7 @@ def _forest(report: Report, *, ratios: bool) -> Shown:
             rows.append(Row(cells, place(value), place(record["low"]), place(record["high"])))
     marks = _ratio_ticks(low, high) if ratios else _round(low, high, 3)
     ticks = tuple(Tick(place(mark), f"{mark:g}") for mark in marks)
-    return Shown(report, tuple(rows), place(1.0 if ratios else 0.0), ticks)
+    return ChartLayout(report, tuple(rows), place(1.0 if ratios else 0.0), ticks)
 
 
 def _ratio_ticks(low: float, high: float) -> list[float]:
@@ -131,7 +131,7 @@ def _ratio_ticks(low: float, high: float) -> list[float]:
         if len(factors) > 1:
             break
     step = 1
-    while len(factors[factors.index(1) % step :: step]) > _MOST_RATIOS:
+    while len(factors[factors.index(1) % step :: step]) > _MAX_RATIO_TICKS:
         step *= 2
     return factors[factors.index(1) % step :: step]
 
@@ -145,7 +145,7 @@ def _round(low: float, high: float, count: int) -> list[float]:
     return [round(index * step, 12) for index in range(first, last + 1)]
 
 
-def _curves(report: Report) -> Shown:
+def _curves(report: Report) -> ChartLayout:
     groups: dict[str, list[dict[str, Any]]] = {}
     for record in report.records:
         groups.setdefault(record["group"], []).append(dict(record))
@@ -174,7 +174,7 @@ def _curves(report: Report) -> Shown:
         for index, (name, records) in enumerate(groups.items())
     )
     ticks = tuple(Tick(x(mark), f"{mark:g}") for mark in marks)
-    return Shown(report, tuple(map(Row, report.lines)), ticks=ticks, lines=lines)
+    return ChartLayout(report, tuple(map(Row, report.lines)), ticks=ticks, lines=lines)
 
 
 def height(share: float) -> float:

@@ -10,7 +10,7 @@ from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.ledger.refusals import refusals
 from fabric_fl.reporting.payments import Payment, split_round
 from fabric_fl.reporting.round_scores import RoundScore, worth
-from fabric_fl.web.queries.records import find, find_record, needed, records_under, under
+from fabric_fl.web.queries.records import find_json, find_record, json_under, records_under, require_json
 from fl_chaincode.records import (
     COMMITTED,
     OPEN,
@@ -39,7 +39,7 @@ class RoundLine:
         model: Number of the model that the round produces.
         included: Organisations whose updates were aggregated; empty until the round is committed.
         metrics: Medians of the validators' metrics, in millionths; empty until the round is settled.
-        ended_ms: When its last transaction was made, as its client says: milliseconds since 1970.
+        ended_ms: When it was committed or aborted, by the client's clock, in milliseconds since 1970; None until then.
         seconds: Time from its first transaction to its commit or abort.
         checks: For each validator, and any other organisation that recomputed the round: whether it got the
             committed result; None if it gave none. Empty unless the round made a model.
@@ -70,7 +70,7 @@ class Part:
         result: Digest of the result that it attested; None if it attested none.
         agrees: Whether that is the committed result; None before the commit.
         score: Score of its update, in millionths; None if it has none.
-        paid: In tokens.
+        paid: Its payment, in tokens; None until the round is settled.
         training: The part of `paid` that is for training.
         checking: The part that is for checking.
     """
@@ -129,52 +129,52 @@ class RoundReport:
     refusals: tuple[str, ...] = ()
 
 
-def round_lines(reading: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> tuple[RoundLine, ...]:
+def round_lines(snapshot: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> tuple[RoundLine, ...]:
     """Return a task's newest rounds, or the newest before one of them."""
     start, end = key_range(Round, task)
-    lines = reading.newest(start, Round.key_of(task, before) if before else end, limit)
-    return tuple(_line(reading, task, _current_round(reading, line)) for line in lines)
+    lines = snapshot.newest(start, Round.key_of(task, before) if before else end, limit)
+    return tuple(_line(snapshot, task, _current_round(snapshot, line)) for line in lines)
 
 
-def _current_round(reading: Snapshot, record: dict[str, Any]) -> Round:
+def _current_round(snapshot: Snapshot, record: dict[str, Any]) -> Round:
     """Return a round as the contract reports it: a record that says open is sealed once all updates are in."""
     round_ = typed(Round, record)
-    return mirrored_ledger(reading).status(round_.task).round if round_.status == OPEN else round_
+    return mirrored_ledger(snapshot).status(round_.task).round if round_.status == OPEN else round_
 
 
-def round_report(reading: Snapshot, task: str, number: int) -> RoundReport:
+def round_report(snapshot: Snapshot, task: str, number: int) -> RoundReport:
     """Return the full report of a round.
 
     Raises:
         LedgerRefused: There is no such task or round.
     """
-    specification = typed(Task, needed(reading, Task, task))
-    record = needed(reading, Round, task, number)
-    round_ = _current_round(reading, record)
-    model = find(reading, Model, task, round_.j) if round_.status == COMMITTED else None
+    specification = typed(Task, require_json(snapshot, Task, task))
+    record = require_json(snapshot, Round, task, number)
+    round_ = _current_round(snapshot, record)
+    model = find_json(snapshot, Model, task, round_.j) if round_.status == COMMITTED else None
     committed = typed(Model, model) if model else None
-    settlement = find(reading, Settlement, task, number)
+    settlement = find_json(snapshot, Settlement, task, number)
     settled = typed(Settlement, settlement) if settlement else None
     attestations = {
-        attestation.organisation: attestation for attestation in records_under(reading, Attestation, task, number)
+        attestation.organisation: attestation for attestation in records_under(snapshot, Attestation, task, number)
     }
     results: dict[str, tuple[str, ...]] = {}
     for msp_id, attestation in attestations.items():
         if attestation.attempt == round_.attempt:
             results[attestation.result] = (*results.get(attestation.result, ()), msp_id)
-    calls = reading.rows(
+    calls = snapshot.rows(
         "SELECT id, block, function, msp_id, name, endorsers, time_ms FROM call WHERE task = ? AND round = ?"
         " ORDER BY block, position LIMIT ?",
         *(task, number, _CALLS + 1),
     )
-    last = reading.newest(*key_range(Round, task), 1)
+    last = snapshot.newest(*key_range(Round, task), 1)
     return RoundReport(
         task=task,
         number=number,
         status=round_.status,
-        parts=_parts(reading, specification, round_, committed, settled, attestations),
+        parts=_parts(snapshot, specification, round_, committed, settled, attestations),
         results=results,
-        votes=tuple(under(reading, Vote, task, number)),
+        votes=tuple(json_under(snapshot, Vote, task, number)),
         transactions=tuple(
             Transaction(id_, block, function, msp_id, name, tuple(endorsers.split(",")), time_ms)
             for id_, block, function, msp_id, name, endorsers, time_ms in calls[:_CALLS]
@@ -189,7 +189,7 @@ def round_report(reading: Snapshot, task: str, number: int) -> RoundReport:
 
 
 def _parts(
-    reading: Snapshot,
+    snapshot: Snapshot,
     specification: Task,
     round_: Round,
     model: Model | None,
@@ -197,8 +197,8 @@ def _parts(
     attestations: dict[str, Attestation],
 ) -> tuple[Part, ...]:
     task, number = round_.task, round_.number
-    updates = {update.participant: update for update in records_under(reading, Update, task, number)}
-    reveals = {reveal.participant: reveal for reveal in records_under(reading, Reveal, task, number)}
+    updates = {update.participant: update for update in records_under(snapshot, Update, task, number)}
+    reveals = {reveal.participant: reveal for reveal in records_under(snapshot, Reveal, task, number)}
     round_scores = worth(specification, settlement) if settlement else {}
     payments = split_round(specification, settlement, model.included) if settlement and model else {}
 
@@ -235,11 +235,11 @@ def _outcome(msp_id: str, round_: Round, model: Model | None) -> str:
     return "missed" if msp_id in round_.missed else ""
 
 
-def _line(reading: Snapshot, task: str, round_: Round) -> RoundLine:
+def _line(snapshot: Snapshot, task: str, round_: Round) -> RoundLine:
     number = round_.number
-    model = find_record(reading, Model, task, round_.j) if round_.status == COMMITTED else None
-    settlement = find_record(reading, Settlement, task, number)
-    ((first, last),) = reading.rows(
+    model = find_record(snapshot, Model, task, round_.j) if round_.status == COMMITTED else None
+    settlement = find_record(snapshot, Settlement, task, number)
+    ((first, last),) = snapshot.rows(
         "SELECT min(time_ms), max(CASE WHEN function IN ('rounds:Commit', 'rounds:Abort') THEN time_ms END)"
         " FROM call WHERE task = ? AND round = ?",
         *(task, number),
@@ -255,14 +255,14 @@ def _line(reading: Snapshot, task: str, round_: Round) -> RoundLine:
         metrics=dict(settlement.metrics) if settlement else {},
         ended_ms=last,
         seconds=(last - first) / 1000 if last and first else None,
-        checks={} if model is None else _checks(reading, round_, model),
+        checks={} if model is None else _checks(snapshot, round_, model),
     )
 
 
-def _checks(reading: Snapshot, round_: Round, model: Model) -> dict[str, bool | None]:
+def _checks(snapshot: Snapshot, round_: Round, model: Model) -> dict[str, bool | None]:
     results = {
         attestation["organisation"]: attestation["result"] == model.result
-        for attestation in under(reading, Attestation, round_.task, round_.number)
+        for attestation in json_under(snapshot, Attestation, round_.task, round_.number)
         if attestation["attempt"] == model.attempt
     }
     return {**dict.fromkeys(round_.validators), **results}

@@ -9,30 +9,32 @@ from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.actions import Duty, duty_of, invited
 from fabric_fl.reporting.nextstep import Step, next_steps
 from fabric_fl.reporting.withdrawal_text import who_left
-from fabric_fl.web.queries.records import find
+from fabric_fl.web.queries.records import find_json
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import Decline, Task
 
 __all__ = ["Duty", "Step", "command_line", "duties", "steps"]
 
 
-def steps(reading: Snapshot, caller: Caller) -> tuple[Step, ...]:
+def steps(snapshot: Snapshot, caller: Caller) -> tuple[Step, ...]:
     """Return the recommended next steps, each with its actor, reason and command."""
 
     def quiet_s(task: str) -> float | None:
-        ((last,),) = reading.rows(  # of the newest round: a task may have thousands
+        ((last,),) = snapshot.rows(  # of the newest round: a task may have thousands
             "SELECT max(time_ms) FROM call WHERE task = ? AND round IS (SELECT max(round) FROM call WHERE task = ?)",
             *(task, task),
         )
         return None if last is None else time.time() - last / 1000
 
-    return next_steps(mirrored_ledger(reading, caller), caller.msp_id, quiet_s=quiet_s)
+    return next_steps(mirrored_ledger(snapshot, caller), caller.msp_id, quiet_s=quiet_s)
 
 
-def duties(reading: Snapshot, caller: Caller) -> tuple[Duty, ...]:
+def duties(snapshot: Snapshot, caller: Caller) -> tuple[Duty, ...]:
     """Return what the caller's organisation is to do: first what a person decides."""
-    ledger, me = mirrored_ledger(reading, caller), caller.msp_id
+    ledger, me = mirrored_ledger(snapshot, caller), caller.msp_id
     declined = {(decline.task, decline.participant) for decline in ledger.records(Decline)}
     actions = invited(ledger.todo(), me, who_left(ledger), declined)
-    listed = [duty_of(action, find(reading, Task, action.task) if action.task else None, me) for action in actions]
+    listed = [
+        duty_of(action, find_json(snapshot, Task, action.task) if action.task else None, me) for action in actions
+    ]
     return tuple(sorted(listed, key=lambda duty: (duty.who != "person", duty.when != "now")))

@@ -23,13 +23,13 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.display_names import called
 from fabric_fl.ledger.money import to_minor_units
 from fabric_fl.ledger.wallet import Wallet
-from fabric_fl.web.auth.roles import for_role, held, require_signing
+from fabric_fl.web.auth.roles import for_role, request_roles, require_signing
 from fabric_fl.web.auth.sessions import Person
 from fabric_fl.web.backend import Members, Organisation
 from fabric_fl.web.state import Service
 from fabric_fl.workspace import actions, trading
-from fabric_fl.workspace.actions import Done
-from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, ASKER, DATA_MANAGER, UserStore
+from fabric_fl.workspace.actions import ActionResult
+from fabric_fl.workspace.users import ADMINISTRATOR, ANALYST, APPROVER, DATA_MANAGER, UserStore
 from fl_chaincode.records import Motion, Participant, Task
 
 _PART = "part"
@@ -39,7 +39,7 @@ OWN_STORE = "its own store"
 """Shown in place of the blob store's path, which pages do not reveal."""
 
 
-class Given:
+class FormFields:
     """The fields of a submitted form, with typed and validated access.
 
     Args:
@@ -116,17 +116,17 @@ class Decision:
     """
 
     role: str
-    carry_out: Callable[[Organisation, Given], Done[Any]]
+    carry_out: Callable[[Organisation, FormFields], ActionResult[Any]]
 
 
-def _go_on(own: Organisation, given: Given) -> Done[Task]:
+def _continue_task(own: Organisation, form: FormFields) -> ActionResult[Task]:
     """Continue a task as a new one, with the trainers that the form adds, removes or ticks."""
-    task, without, including = given.text("task"), given.several("without"), given.several("including")
-    if ticked := frozenset(given.several("trainers")):
+    task, without, including = form.text("task"), form.several("without"), form.several("including")
+    if ticked := frozenset(form.several("trainers")):
         before = frozenset(own.connected.ledger.task(task).trainers)
         without, including = tuple(sorted(before - ticked)), tuple(sorted(ticked - before))
-    name, plain = given.text("name"), given.ticked("plain")
-    return actions.go_on(own.connected, task, name, without=without, including=including, plain=plain)
+    name, plain = form.text("name"), form.ticked("plain")
+    return actions.continue_task(own.connected, task, name, without=without, including=including, plain=plain)
 
 
 def members_of(organisation: Organisation, *, signs: bool = True) -> Members:
@@ -146,7 +146,7 @@ def members_of(organisation: Organisation, *, signs: bool = True) -> Members:
     return organisation.members
 
 
-def _admit(members: Members, who: str, words: str, *, inside: bool) -> Done[Motion]:
+def _admit(members: Members, who: str, words: str, *, inside: bool) -> ActionResult[Motion]:
     """Agree that a newcomer joins.
 
     Args:
@@ -166,16 +166,16 @@ def _admit(members: Members, who: str, words: str, *, inside: bool) -> Done[Moti
             remedy=f"Do not agree. Call {question.name}, and have the files sent again.",
         )
     motion = members.agree(question, inside=inside)
-    return Done(
+    return ActionResult(
         f"Your organisation has agreed that {question.name} joins. {_vote_status(motion, question.needed)}", motion
     )
 
 
-def _dismiss(members: Members, who: str) -> Done[Motion]:
+def _dismiss(members: Members, who: str) -> ActionResult[Motion]:
     """Vote to dismiss a member."""
     motion = members.dismiss(who)
     rest = _vote_status(motion, members.question(who).needed)
-    return Done("Your organisation has agreed that " + called(who) + f" leaves the network. {rest}", motion)
+    return ActionResult("Your organisation has agreed that " + called(who) + f" leaves the network. {rest}", motion)
 
 
 def _vote_status(motion: Motion, needed: int) -> str:
@@ -184,7 +184,7 @@ def _vote_status(motion: Motion, needed: int) -> str:
     return f"{len(motion.votes)} of {needed} have agreed."
 
 
-def _leave(own: Organisation) -> Done[Participant]:
+def _leave(own: Organisation) -> ActionResult[Participant]:
     """End the participation for good, and ask the others to take the organisation off the channel."""
     if own.members is not None:
         own.members.leave()
@@ -195,46 +195,46 @@ def _wallet(own: Organisation) -> Wallet:
     return Wallet(own.connected.ledger, own.connected.msp_id)
 
 
-_TRADING: Mapping[str, Callable[[Organisation, Given], Done[Any]]] = {
-    "transfer": lambda own, given: trading.transfer(
-        _wallet(own), given.text("to"), given.number("amount"), given.text("request_id")
+_TRADING: Mapping[str, Callable[[Organisation, FormFields], ActionResult[Any]]] = {
+    "transfer": lambda own, form: trading.transfer(
+        _wallet(own), form.text("to"), form.number("amount"), form.text("request_id")
     ),
-    "publish_prices": lambda own, given: trading.publish_prices(
+    "publish_prices": lambda own, form: trading.publish_prices(
         own.connected.ledger,
-        trading.parse_prices(given.several("services")),
-        given.optional("description") or "",
-        given.text("request_id"),
+        trading.parse_prices(form.several("services")),
+        form.optional("description") or "",
+        form.text("request_id"),
     ),
-    "place_order": lambda own, given: trading.place_order(
+    "place_order": lambda own, form: trading.place_order(
         _wallet(own),
-        given.text("provider"),
-        given.text("service"),
-        given.number("quantity"),
-        given.text("job"),
-        given.text("request_id"),
-        version=given.number("version"),
+        form.text("provider"),
+        form.text("service"),
+        form.number("quantity"),
+        form.text("job"),
+        form.text("request_id"),
+        version=form.number("version"),
     ),
-    "confirm_order": lambda own, given: trading.confirm_order(own.connected.ledger, given.text("order")),
-    "refund_order": lambda own, given: trading.refund_order(
-        own.connected.ledger, given.text("buyer"), given.text("order")
+    "confirm_order": lambda own, form: trading.confirm_order(own.connected.ledger, form.text("order")),
+    "refund_order": lambda own, form: trading.refund_order(
+        own.connected.ledger, form.text("buyer"), form.text("order")
     ),
-    "make_offer": lambda own, given: trading.make_offer(
+    "make_offer": lambda own, form: trading.make_offer(
         _wallet(own),
-        given.number("amount"),
-        to_minor_units(given.text("price"), given.currency("currency")),
-        given.currency("currency"),
-        given.optional("terms") or "",
-        given.text("request_id"),
+        form.number("amount"),
+        to_minor_units(form.text("price"), form.currency("currency")),
+        form.currency("currency"),
+        form.optional("terms") or "",
+        form.text("request_id"),
     ),
-    "take_offer": lambda own, given: trading.take_offer(
-        own.connected.ledger, given.text("seller"), given.text("offer"), given.text("reference")
+    "take_offer": lambda own, form: trading.take_offer(
+        own.connected.ledger, form.text("seller"), form.text("offer"), form.text("reference")
     ),
-    "withdraw_offer": lambda own, given: trading.withdraw_offer(own.connected.ledger, given.text("offer")),
-    "confirm_offer": lambda own, given: trading.confirm_offer(
-        own.connected.ledger, given.text("offer"), given.verbatim("reference")
+    "withdraw_offer": lambda own, form: trading.withdraw_offer(own.connected.ledger, form.text("offer")),
+    "confirm_offer": lambda own, form: trading.confirm_offer(
+        own.connected.ledger, form.text("offer"), form.verbatim("reference")
     ),
-    "cancel_offer": lambda own, given: trading.cancel_offer(
-        own.connected.ledger, given.text("seller"), given.text("offer")
+    "cancel_offer": lambda own, form: trading.cancel_offer(
+        own.connected.ledger, form.text("seller"), form.text("offer")
     ),
 }
 """The uses of tokens. `views.trading` shows a review before each."""
@@ -243,55 +243,53 @@ DECISIONS: Mapping[str, Decision] = {
     **{name: Decision(ADMINISTRATOR, carry_out) for name, carry_out in _TRADING.items()},
     "vote": Decision(
         ADMINISTRATOR,
-        lambda own, given: actions.vote(
+        lambda own, form: actions.vote(
             own.connected.ledger,
-            given.text("kind"),
-            given.text("subject"),
-            given.optional("request_id"),
-            against=given.ticked("against"),
+            form.text("kind"),
+            form.text("subject"),
+            form.optional("request_id"),
+            against=form.ticked("against"),
         ),
     ),
     "admit": Decision(
         ADMINISTRATOR,
-        lambda own, given: _admit(
-            members_of(own), given.text("who"), given.text("words"), inside=given.ticked("inside")
-        ),
+        lambda own, form: _admit(members_of(own), form.text("who"), form.text("words"), inside=form.ticked("inside")),
     ),
-    "dismiss": Decision(ADMINISTRATOR, lambda own, given: _dismiss(members_of(own), given.text("who"))),
+    "dismiss": Decision(ADMINISTRATOR, lambda own, form: _dismiss(members_of(own), form.text("who"))),
     "retract": Decision(
-        ADMINISTRATOR, lambda own, given: actions.retract(own.connected.ledger, given.text("request_id"))
+        ADMINISTRATOR, lambda own, form: actions.retract(own.connected.ledger, form.text("request_id"))
     ),
     "issue": Decision(
         ADMINISTRATOR,
-        lambda own, given: actions.issue(
-            own.connected.ledger, given.text("to"), given.number("amount"), given.text("request_id")
+        lambda own, form: actions.issue(
+            own.connected.ledger, form.text("to"), form.number("amount"), form.text("request_id")
         ),
     ),
     "vote_on_order": Decision(
         ADMINISTRATOR,
-        lambda own, given: actions.vote_on_order(
-            own.connected.ledger, given.text("buyer"), given.text("order"), given.text("outcome")
+        lambda own, form: actions.vote_on_order(
+            own.connected.ledger, form.text("buyer"), form.text("order"), form.text("outcome")
         ),
     ),
     "vote_on_offer": Decision(
         ADMINISTRATOR,
-        lambda own, given: actions.vote_on_offer(
-            own.connected.ledger, given.text("seller"), given.text("offer"), given.text("outcome")
+        lambda own, form: actions.vote_on_offer(
+            own.connected.ledger, form.text("seller"), form.text("offer"), form.text("outcome")
         ),
     ),
     "register": Decision(
         ADMINISTRATOR,
-        lambda own, given: actions.register(
-            own.connected.ledger, given.text("name"), given.optional("description") or "", given.optional("contact")
+        lambda own, form: actions.register(
+            own.connected.ledger, form.text("name"), form.optional("description") or "", form.optional("contact")
         ),
     ),
     "introduce": Decision(
         ADMINISTRATOR,
-        lambda own, given: actions.introduce(
+        lambda own, form: actions.update_profile(
             own.connected.ledger,
-            given.text("name"),
-            given.optional("description") or "",
-            given.optional("contact") or "",
+            form.text("name"),
+            form.optional("description") or "",
+            form.optional("contact") or "",
         ),
     ),
     "suspend": Decision(ADMINISTRATOR, lambda own, _: actions.suspend(own.connected.ledger)),
@@ -299,23 +297,23 @@ DECISIONS: Mapping[str, Decision] = {
     "reinstate": Decision(ADMINISTRATOR, lambda own, _: actions.reinstate(own.connected.ledger)),
     "revoke": Decision(
         APPROVER,
-        lambda own, given: actions.revoke(own.connected.ledger, given.text("purpose"), given.number("number")),
+        lambda own, form: actions.revoke(own.connected.ledger, form.text("purpose"), form.number("number")),
     ),
     "set_budget": Decision(
         APPROVER,
-        lambda own, given: actions.set_budget(own.connected, given.text("purpose"), given.text("epsilon")),
+        lambda own, form: actions.set_budget(own.connected, form.text("purpose"), form.text("epsilon")),
     ),
-    "start": Decision(ASKER, lambda own, given: actions.start(own.connected.ledger, given.text("task"))),
-    "cancel": Decision(ASKER, lambda own, given: actions.cancel(own.connected.ledger, given.text("task"))),
+    "start": Decision(ANALYST, lambda own, form: actions.start(own.connected.ledger, form.text("task"))),
+    "cancel": Decision(ANALYST, lambda own, form: actions.cancel(own.connected.ledger, form.text("task"))),
     "withdraw_question": Decision(
-        ASKER,
-        lambda own, given: actions.withdraw_question(own.connected.ledger, given.text("task"), given.text("reason")),
+        ANALYST,
+        lambda own, form: actions.withdraw_question(own.connected.ledger, form.text("task"), form.text("reason")),
     ),
-    "go_on": Decision(ASKER, _go_on),
+    "go_on": Decision(ANALYST, _continue_task),
     "elect": Decision(
         ADMINISTRATOR,
-        lambda own, given: actions.elect(
-            own.connected.ledger, given.text("task"), given.several("validators"), given.number("q")
+        lambda own, form: actions.elect(
+            own.connected.ledger, form.text("task"), form.several("validators"), form.number("q")
         ),
     ),
 }
@@ -326,10 +324,10 @@ class Outcomes:
     """Flash messages: the outcomes of recent actions, kept for display after the redirect."""
 
     def __init__(self) -> None:
-        self._kept: OrderedDict[str, Done[Any]] = OrderedDict()
+        self._kept: OrderedDict[str, ActionResult[Any]] = OrderedDict()
         self._lock = threading.Lock()
 
-    def keep(self, done: Done[Any]) -> str:
+    def keep(self, done: ActionResult[Any]) -> str:
         """Store an outcome, and return the random key by which the next page finds it."""
         key = secrets.token_urlsafe(12)
         with self._lock:
@@ -338,7 +336,7 @@ class Outcomes:
                 self._kept.popitem(last=False)
         return key
 
-    def of(self, request: Request) -> Done[Any] | None:
+    def of(self, request: Request) -> ActionResult[Any] | None:
         """Return the outcome named by the request's `done` parameter; None if there is none, or it was evicted."""
         return self._kept.get(request.query_params.get("done", ""))
 
@@ -346,9 +344,11 @@ class Outcomes:
 def may_decide(request: Request, organisation: Organisation | None, decision: str) -> bool:
     """Return whether the request's user can make a decision on this server."""
     if decision == _PART:
-        return DATA_MANAGER in held(request)
+        return DATA_MANAGER in request_roles(request)
     known = DECISIONS.get(decision)
-    return organisation is not None and organisation.signs and known is not None and known.role in held(request)
+    return (
+        organisation is not None and organisation.signs and known is not None and known.role in request_roles(request)
+    )
 
 
 class Buttons:
@@ -358,14 +358,14 @@ class Buttons:
         service: Shared state, used to wait until the copy of the ledger has the decision.
         organisation: The organisation for which decisions are made.
         outcomes: Stores each outcome for the next page.
-        house: The user store, whose log records who decided what.
+        users: The user store, whose log records who decided what.
     """
 
-    def __init__(self, service: Service, organisation: Organisation, outcomes: Outcomes, house: UserStore) -> None:
+    def __init__(self, service: Service, organisation: Organisation, outcomes: Outcomes, users: UserStore) -> None:
         self._service = service
         self._organisation = organisation
         self._outcomes = outcomes
-        self._house = house
+        self._users = users
 
     def routes(self) -> list[Route]:
         """Return a route for each decision."""
@@ -380,13 +380,13 @@ class Buttons:
             signs: Whether the action signs a transaction, which needs a server started with `--sign`.
         """
 
-        def carry_out(request: Request, given: Given) -> str:
+        def carry_out(request: Request, form: FormFields) -> str:
             """Perform the action, and return the URL to redirect to: the form's page, or the task that it returned."""
-            done = decision.carry_out(self._organisation, given)
-            self._house.log(request.state.person.name, f"decided: {done.said.rstrip('.')}")
+            done = decision.carry_out(self._organisation, form)
+            self._users.log(request.state.person.name, f"decided: {done.message.rstrip('.')}")
             if done.record is not None:
                 self._service.await_copy(done.record)
-            page = f"/tasks/{done.record.id}" if isinstance(done.record, Task) else given.optional("back") or ""
+            page = f"/tasks/{done.record.id}" if isinstance(done.record, Task) else form.optional("back") or ""
             return _return_url(page, self._outcomes.keep(done))
 
         async def decide(request: Request) -> Response:
@@ -395,15 +395,15 @@ class Buttons:
             sent = parse_qs((await request.body()).decode("utf-8", "replace"), max_num_fields=1000)
             fields = {field: " ".join(values) for field, values in sent.items()}
             return RedirectResponse(
-                await run_in_threadpool(carry_out, request, Given(fields, request.state.person)), 303
+                await run_in_threadpool(carry_out, request, FormFields(fields, request.state.person)), 303
             )
 
         return Route(path, for_role(decision.role, decide), methods=["POST"])
 
 
-def _return_url(page: str, word: str) -> str:
+def _return_url(page: str, outcome_key: str) -> str:
     """Return the local URL of the form's page, with the key of the outcome to show there."""
     parts = urlsplit(page)
     path = "/" + parts.path.lstrip("/\\")  # always a local path, which prevents an open redirect
-    asked = [(name, value) for name, value in parse_qsl(parts.query) if name != "done"]
-    return f"{path}?{urlencode([*asked, ('done', word)])}"
+    query = [(name, value) for name, value in parse_qsl(parts.query) if name != "done"]
+    return f"{path}?{urlencode([*query, ('done', outcome_key)])}"

@@ -16,7 +16,7 @@ _EMAIL = re.compile(r"[\w.+-]+@[\w-]+(?:\.[\w-]+)+")
 
 
 @dataclass(frozen=True)
-class Agreed:
+class Agreement:
     """What the organisations of a task agreed to.
 
     Attributes:
@@ -45,10 +45,10 @@ class Contact:
     email: str
 
 
-def agreed(task: Task) -> Agreed:
+def agreement_of(task: Task) -> Agreement:
     """Return what the organisations of a task agreed to."""
     terms = terms_of(task.data)
-    return Agreed(task.trainers, () if terms is None or terms.plan is None else planned(task), task.to_json())
+    return Agreement(task.trainers, () if terms is None or terms.plan is None else planned(task), task.to_json())
 
 
 def contacts(ledger: FLLedger, msp_ids: Iterable[str]) -> tuple[Contact, ...]:

@@ -12,30 +12,30 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.reporting.withdrawal_text import REFUSED, TAKEN_BACK
-from fabric_fl.web.auth.middleware import Rules, posted
-from fabric_fl.web.auth.roles import for_role, held
-from fabric_fl.web.auth.sessions import People, Person
+from fabric_fl.web.auth.middleware import AccessRules, posted_form
+from fabric_fl.web.auth.roles import for_role, request_roles
+from fabric_fl.web.auth.sessions import Authenticator, Person
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages, logged_in
-from fabric_fl.web.rendering import StillPage, environment
+from fabric_fl.web.rendering import NonRefreshingPage, environment
 from fabric_fl.web.state import Service
-from fabric_fl.web.views.participate import Participating
+from fabric_fl.web.views.participate import JobServices
 from fabric_fl.workspace.actions import declare_approved
 from fabric_fl.workspace.approvals import (
     APPROVED,
     BY_CERTIFICATE,
     BY_PASSKEY,
     ApprovalError,
+    ApprovalRequest,
     Approvals,
-    Asked,
     Decision,
 )
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import APPROVER, DATA_MANAGER
 
 
 @dataclass(frozen=True)
-class Signing:
+class PasskeyChallenges:
     """What a colleague's passkey signs; all empty for a person who logs in with a certificate.
 
     Attributes:
@@ -52,18 +52,18 @@ class Signing:
 
 
 @dataclass(frozen=True, kw_only=True)
-class ApprovalPage(StillPage):
+class ApprovalPage(NonRefreshingPage):
     """What would leave the organisation, for an approver to decide."""
 
     template = "approval.html"
 
     task: str
     """The question's name."""
-    asked: Asked | None
+    approval_request: ApprovalRequest | None
     """The request for approval; None if there is none."""
     decisions: Sequence[Decision]
     """All decisions about this question, the newest first."""
-    standing: Decision | None
+    current_approval: Decision | None
     """The approval that is in force."""
     has_ended: bool
     """Whether the question needs no more data."""
@@ -73,11 +73,11 @@ class ApprovalPage(StillPage):
     """The newest approval, also of an earlier table."""
     changes: tuple[str, ...]
     """What has changed in the table since then."""
-    decides: bool
+    is_approver: bool
     """Whether the reader is an approver."""
     objection: ApprovalError | None
     """Why this reader cannot approve it."""
-    signing: Signing
+    signing: PasskeyChallenges
     """What the reader's passkey signs."""
     refused: str = REFUSED
     """What the other organisations learn of a decision to decline."""
@@ -87,32 +87,35 @@ class ApprovalPage(StillPage):
 
 def approval_routes(
     service: Service,
-    people: People,
+    authenticator: Authenticator,
     pages: Pages,
-    rules: Rules,
+    rules: AccessRules,
     organisation: Organisation,
-    desk: Desk,
-    taking: Participating | None = None,
+    workspace: Workspace,
+    job_services: JobServices | None = None,
 ) -> list[Route]:
     """Return the routes of the approval page and its buttons."""
-    approvals = Approvals(desk)
+    approvals = Approvals(workspace)
 
     def show(request: Request) -> Response:
         task = request.path_params["task"]
-        asked, decisions, who = approvals.asked(task), approvals.decisions(task), logged_in(request)
+        approval_request, decisions, who = approvals.latest_request(task), approvals.decisions(task), logged_in(request)
         before = next((decision for decision in decisions if decision.what == APPROVED), None)
         shown = ApprovalPage(
             task=task,
-            asked=asked,
+            approval_request=approval_request,
             decisions=decisions,
-            standing=approvals.stands(task),
+            current_approval=approvals.current_approval(task),
             has_ended=service.has_ended(task),
-            is_decided=asked is not None and (approvals.is_decided(asked) or approvals.consent_to(asked).allows),
-            changes=_changes(asked, before),
+            is_decided=approval_request is not None
+            and (approvals.is_decided(approval_request) or approvals.consent_to(approval_request).allows),
+            changes=_changes(approval_request, before),
             before=before,
-            decides=APPROVER in held(request),
-            objection=None if asked is None else approvals.objection(asked, who.actor, _login_method(who)),
-            signing=_signing(people, who, asked),
+            is_approver=APPROVER in request_roles(request),
+            objection=None
+            if approval_request is None
+            else approvals.objection(approval_request, who.actor, _login_method(who)),
+            signing=_signing(authenticator, who, approval_request),
         )
         return pages.show(request, shown)
 
@@ -121,12 +124,12 @@ def approval_routes(
         proof = None
         if who.id:
             number, answer = sent.get("number", ""), sent.get("passkey", "")
-            challenge = approvals.require(task, sent.get("digest", "")).challenge(number, newer="newer" in sent)
-            key = people.signed(who, answer, rules.origin(request.headers["host"]), challenge, number)
+            challenge = approvals.require_request(task, sent.get("digest", "")).challenge(number, newer="newer" in sent)
+            key = authenticator.verify_approval(who, answer, rules.origin(request.headers["host"]), challenge, number)
             proof = {"number": number, "key": key, "answer": answer}
 
-        def declare(asked: Asked) -> None:
-            declare_approved(organisation.connected, asked, organisation.private, on_page=True)
+        def declare(approval_request: ApprovalRequest) -> None:
+            declare_approved(organisation.connected, approval_request, organisation.private, in_subprocess=True)
 
         approvals.approve(
             *(task, sent.get("digest", ""), who.actor, _login_method(who)),
@@ -137,20 +140,20 @@ def approval_routes(
 
     def refuse(request: Request, sent: Mapping[str, str]) -> None:
         task, who = request.path_params["task"], logged_in(request)
-        approvals.refuse(task, sent.get("digest", ""), who.name, _login_method(who), sent.get("why", ""))
+        approvals.decline(task, sent.get("digest", ""), who.name, _login_method(who), sent.get("why", ""))
         if organisation.signs:
             organisation.decline(task)
 
     def take_back(request: Request, sent: Mapping[str, str]) -> None:
         who = logged_in(request)
         task = request.path_params["task"]
-        approvals.take_back(task, who.name, _login_method(who), sent.get("why", ""))
-        if taking is not None:
-            taking.stop(task, unapproved=True)
+        approvals.withdraw(task, who.name, _login_method(who), sent.get("why", ""))
+        if job_services is not None:
+            job_services.stop(task, unapproved=True)
 
     def decided(decide: Callable[[Request, Mapping[str, str]], None]) -> Callable[[Request], object]:
         async def endpoint(request: Request) -> Response:
-            await run_in_threadpool(decide, request, await posted(request))
+            await run_in_threadpool(decide, request, await posted_form(request))
             return RedirectResponse(f"/tasks/{request.path_params['task']}/approval", 303)
 
         return for_role(APPROVER, endpoint)
@@ -164,28 +167,33 @@ def approval_routes(
     ]
 
 
-def printed(asked: Asked) -> str:
+def render_for_paper(approval_request: ApprovalRequest) -> str:
     """Return a request for approval as a standalone HTML page, to be signed on paper."""
-    return environment().get_template("approval_paper.html").render(asked=asked)
+    return environment().get_template("approval_paper.html").render(approval_request=approval_request)
 
 
 def _login_method(who: Person) -> str:
     return BY_PASSKEY if who.id else BY_CERTIFICATE
 
 
-def _changes(asked: Asked | None, before: Decision | None) -> tuple[str, ...]:
+def _changes(approval_request: ApprovalRequest | None, before: Decision | None) -> tuple[str, ...]:
     """Return what a newer export of the table changes, if plan and column matching are still those approved."""
-    if asked is None or before is None or before.asked.digest == asked.digest:
+    if approval_request is None or before is None or before.asked.digest == approval_request.digest:
         return ()
-    old, new = before.asked.basis, asked.basis
-    return asked.statement.changes(before.asked.statement) if (old.plan, old.match) == (new.plan, new.match) else ()
-
-
-def _signing(people: People, who: Person, asked: Asked | None) -> Signing:
-    if not who.id or asked is None:
-        return Signing()
-    number = people.number()
-    plain, newer = (
-        base64.urlsafe_b64encode(asked.challenge(number, newer=newer)).decode().rstrip("=") for newer in (False, True)
+    old, new = before.asked.basis, approval_request.basis
+    return (
+        approval_request.statement.changes(before.asked.statement)
+        if (old.plan, old.match) == (new.plan, new.match)
+        else ()
     )
-    return Signing(number, plain, newer, " ".join(people.keys(who)))
+
+
+def _signing(authenticator: Authenticator, who: Person, approval_request: ApprovalRequest | None) -> PasskeyChallenges:
+    if not who.id or approval_request is None:
+        return PasskeyChallenges()
+    number = authenticator.approval_nonce()
+    plain, newer = (
+        base64.urlsafe_b64encode(approval_request.challenge(number, newer=newer)).decode().rstrip("=")
+        for newer in (False, True)
+    )
+    return PasskeyChallenges(number, plain, newer, " ".join(authenticator.passkey_ids(who)))

@@ -18,10 +18,10 @@ from starlette.routing import Route
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.mirror import Snapshot
-from fabric_fl.web.auth.middleware import posted
-from fabric_fl.web.backend import Organisation, Recomputed
+from fabric_fl.web.auth.middleware import posted_form
+from fabric_fl.web.backend import Organisation, RecomputedRound
 from fabric_fl.web.frame import Pages, person
-from fabric_fl.web.queries.records import needed, needed_record
+from fabric_fl.web.queries.records import require_json, require_record
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
 from fl_chaincode.records import Head, Round, Task
@@ -38,13 +38,13 @@ class Recomputation:
     Attributes:
         number: The round, or None for all.
         all: How many rounds there are to compute.
-        problem: Why it could not go on.
+        problem: Why the recomputation failed; "" if it has not.
     """
 
     task: str
     number: int | None
     all: int
-    done: tuple[Recomputed, ...] = ()
+    done: tuple[RecomputedRound, ...] = ()
     running: bool = True
     problem: str = ""
 
@@ -121,24 +121,26 @@ class Recomputations:
 
 def proof_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
     """Return the routes that show and start a recomputation, and that download the export."""
-    recomputations = Recomputations(organisation, service.news.tell, lambda: service.news.tell(at_once=True))
+    recomputations = Recomputations(
+        organisation, service.changes.notify, lambda: service.changes.notify(immediately=True)
+    )
     exporting = threading.Lock()
 
-    def answer(reading: Snapshot, request: Request) -> Page:
+    def answer(snapshot: Snapshot, request: Request) -> Page:
         task = request.path_params["task"]
-        state = needed_record(reading, Head, task).status
+        state = require_record(snapshot, Head, task).status
         return ProofPage(task=task, state=state, it=recomputations.of(task))
 
     async def begin(request: Request) -> Response:
         task = request.path_params["task"]
-        text = (await posted(request)).get("number", "")
+        text = (await posted_form(request)).get("number", "")
         number = int(text) if text.isascii() and text.isdigit() and len(text) < 9 else None
 
         def start() -> None:
-            with service.reading() as reading:
-                last = needed_record(reading, Head, task).round
+            with service.snapshot() as snapshot:
+                last = require_record(snapshot, Head, task).round
                 if number is not None:
-                    needed(reading, Round, task, number)
+                    require_json(snapshot, Round, task, number)
             recomputations.start(task, number, 1 if number else last)
 
         await run_in_threadpool(start)
@@ -146,8 +148,8 @@ def proof_routes(service: Service, pages: Pages, organisation: Organisation) -> 
 
     def download(request: Request) -> Response:
         task = request.path_params["task"]
-        with service.reading() as reading:
-            needed(reading, Task, task)
+        with service.snapshot() as snapshot:
+            require_json(snapshot, Task, task)
         folder = tempfile.TemporaryDirectory(prefix="fabric-fl-export-")
         try:
             file = Path(folder.name) / f"{task}.tar"

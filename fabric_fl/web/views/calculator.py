@@ -25,14 +25,14 @@ from fabric_fl.reporting.best_model import number_to_use
 from fabric_fl.reporting.retraction import warnings_about
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages
-from fabric_fl.web.rendering import Page, StillPage
-from fabric_fl.web.standalone import alone, embedded
+from fabric_fl.web.rendering import NonRefreshingPage, Page
+from fabric_fl.web.standalone import embedded_json, render_standalone
 from fabric_fl.web.state import Service
 from fl_chaincode.records import Model, Task
 
 
 @dataclass(frozen=True)
-class Ward:
+class RiskCalculator:
     """A calculator for use on a hospital ward, with its provenance and warnings.
 
     Attributes:
@@ -58,14 +58,14 @@ class Ward:
     @property
     def data(self) -> Markup:
         """The model as JSON, for calculator.js."""
-        return embedded(asdict(self.it))
+        return embedded_json(asdict(self.it))
 
     def to_html(self) -> str:
         """Return the calculator as a standalone HTML file."""
-        return alone("calculator_file.html", "calculator.js", asdict(self.it), {"ward": self})
+        return render_standalone("calculator_file.html", "calculator.js", asdict(self.it), {"ward": self})
 
 
-def ward(ledger: FLLedger, task: Task, model: Model, blob: ModelBlob) -> Ward:
+def risk_calculator(ledger: FLLedger, task: Task, model: Model, blob: ModelBlob) -> RiskCalculator:
     """Return the calculator that a committed model makes.
 
     Args:
@@ -92,10 +92,10 @@ def ward(ledger: FLLedger, task: Task, model: Model, blob: ModelBlob) -> Ward:
     checked = checked_by_others(task, model.digest, ledger.validations(task.id))
     names = {participant.msp_id: participant.name for participant in ledger.participants()}
     warnings = tuple(named(warning, names, ids=False) for warning in warnings_about(ledger, task.id, model.j))
-    return Ward(it, task.id, model.j, model.digest, f"{people}.", checked, warnings)
+    return RiskCalculator(it, task.id, model.j, model.digest, f"{people}.", checked, warnings)
 
 
-def ward_of(ledger: FLLedger, organisation: Organisation, task: Task) -> Ward:
+def current_calculator(ledger: FLLedger, organisation: Organisation, task: Task) -> RiskCalculator:
     """Return the calculator of the model that people should use.
 
     Raises:
@@ -104,18 +104,18 @@ def ward_of(ledger: FLLedger, organisation: Organisation, task: Task) -> Ward:
     number = number_to_use(ledger, task.id)
     if not number:
         raise StudyError("there is no model yet", code="FL-CALCULATOR", remedy="Try again when the task has ended.")
-    return ward(ledger, task, ledger.model(task.id, number), organisation.model(task, number))
+    return risk_calculator(ledger, task, ledger.model(task.id, number), organisation.model(task, number))
 
 
 @dataclass(frozen=True, kw_only=True)
-class CalculatorPage(StillPage):
+class CalculatorPage(NonRefreshingPage):
     """A task's calculator on a separate page."""
 
     template = "calculator.html"
 
     task: str
     """The task's ID."""
-    ward: Ward | None = None
+    ward: RiskCalculator | None = None
     """The calculator; None if the task has none."""
     why: str = ""
     """Why it has none."""
@@ -124,14 +124,14 @@ class CalculatorPage(StillPage):
 def calculator_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
     """Return the page with a task's calculator, and the file."""
 
-    def made(reading: Snapshot, name: str) -> Ward:
-        ledger = mirrored_ledger(reading)
-        return ward_of(ledger, organisation, ledger.task(name))
+    def made(snapshot: Snapshot, name: str) -> RiskCalculator:
+        ledger = mirrored_ledger(snapshot)
+        return current_calculator(ledger, organisation, ledger.task(name))
 
-    def answer(reading: Snapshot, request: Request) -> Page:
+    def answer(snapshot: Snapshot, request: Request) -> Page:
         name = request.path_params["task"]
         try:
-            calculator = made(reading, name)
+            calculator = made(snapshot, name)
         except FabricFLError as error:
             if error.code != "FL-CALCULATOR":
                 raise
@@ -140,8 +140,8 @@ def calculator_routes(service: Service, pages: Pages, organisation: Organisation
 
     def download(request: Request) -> Response:
         name = request.path_params["task"]
-        with service.reading() as reading:
-            text = made(reading, name).to_html()
+        with service.snapshot() as snapshot:
+            text = made(snapshot, name).to_html()
         return HTMLResponse(text, headers={"Content-Disposition": f'attachment; filename="{name}-calculator.html"'})
 
     return [

@@ -52,7 +52,7 @@ def compare_page(view: View, names: Sequence[str]) -> ComparePage:
             raise FabricFLError(f"{task.id} is not a training task", code="FL-PAGE", remedy=remedy)
     return ComparePage(
         tasks=tuple(summary(view, name) for name in names),
-        plots=tuple(comparison_plots({name: measurements(view.reading, name) for name in names})),
+        plots=tuple(comparison_plots({name: measurements(view.snapshot, name) for name in names})),
         differences=_differences([dict(_settings(task.to_json())) for task in tasks]),
     )
 

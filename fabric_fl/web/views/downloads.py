@@ -21,7 +21,7 @@ from fabric_fl.reporting.round_scores import worth
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.paper import paper_of
 from fabric_fl.web.queries import number_to_use
-from fabric_fl.web.queries.records import needed, needed_record, records_under
+from fabric_fl.web.queries.records import records_under, require_json, require_record
 from fabric_fl.web.state import Service
 from fl_chaincode.records import Participant, Settlement, Task
 
@@ -30,11 +30,11 @@ def pay_tables(service: Service) -> list[Route]:
     """Return the addresses of a task's scores and payments as CSV and as a workbook."""
 
     def rows(task: str) -> Iterator[list[tuple[object, ...]]]:
-        with service.reading() as reading:
-            names = {participant.msp_id: participant.name for participant in records_under(reading, Participant)}
+        with service.snapshot() as snapshot:
+            names = {participant.msp_id: participant.name for participant in records_under(snapshot, Participant)}
             yield [("round", "organisation", "name", "score", "paid")]
-            record = needed_record(reading, Task, task)
-            for settled in records_under(reading, Settlement, task):
+            record = require_record(snapshot, Task, task)
+            for settled in records_under(snapshot, Settlement, task):
                 scores = {who: work.mark for who, work in worth(record, settled).items()}
                 yield [
                     (settled.round, who, names.get(who, ""), _decimal(scores.get(who)), settled.payments.get(who, 0))
@@ -43,8 +43,8 @@ def pay_tables(service: Service) -> list[Route]:
 
     def attachment(request: Request, suffix: str) -> tuple[str, dict[str, str]]:
         task = request.path_params["task"]
-        with service.reading() as reading:
-            needed(reading, Task, task)
+        with service.snapshot() as snapshot:
+            require_json(snapshot, Task, task)
         return task, {"Content-Disposition": f'attachment; filename="{task}-pay.{suffix}"'}
 
     def as_csv(request: Request) -> Response:
@@ -69,9 +69,9 @@ def model_route(service: Service, organisation: Organisation) -> Route:
     """Return the address of a task's best model; the newest where nobody has measured a loss."""
 
     def model(name: str) -> Response:
-        with service.reading() as reading:
-            record = needed(reading, Task, name)
-            task, number = read_task(record), number_to_use(reading, record)
+        with service.snapshot() as snapshot:
+            record = require_json(snapshot, Task, name)
+            task, number = read_task(record), number_to_use(snapshot, record)
         saved = SavedModel(task, number, organisation.model(task, number))
         headers = {"Content-Disposition": f'attachment; filename="{file_name(name, number)}"'}
         return Response(saved.to_bytes(), media_type="application/octet-stream", headers=headers)

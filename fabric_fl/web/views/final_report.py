@@ -57,7 +57,7 @@ class ClosingReport:
         names: What the organisations are called, by MSP id.
         table: The results of an analysis; None for other kinds.
         own: Result of this organisation's own comparison; "" unless it chose to include it.
-        worth: Sentence about the common model's benefit, or about why it was not computed.
+        benefit: Sentence about the common model's benefit, or about why it was not computed.
         began: The day of the task's creation; None if it is unknown.
         ended: The day of its newest model.
         revoked: Warnings: that the result was withdrawn or replaced, or has learnt from data that were revoked.
@@ -79,11 +79,11 @@ class ClosingReport:
     names: Mapping[str, str]
     table: Report | None = None
     own: str = ""
-    worth: str = ""
+    benefit: str = ""
     began: datetime.date | None = None
     ended: datetime.date | None = None
     revoked: tuple[str, ...] = ()
-    sums: Sums | None = None
+    sums: CommittedTotals | None = None
     curves: Report | None = None
     answer: Headline | None = None
     contributions: Contributions | None = None
@@ -99,7 +99,7 @@ class ClosingReport:
 
     @property
     def methods(self) -> str:
-        """Return how a study was computed, to be quoted."""
+        """Return a paragraph on how an analysis was computed, for a paper."""
         return "" if self.table is None else methods(self.task, self.head, self.table)
 
     @property
@@ -116,20 +116,24 @@ class ClosingReport:
             command: The command that regenerates the report, which is shown in it.
         """
         from fabric_fl.web.rendering import environment, styles
-        from fabric_fl.web.standalone import alone
+        from fabric_fl.web.standalone import render_standalone
 
         values = {"it": self, "names": self.names, "command": command, "styles": styles("page.css", "more.css")}
         if self.sums is None:
             return environment().get_template("closing.html").render(values)
         body = environment().get_template("closing_body.html").render(values)
-        data = {"sums": base64.b64encode(self.sums.model).decode(), "digest": self.head.model, "words": seal(body)}
+        data = {
+            "sums": base64.b64encode(self.sums.model).decode(),
+            "digest": self.head.model,
+            "words": html_digest(body),
+        }
         values["drawing"] = curves_id(self.task.id)
         values["body"] = Markup(body)  # noqa: S704 -- our own template
-        return alone("closing_file.html", "recompute.js", {**data, "study": self.sums.study}, values)
+        return render_standalone("closing_file.html", "recompute.js", {**data, "study": self.sums.study}, values)
 
 
 @dataclass(frozen=True)
-class Sums:
+class CommittedTotals:
     """The data from which a browser recomputes an analysis.
 
     Attributes:
@@ -141,7 +145,7 @@ class Sums:
     study: Mapping[str, Any]
 
 
-def seal(page: str) -> str:
+def html_digest(page: str) -> str:
     """Return the SHA-256 of an HTML fragment's tags and text. `static/recompute.js` computes the same digest."""
 
     class Reader(HTMLParser):
@@ -219,7 +223,7 @@ def closing_report(
         names=names,
         table=table,
         own=own,
-        worth=benefit.title if benefit else why_no_benefit(ledger, record),
+        benefit=benefit.title if benefit else why_no_benefit(ledger, record),
         began=_day(began_ms),
         ended=_day(ended_ms),
         revoked=tuple(named(warning, names, ids=False) for warning in warnings_about(ledger, task)),
@@ -232,7 +236,7 @@ def closing_report(
     )
 
 
-def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> Sums | None:
+def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> CommittedTotals | None:
     """Return what a browser needs to recompute an analysis from its newest model; None if it cannot."""
     from fabric_fl.aggregation import encode
     from fabric_fl.analyses.browser_data import solvable
@@ -241,7 +245,7 @@ def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> Sums | None:
     if not kind_of(task.model.kind).replay:  # Only then do its numbers follow from the model before.
         return None
     study = solvable(study_of(TrainingTask.from_spec(task)), committed_numbers(blob), table)
-    return None if study is None else Sums(encode(blob), study)
+    return None if study is None else CommittedTotals(encode(blob), study)
 
 
 def _day(time_ms: int | None) -> datetime.date | None:

@@ -16,14 +16,14 @@ from fabric_fl.reporting.nextstep import Step
 from fabric_fl.reporting.retraction import Validities
 from fabric_fl.tasks.taskgroup import Question, follows_result
 from fabric_fl.web import queries
-from fabric_fl.web.auth.roles import held
+from fabric_fl.web.auth.roles import request_roles
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages, person
 from fabric_fl.web.queries.findings import Findings, recent_findings
 from fabric_fl.web.queries.latest_payments import LatestPayment, latest_payments
 from fabric_fl.web.queries.overview import RunningTask
 from fabric_fl.web.queries.questions import training_tasks
-from fabric_fl.web.queries.records import find_record, needed_record
+from fabric_fl.web.queries.records import find_record, require_record
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
 from fabric_fl.web.view_context import OwnWork, View, own_work
@@ -33,9 +33,9 @@ from fabric_fl.web.views.training_list import TrainingSummary, summary
 from fabric_fl.workspace import approvals
 from fabric_fl.workspace.approvals import Approvals, Decision
 from fabric_fl.workspace.drafts import Draft, Drafts
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.job_supervisor import Parts
-from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, ASKER, Actor, UserStore
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.job_supervisor import JobStore
+from fabric_fl.workspace.users import ADMINISTRATOR, ANALYST, APPROVER, Actor, UserStore
 from fl_chaincode.records import RUNNING, Head, Participant, Task
 
 _TASKS_SEARCHED = 12
@@ -45,7 +45,7 @@ _SHOWN = 3
 
 
 @dataclass(frozen=True)
-class Asked:
+class QuestionResult:
     """A question and its result.
 
     Attributes:
@@ -105,13 +105,13 @@ class HomePage(Page):
     """By task, the question that these steps are about."""
     newcomers: Newcomers
     """For administrators, who asks to join."""
-    to_approve: Sequence[approvals.Asked]
+    to_approve: Sequence[approvals.ApprovalRequest]
     """The requests that the reader can decide."""
     refusals: Sequence[Decision]
     """The reader's requests that were declined."""
     running: Sequence[tuple[RunningTask, str]]
     """The newest running analyses, each with its question."""
-    newest: Asked | None
+    newest: QuestionResult | None
     """The latest result."""
     notices: Sequence[Mapping[str, str]]
     """For approvers, the recent changes to people and their roles."""
@@ -120,7 +120,7 @@ class HomePage(Page):
 
 
 def home_route(
-    service: Service, pages: Pages, organisation: Organisation, desk: Desk | None, parts: Parts | None
+    service: Service, pages: Pages, organisation: Organisation, workspace: Workspace | None, jobs: JobStore | None
 ) -> Route:
     """Return the address of the first page. It leads the administrator of a new organisation to the first start."""
     me = service.caller.msp_id
@@ -135,36 +135,38 @@ def home_route(
         return person(request) is None or not organisation.signs or may_decide(request, organisation, decision)
 
     def show(request: Request) -> Response:
-        who, roles = person(request), held(request)
-        approver = desk if APPROVER in roles else None
-        is_administered = desk is not None and ADMINISTRATOR in roles and (desk.profile / "participant.json").exists()
-        can_start = desk is not None and is_administered and UserStore(desk).is_new
-        with service.reading() as reading:
-            if is_administered and organisation.signs and _is_beginning(reading, me, has_people=not can_start):
+        who, roles = person(request), request_roles(request)
+        approver = workspace if APPROVER in roles else None
+        is_administered = (
+            workspace is not None and ADMINISTRATOR in roles and (workspace.profile / "participant.json").exists()
+        )
+        can_start = workspace is not None and is_administered and UserStore(workspace).is_new
+        with service.snapshot() as snapshot:
+            if is_administered and organisation.signs and _is_beginning(snapshot, me, has_people=not can_start):
                 return RedirectResponse("/start", 303)
-            it = queries.overview(reading, service.caller, service.following, service.findings)
-            steps, own = queries.steps(reading, service.caller), own_work(desk, parts)
+            it = queries.overview(snapshot, service.caller, service.following, service.findings)
+            steps, own = queries.steps(snapshot, service.caller), own_work(workspace, jobs)
             mine = [step for step in steps if me in step.who and is_for_reader(request, step, own)]
-            questions = {step.task: _question(reading, step.task) for step in mine if step.task}
-            view, trained = View(reading, service.caller, pages.results, roles, own), training_tasks(reading)
-            analyses = [task for task in it.tasks if task.id not in trained and _asks(reading, task.id)]
+            questions = {step.task: _question(snapshot, step.task) for step in mine if step.task}
+            view, trained = View(snapshot, service.caller, pages.results, roles, own), training_tasks(snapshot)
+            analyses = [task for task in it.tasks if task.id not in trained and _asks(snapshot, task.id)]
             page = HomePage(
                 trainings=[_card(view, name) for name in trained[:_SHOWN]],
                 more_trainings=len(trained[_SHOWN:]),
                 balance=view.ledger.balance(me),
-                payments=latest_payments(reading, me, _SHOWN),
+                payments=latest_payments(snapshot, me, _SHOWN),
                 troubles=[f"{finding.what}: {finding.problem}" for finding in it.findings if finding.problem][:2],
                 is_right=it.right,
-                can_ask=desk is not None and ASKER in roles,
-                drafts=[] if desk is None or who is None else _unsent_drafts(desk, who.actor),
+                can_ask=workspace is not None and ANALYST in roles,
+                drafts=[] if workspace is None or who is None else _unsent_drafts(workspace, who.actor),
                 can_start=can_start,
                 mine=sorted(mine, key=lambda step: not step.must),
                 questions={task: question for task, question in questions.items() if question != task},
-                newcomers=newcomers(reading, organisation) if ADMINISTRATOR in roles else Newcomers((), {}),
-                to_approve=_waiting(approver, reading) if approver else [],
-                refusals=[] if desk is None or who is None else _refusals(desk, reading, it, who.actor),
-                running=[(task, _question(reading, task.id)) for task in analyses[:_SHOWN]],
-                newest=_newest(reading, pages, trained),
+                newcomers=newcomers(snapshot, organisation) if ADMINISTRATOR in roles else Newcomers((), {}),
+                to_approve=_waiting(approver, snapshot) if approver else [],
+                refusals=[] if workspace is None or who is None else _refusals(workspace, snapshot, it, who.actor),
+                running=[(task, _question(snapshot, task.id)) for task in analyses[:_SHOWN]],
+                newest=_newest(snapshot, pages, trained),
                 notices=UserStore(approver).notices() if approver else [],
                 ending=Approvals(approver).ending_proposed_by() if approver else None,
             )
@@ -174,58 +176,62 @@ def home_route(
 
 
 def _card(view: View, name: str) -> TrainingCard:
-    scored = queries.recent_contributions(view.reading, name)
+    scored = queries.recent_contributions(view.snapshot, name)
     values = [(who, total.contribution) for who, total in scored.totals.items() if total.contribution is not None]
     ranked = dict(sorted(values, key=lambda item: -item[1]))
-    return TrainingCard(summary(view, name), ranked, scored.unscored, recent_findings(view.reading, name))
+    return TrainingCard(summary(view, name), ranked, scored.unscored, recent_findings(view.snapshot, name))
 
 
-def _is_beginning(reading: Snapshot, me: str, *, has_people: bool) -> bool:
+def _is_beginning(snapshot: Snapshot, me: str, *, has_people: bool) -> bool:
     """Return whether an organisation has no name yet, or has neither people nor a part in any task."""
-    if find_record(reading, Participant, me) is None:
+    if find_record(snapshot, Participant, me) is None:
         return True
-    return not has_people and not any(me in (task.sponsor, *task.trainers) for task in mirrored_ledger(reading).tasks())
+    return not has_people and not any(
+        me in (task.sponsor, *task.trainers) for task in mirrored_ledger(snapshot).tasks()
+    )
 
 
-def _unsent_drafts(desk: Desk, who: Actor) -> list[Draft]:
+def _unsent_drafts(workspace: Workspace, who: Actor) -> list[Draft]:
     """Return up to three of a user's unsent questions."""
-    return [draft for draft in Drafts(desk).all() if draft.owner.is_same(who) and not draft.task][:3]
+    return [draft for draft in Drafts(workspace).all() if draft.owner.is_same(who) and not draft.task][:3]
 
 
-def _waiting(desk: Desk, reading: Snapshot) -> list[approvals.Asked]:
+def _waiting(workspace: Workspace, snapshot: Snapshot) -> list[approvals.ApprovalRequest]:
     """Return the requests for approval whose question is still open."""
-    return [asked for asked in Approvals(desk).waiting() if not queries.has_ended(reading, asked.task)]
+    return [
+        request for request in Approvals(workspace).pending_requests() if not queries.has_ended(snapshot, request.task)
+    ]
 
 
-def _refusals(desk: Desk, reading: Snapshot, it: queries.Overview, who: Actor) -> list[Decision]:
+def _refusals(workspace: Workspace, snapshot: Snapshot, it: queries.Overview, who: Actor) -> list[Decision]:
     """Return colleagues' decisions to decline a user's requests, for questions that are still open."""
-    running = {queries.counts_for(reading, task.id) or task.id for task in it.tasks}
-    decided = Approvals(desk)
+    running = {queries.counts_for(snapshot, task.id) or task.id for task in it.tasks}
+    decided = Approvals(workspace)
     refusals = filter(None, map(decided.refusal, sorted(running)))
-    latest = (no for no in refusals if decided.is_decided(decided.require(no.asked.task)))
+    latest = (no for no in refusals if decided.is_decided(decided.require_request(no.asked.task)))
     return [no for no in latest if no.asked.involves(who) and no.who != who.name]
 
 
-def _asks(reading: Snapshot, task: str) -> bool:
+def _asks(snapshot: Snapshot, task: str) -> bool:
     """Return whether a task is a question's own, and not a follow-up such as its benefit or curves."""
-    return not follows_result(needed_record(reading, Task, task))
+    return not follows_result(require_record(snapshot, Task, task))
 
 
-def _question(reading: Snapshot, task: str) -> str:
+def _question(snapshot: Snapshot, task: str) -> str:
     """Return a task's question in words, also during the initial counts; its name if it has no plan."""
-    question = Question.of(mirrored_ledger(reading), task)
+    question = Question.of(mirrored_ledger(snapshot), task)
     terms = terms_of(question.current.data) if question.exists else None
     return question.name if terms is None or terms.plan is None else terms.plan.question
 
 
-def _newest(reading: Snapshot, pages: Pages, trained: Sequence[str]) -> Asked | None:
+def _newest(snapshot: Snapshot, pages: Pages, trained: Sequence[str]) -> QuestionResult | None:
     """Return the newest question that has a valid result, and is none of these training tasks."""
-    ledger = mirrored_ledger(reading)
+    ledger = mirrored_ledger(snapshot)
     validities = Validities(ledger)
-    for line in queries.as_people_see(reading, queries.task_list(reading, limit=_TASKS_SEARCHED).tasks):
-        head = find_record(reading, Head, line.id) if line.state != RUNNING and line.id not in trained else None
+    for line in queries.as_people_see(snapshot, queries.task_list(snapshot, limit=_TASKS_SEARCHED).tasks):
+        head = find_record(snapshot, Head, line.id) if line.state != RUNNING and line.id not in trained else None
         if head is not None and head.j and validities.of(Question.of(ledger, line.id)).is_valid:
-            answer = pages.answer(reading, line.id)
+            answer = pages.headline(snapshot, line.id)
             if answer is not None:
-                return Asked(line.id, _question(reading, line.id), answer)
+                return QuestionResult(line.id, _question(snapshot, line.id), answer)
     return None

@@ -18,13 +18,13 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.models.model_file import SavedModel
 from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.ledger.newer_tasks import read_task
-from fabric_fl.web.auth.middleware import ANSWERS, Rules
+from fabric_fl.web.auth.middleware import JOIN_REQUESTS_PATH, AccessRules
 from fabric_fl.web.auth.roles import for_role
-from fabric_fl.web.backend import MemberQuestion, Organisation
+from fabric_fl.web.backend import MembershipProposal, Organisation
 from fabric_fl.web.frame import Pages
 from fabric_fl.web.queries import number_to_use
-from fabric_fl.web.queries.records import find_record, needed, under
-from fabric_fl.web.rendering import Page, StillPage
+from fabric_fl.web.queries.records import find_record, json_under, require_json
+from fabric_fl.web.rendering import NonRefreshingPage, Page
 from fabric_fl.web.state import Service
 from fabric_fl.web.views.actions import members_of
 from fabric_fl.workspace.users import ADMINISTRATOR
@@ -34,7 +34,7 @@ _MAX_REQUEST_BYTES = 64 * 1024
 
 
 @dataclass(frozen=True, kw_only=True)
-class InvitePage(StillPage):
+class InvitePage(NonRefreshingPage):
     """The form that makes an invitation."""
 
     template = "invite.html"
@@ -46,12 +46,12 @@ class InvitePage(StillPage):
 
 
 @dataclass(frozen=True, kw_only=True)
-class JoinRequestPage(StillPage):
+class JoinRequestPage(NonRefreshingPage):
     """A request to join or leave, on which each member votes."""
 
     template = "asks.html"
 
-    it: MemberQuestion
+    it: MembershipProposal
     """The organisation concerned, and the votes so far."""
 
 
@@ -60,18 +60,18 @@ async def _sent(request: Request) -> dict[str, str]:
     return {name: values[0] for name, values in fields.items()}
 
 
-def join_routes(service: Service, pages: Pages, organisation: Organisation, rules: Rules) -> list[Route]:
+def join_routes(service: Service, pages: Pages, organisation: Organisation, rules: AccessRules) -> list[Route]:
     """Return the routes for inviting an organisation, and for receiving and viewing requests to join."""
 
-    def form(reading: Snapshot, _request: Request) -> Page:
-        tasks = [task for task in under(reading, Task) if can_be_checked(task) and number_to_use(reading, task)]
-        own = find_record(reading, Participant, service.caller.msp_id)
+    def form(snapshot: Snapshot, _request: Request) -> Page:
+        tasks = [task for task in json_under(snapshot, Task) if can_be_checked(task) and number_to_use(snapshot, task)]
+        own = find_record(snapshot, Participant, service.caller.msp_id)
         return InvitePage(models=tuple(task["id"] for task in tasks), contact=(own and own.contact) or "")
 
     def model(name: str) -> bytes:
-        with service.reading() as reading:
-            record = needed(reading, Task, name)
-            task, number = read_task(record), number_to_use(reading, record)
+        with service.snapshot() as snapshot:
+            record = require_json(snapshot, Task, name)
+            task, number = read_task(record), number_to_use(snapshot, record)
         return SavedModel(task, number, organisation.model(task, number)).to_bytes()
 
     def asks(_reading: Snapshot, request: Request) -> Page:
@@ -111,11 +111,11 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
             await run_in_threadpool(organisation.members.asked, content, by_stranger=True)
         except FabricFLError as error:
             return PlainTextResponse(f"{error.message}. {error.remedy}", 422)
-        service.news.tell(at_once=True)
+        service.changes.notify(immediately=True)
         return PlainTextResponse("taken", 201)
 
     return [
-        Route(ANSWERS, answer, methods=["POST"]),
+        Route(JOIN_REQUESTS_PATH, answer, methods=["POST"]),
         pages.route("/members/invite", form),
         Route("/members/invite", for_role(ADMINISTRATOR, invite), methods=["POST"]),
         Route("/members/asks", for_role(ADMINISTRATOR, take), methods=["POST"]),

@@ -12,18 +12,18 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import Payment, likelier, meaning, statement
 from fabric_fl.reporting.disclosure_log import CALLS, Disclosure, Span, departed
-from fabric_fl.web.auth.roles import for_role, held
+from fabric_fl.web.auth.roles import for_role, request_roles
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
-from fabric_fl.web.views.actions import Buttons, Decision, Given
+from fabric_fl.web.views.actions import Buttons, Decision, FormFields
 from fabric_fl.workspace import actions
-from fabric_fl.workspace.actions import Done
+from fabric_fl.workspace.actions import ActionResult
 from fabric_fl.workspace.drafts import Drafts
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.job_supervisor import Parts
-from fabric_fl.workspace.table_store import BroughtFile, Files
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.job_supervisor import JobStore
+from fabric_fl.workspace.table_store import StoredTable, TableStore
 from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, DATA_MANAGER, READER, ROLES
 from fl_chaincode.codec import Record
 from fl_chaincode.records import Budget, Declaration
@@ -38,7 +38,7 @@ class OurDataPage(Page):
 
     template = "ourdata.html"
 
-    tables: tuple[BroughtFile, ...]
+    tables: tuple[StoredTable, ...]
     """The tables on this computer."""
     used: Mapping[str, str]
     """By a table's ID, the task that uses it."""
@@ -67,35 +67,37 @@ def data_routes(
     pages: Pages,
     organisation: Organisation,
     buttons: Buttons,
-    desk: Desk | None,
-    parts: Parts | None = None,
+    workspace: Workspace | None,
+    jobs: JobStore | None = None,
 ) -> list[Route]:
     """Return the routes of the page, and of its buttons that declare or delete a table, or erase a patient."""
     me = service.caller.msp_id
-    files = None if desk is None else Files(desk)
+    files = None if workspace is None else TableStore(workspace)
 
-    def tables() -> tuple[BroughtFile, ...]:
+    def tables() -> tuple[StoredTable, ...]:
         return () if files is None else tuple(files.all())
 
     def used() -> dict[str, str]:
         """Return, by table ID, the task that uses each table."""
-        return {} if parts is None else {wish.file: wish.task for wish in parts.wishes() if wish.file}
+        return {} if jobs is None else {desired.file: desired.task for desired in jobs.desired_jobs() if desired.file}
 
     def drafted() -> dict[str, str]:
         """Return, by table ID, the unsent question that uses each table."""
-        return {} if desk is None else {draft.file: draft.id for draft in Drafts(desk).all() if not draft.task}
+        return (
+            {} if workspace is None else {draft.file: draft.id for draft in Drafts(workspace).all() if not draft.task}
+        )
 
-    def named(given: Given) -> BroughtFile:
+    def named(form: FormFields) -> StoredTable:
         """Return the table that a form names. One for an unsent question is its owner's, or an administrator's."""
         assert files is not None
-        assert given.person is not None
-        number = given.text("table")
-        is_private = number in drafted() and ADMINISTRATOR not in given.person.may
-        return files.of(given.person.actor, number) if is_private else files.find(number)
+        assert form.person is not None
+        number = form.text("table")
+        is_private = number in drafted() and ADMINISTRATOR not in form.person.may
+        return files.of(form.person.actor, number) if is_private else files.find(number)
 
-    def answer(reading: Snapshot, request: Request) -> Page:
-        ledger = mirrored_ledger(reading, service.caller)
-        sent = _disclosure_times(reading, me)
+    def answer(snapshot: Snapshot, request: Request) -> Page:
+        ledger = mirrored_ledger(snapshot, service.caller)
+        sent = _disclosure_times(snapshot, me)
         first: dict[str, int] = {}
         for (task, _), (began, _) in sent.items():
             first[task] = min(began, first.get(task, began))
@@ -110,8 +112,8 @@ def data_routes(
             tables=tables(),
             used=used(),
             drafted=drafted(),
-            may_declare=files is not None and organisation.signs and APPROVER in held(request),
-            may_manage=DATA_MANAGER in held(request),
+            may_declare=files is not None and organisation.signs and APPROVER in request_roles(request),
+            may_manage=DATA_MANAGER in request_roles(request),
             keeps=organisation.private is not None,
             declarations=ledger.declarations(me),
             purposes=sorted(trained),
@@ -120,30 +122,30 @@ def data_routes(
             epsilons=[(epsilon, likelier(epsilon)) for epsilon in _EPSILONS],
         )
 
-    def declare(own: Organisation, given: Given) -> Done[Declaration]:
-        table = named(given)
-        last = given.number("last_round") if given.optional("last_round") else None
+    def declare(own: Organisation, form: FormFields) -> ActionResult[Declaration]:
+        table = named(form)
+        last = form.number("last_round") if form.optional("last_round") else None
         return actions.declare(
-            own.connected, given.text("purpose"), table.path, last, private=own.private, on_page=True
+            own.connected, form.text("purpose"), table.path, last, private=own.private, in_subprocess=True
         )
 
-    def delete(_: Organisation, given: Given) -> Done[None]:
+    def delete(_: Organisation, form: FormFields) -> ActionResult[None]:
         assert files is not None
-        table = named(given)
+        table = named(form)
         if task := used().get(table.id):
             remedy = "End the participation on the question's page first, or wait for the answer."
             raise FabricFLError(f"{table.name} is used for {task}", code="FL-FILE-USED", remedy=remedy)
         files.delete(table.id)
-        return Done(f"{table.name} is deleted from this computer.", None)
+        return ActionResult(f"{table.name} is deleted from this computer.", None)
 
-    def forget(own: Organisation, given: Given) -> Done[None]:
+    def forget(own: Organisation, form: FormFields) -> ActionResult[None]:
         if own.private is None:
             raise FabricFLError(
                 "this web interface has no private folder", remedy="`fabric-fl data forget NAME` erases the patient."
             )
-        return actions.forget_patient(own.connected.ledger, own.private, given.text("name"))
+        return actions.forget_patient(own.connected.ledger, own.private, form.text("name"))
 
-    page = pages.route("/data", answer, beside=lambda _: (tables(), *used().items(), *drafted().items()))
+    page = pages.route("/data", answer, local_key=lambda _: (tables(), *used().items(), *drafted().items()))
     # a plain reader sees the consortium's results, but not this page
     staff_roles = tuple(role for role in ROLES if role != READER)
     routes = [
@@ -156,12 +158,12 @@ def data_routes(
     return routes
 
 
-def _disclosure_times(reading: Snapshot, me: str) -> Mapping[tuple[str, str], Span]:
+def _disclosure_times(snapshot: Snapshot, me: str) -> Mapping[tuple[str, str], Span]:
     """Return the times of the organisation's first and last disclosing call, by task and function."""
     query = "SELECT task, function, min(time_ms), max(time_ms) FROM call WHERE msp_id = ? GROUP BY task, function"
     disclosing = {function for functions in CALLS.values() for function in functions}
     return {
         (task or "", function): (first, last)
-        for task, function, first, last in reading.rows(query, me)
+        for task, function, first, last in snapshot.rows(query, me)
         if function in disclosing
     }

@@ -18,7 +18,7 @@ from fabric_fl.reporting.actions import Button, vote
 from fabric_fl.reporting.motions import orderers_first, question, standing
 from fabric_fl.reporting.withdrawal_text import after_withdrawal
 from fabric_fl.web import queries
-from fabric_fl.web.backend import MemberQuestion, Organisation
+from fabric_fl.web.backend import MembershipProposal, Organisation
 from fabric_fl.web.frame import Pages
 from fabric_fl.web.queries.records import records_under
 from fabric_fl.web.rendering import Page
@@ -32,18 +32,18 @@ class OpenVote:
     """A motion as a question to this organisation.
 
     Attributes:
-        asked: The question.
+        question: The question.
         votes: The organisations in favour.
-        against: Those against.
-        standing: A sentence with the number of votes that it still needs.
+        against: The organisations that have voted against it.
+        votes_needed: A sentence with the number of votes that it still needs.
         buttons: To vote, or to withdraw the vote.
         command: The same on the command line.
     """
 
-    asked: str
+    question: str
     votes: Sequence[str]
     against: Sequence[str]
-    standing: str
+    votes_needed: str
     buttons: tuple[Button, ...]
     command: str
 
@@ -57,7 +57,7 @@ class Newcomers:
         names: The names for votes on the others, by MSP ID: a newcomer cannot register before it is admitted.
     """
 
-    requests: Sequence[MemberQuestion]
+    requests: Sequence[MembershipProposal]
     names: Mapping[str, str]
 
 
@@ -101,7 +101,7 @@ class LeavePage(Page):
 
     template = "leave.html"
 
-    told: Sequence[str]
+    consequences: Sequence[str]
     """The consequences, in sentences."""
     declarations: Sequence[Declaration]
     """Its declarations that are still in force."""
@@ -109,18 +109,18 @@ class LeavePage(Page):
     """What the ledger says about it."""
     orderers: tuple[str, tuple[str, ...]] | None
     """Why others must take over its orderers first, and how; None if it runs none."""
-    leaves: str
+    leave_command: str
     """The command that does the same."""
 
 
-def newcomers(reading: Snapshot, organisation: Organisation) -> Newcomers:
+def newcomers(snapshot: Snapshot, organisation: Organisation) -> Newcomers:
     """Return who asks to join. If the ledger cannot be reached, open votes name them by their MSP IDs only."""
-    motions, members = [*records_under(reading, Motion)], organisation.members
+    motions, members = [*records_under(snapshot, Motion)], organisation.members
     voted = [each.request_id for each in motions if each.kind == ADMIT and each.votes and not each.carried]
     with suppress(FabricFLError):
         if members is not None and organisation.signs:
             names = {each.subject: each.name for each in map(members.question, voted)}
-            return Newcomers(members.unanswered(motions), distinct(names | queries.names(reading)) if names else {})
+            return Newcomers(members.unanswered(motions), distinct(names | queries.names(snapshot)) if names else {})
     return Newcomers((), {})
 
 
@@ -128,32 +128,32 @@ def member_routes(service: Service, pages: Pages, organisation: Organisation) ->
     """Return the page of all members, also under its earlier address, and the one on which an organisation leaves."""
     me = service.caller.msp_id
 
-    def members(reading: Snapshot, _: Request) -> Page:
-        it = queries.members(reading)
+    def members(snapshot: Snapshot, _: Request) -> Page:
+        it = queries.members(snapshot)
         own = next((participant for participant in it.participants if participant.msp_id == me), None)
         return MembersPage(
             it=it,
             own=own,
-            newcomers=newcomers(reading, organisation),
+            newcomers=newcomers(snapshot, organisation),
             votes=[_vote(motion, me, it.majority) for motion in it.motions],
             may_vote=own is not None and own.member and own.status == ACTIVE,
         )
 
-    def member(reading: Snapshot, request: Request) -> Page:
-        it = queries.member(reading, request.path_params["msp_id"])
+    def member(snapshot: Snapshot, request: Request) -> Page:
+        it = queries.member(snapshot, request.path_params["msp_id"])
         return MemberPage(it=it, proposals=() if it.msp_id == me else tuple(_proposals(it)))
 
-    def leave(reading: Snapshot, _: Request) -> Page:
-        ledger = mirrored_ledger(reading, service.caller)
+    def leave(snapshot: Snapshot, _: Request) -> Page:
+        ledger = mirrored_ledger(snapshot, service.caller)
         consequences = [sentence for sentence, _ in after_withdrawal(ledger, me, OWN_STORE) if sentence]
         valid = [declaration for declaration in ledger.declarations(me) if not declaration.revoked]
         stays = organisation.members is not None and organisation.members.runs_orderers()
         return LeavePage(
-            told=consequences,
+            consequences=consequences,
             declarations=valid,
-            own=queries.member(reading, me),
+            own=queries.member(snapshot, me),
             orderers=orderers_first(me) if stays else None,
-            leaves="participant withdraw" if organisation.members is None else "consortium leave",
+            leave_command="participant withdraw" if organisation.members is None else "consortium leave",
         )
 
     return [
@@ -173,10 +173,10 @@ def _vote(motion: dict[str, Any], me: str, majority: int) -> OpenVote:
         command = command_line("consortium", "retract", request)
         buttons = (Button("Withdraw your vote", "retract", {"request_id": request}),)
     return OpenVote(
-        asked=question(kind, subject),
+        question=question(kind, subject),
         votes=motion["votes"],
         against=against,
-        standing=standing(len(motion["votes"]), majority),
+        votes_needed=standing(len(motion["votes"]), majority),
         buttons=buttons,
         command=command,
     )

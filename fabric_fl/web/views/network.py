@@ -63,18 +63,18 @@ def network_routes(service: Service, pages: Pages) -> list[Route]:
     """Return the routes /network, /todo, /tokens and /purposes/PURPOSE."""
     caller = service.caller
 
-    def overview(reading: Snapshot, _: Request) -> Page:
-        it = queries.overview(reading, caller, service.following, service.findings)
-        return OverviewPage(it=it, steps=queries.steps(reading, caller))
+    def overview(snapshot: Snapshot, _: Request) -> Page:
+        it = queries.overview(snapshot, caller, service.following, service.findings)
+        return OverviewPage(it=it, steps=queries.steps(snapshot, caller))
 
-    def todo(reading: Snapshot, _: Request) -> Page:
-        return TodoPage(it=queries.duties(reading, caller), steps=queries.steps(reading, caller))
+    def todo(snapshot: Snapshot, _: Request) -> Page:
+        return TodoPage(it=queries.duties(snapshot, caller), steps=queries.steps(snapshot, caller))
 
-    def tokens(reading: Snapshot, _: Request) -> Page:
-        return TokensPage(it=queries.market(reading))
+    def tokens(snapshot: Snapshot, _: Request) -> Page:
+        return TokensPage(it=queries.market(snapshot))
 
-    def purpose(reading: Snapshot, request: Request) -> Page:
-        return PurposePage(it=purpose_report(mirrored_ledger(reading, caller), request.path_params["purpose"]))
+    def purpose(snapshot: Snapshot, request: Request) -> Page:
+        return PurposePage(it=purpose_report(mirrored_ledger(snapshot, caller), request.path_params["purpose"]))
 
     return [
         pages.route("/network", overview),

@@ -30,21 +30,21 @@ from fabric_fl.tasks.taskfile import TaskDraft, read_task_file
 from fabric_fl.tasks.taskgroup import Question, name_of
 from fabric_fl.web import queries
 from fabric_fl.web.auth.middleware import form
-from fabric_fl.web.auth.roles import for_role, held, require_signing
+from fabric_fl.web.auth.roles import for_role, request_roles, require_signing
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages, logged_in
 from fabric_fl.web.queries import Member, has_ended
-from fabric_fl.web.queries.records import find
-from fabric_fl.web.rendering import AsyncLRUCache, StillPage
+from fabric_fl.web.queries.records import find_json
+from fabric_fl.web.rendering import AsyncLRUCache, NonRefreshingPage
 from fabric_fl.web.state import CopyMissing, Service
-from fabric_fl.web.task_form import Verdict, judge
-from fabric_fl.web.views.participate import Participating
+from fabric_fl.web.task_form import Verdict, dry_run
+from fabric_fl.web.views.participate import JobServices
 from fabric_fl.workspace.drafts import Draft, Drafts
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.isolated import run_in_subprocess, seconds_for
-from fabric_fl.workspace.saved_mappings import Choice, Choices
-from fabric_fl.workspace.table_store import Files
-from fabric_fl.workspace.users import ASKER, DATA_MANAGER
+from fabric_fl.workspace.saved_mappings import ChoiceStore, TableChoice
+from fabric_fl.workspace.table_store import TableStore
+from fabric_fl.workspace.users import ANALYST, DATA_MANAGER
 from fl_chaincode.records import ACTIVE, Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
@@ -58,7 +58,7 @@ _DEFAULT_OPEN_WEEKS = 6
 
 
 @dataclass(frozen=True, kw_only=True)
-class BeginPage(StillPage):
+class BeginPage(NonRefreshingPage):
     """The field for the table of a new question, or of a correction."""
 
     template = "ask_begin.html"
@@ -70,7 +70,7 @@ class BeginPage(StillPage):
 
 
 @dataclass(frozen=True, kw_only=True)
-class AskPage(StillPage):
+class AskPage(NonRefreshingPage):
     """A question with its blanks, what only the analyst can say, and the columns of the table."""
 
     template = "ask.html"
@@ -80,13 +80,13 @@ class AskPage(StillPage):
     understood: Understood | None
     """How the question and its table are understood; None if the table cannot be read."""
     problem: TableError | None
-    """Why it cannot."""
+    """Why the table cannot be read."""
     is_missing: bool
     """Whether the analyst has just tried to continue with something open."""
 
 
 @dataclass(frozen=True, kw_only=True)
-class PlanPage(StillPage):
+class PlanPage(NonRefreshingPage):
     """The plan in sentences, whom to invite, and what would stop the question later."""
 
     template = "plan.html"
@@ -110,7 +110,11 @@ class PlanPage(StillPage):
 
 
 def ask_routes(
-    service: Service, pages: Pages, organisation: Organisation, desk: Desk, taking: Participating | None = None
+    service: Service,
+    pages: Pages,
+    organisation: Organisation,
+    workspace: Workspace,
+    job_services: JobServices | None = None,
 ) -> list[Route]:
     """Return the routes on which a question is drafted and sent.
 
@@ -118,35 +122,40 @@ def ask_routes(
         service: Shared state, with the copy of the ledger.
         pages: Renders the pages.
         organisation: The organisation in whose name the question is sent.
-        desk: Where questions and tables are stored.
-        taking: Starts the organisation's own training job; None if the web interface cannot.
+        workspace: Where questions and tables are stored.
+        job_services: Starts the organisation's own training job; None if the web interface cannot.
     """
-    asking = _Asking(service, pages, organisation, desk, taking)
+    asking = _QuestionHandlers(service, pages, organisation, workspace, job_services)
     return [
-        Route("/ask", for_role(ASKER, asking.start), methods=["GET"]),
-        Route("/ask", for_role(ASKER, asking.begin), methods=["POST"]),
-        Route("/ask/{draft}", for_role(ASKER, asking.show), methods=["GET"]),
-        Route("/ask/{draft}", for_role(ASKER, asking.save), methods=["POST"]),
-        Route("/ask/{draft}/file", for_role(ASKER, asking.change_file), methods=["POST"]),
-        Route("/ask/{draft}/plan", for_role(ASKER, asking.plan), methods=["GET"]),
-        Route("/ask/{draft}/plan", for_role(ASKER, asking.sent), methods=["POST"]),
-        Route("/ask/{draft}/delete", for_role(ASKER, asking.forget), methods=["POST"]),
+        Route("/ask", for_role(ANALYST, asking.start), methods=["GET"]),
+        Route("/ask", for_role(ANALYST, asking.begin), methods=["POST"]),
+        Route("/ask/{draft}", for_role(ANALYST, asking.show), methods=["GET"]),
+        Route("/ask/{draft}", for_role(ANALYST, asking.save), methods=["POST"]),
+        Route("/ask/{draft}/file", for_role(ANALYST, asking.change_file), methods=["POST"]),
+        Route("/ask/{draft}/plan", for_role(ANALYST, asking.plan), methods=["GET"]),
+        Route("/ask/{draft}/plan", for_role(ANALYST, asking.sent), methods=["POST"]),
+        Route("/ask/{draft}/delete", for_role(ANALYST, asking.forget), methods=["POST"]),
     ]
 
 
-class _Asking:
+class _QuestionHandlers:
     """The request handlers for drafting and sending a question."""
 
     def __init__(
-        self, service: Service, pages: Pages, organisation: Organisation, desk: Desk, taking: Participating | None
+        self,
+        service: Service,
+        pages: Pages,
+        organisation: Organisation,
+        workspace: Workspace,
+        job_services: JobServices | None,
     ) -> None:
         self._service = service
         self._pages = pages
         self._organisation = organisation
-        self._drafts = Drafts(desk)
-        self._files = Files(desk)
-        self._choices = Choices(desk)
-        self._taking = taking
+        self._drafts = Drafts(workspace)
+        self._files = TableStore(workspace)
+        self._choices = ChoiceStore(workspace)
+        self._job_services = job_services
         self._read = AsyncLRUCache(_CACHE_SIZE)
 
     def start(self, request: Request) -> Response:
@@ -159,17 +168,17 @@ class _Asking:
         """Begin a question about a table that has arrived. A correction begins as the earlier question."""
         who, replaces = logged_in(request).actor, request.query_params.get("replaces", "")
         file = self._files.of(who, form(await request.body()).get("file", ""))
-        said, asked = self._first_said(replaces), self._to_correct(replaces)[0].trainers if replaces else ()
-        draft = self._drafts.begin(file.id, file.name, who, said)
-        self._drafts.keep(replace(draft, asked=tuple(asked)))
+        said, invited = self._initial_form(replaces), self._to_correct(replaces)[0].trainers if replaces else ()
+        draft = self._drafts.create(file.id, file.name, who, said)
+        self._drafts.save(replace(draft, asked=tuple(invited)))
         return RedirectResponse(f"/ask/{draft.id}", 303)
 
     async def show(self, request: Request) -> Response:
         """Show the question with its blanks, and the columns as they were understood."""
-        draft = self._own(request)
+        draft = self._own_draft(request)
         if draft.task:
             return RedirectResponse(f"/tasks/{draft.task}", 303)
-        understood, problem = await self._tried(draft)
+        understood, problem = await self._try_understanding(draft)
         is_missing = "missing" in request.query_params
         page = AskPage(draft=draft, understood=understood, problem=problem, is_missing=is_missing)
         return await run_in_threadpool(self._pages.show, request, page)
@@ -177,34 +186,34 @@ class _Asking:
     async def save(self, request: Request) -> Response:
         """Store the analyst's answers in the draft."""
         fields = form(await request.body())
-        shown = (await self._tried(self._own(request)))[0]
-        draft = self._own(request)  # another form may have been stored meanwhile
+        shown = (await self._try_understanding(self._own_draft(request)))[0]
+        draft = self._own_draft(request)  # another form may have been stored meanwhile
         if not draft.task:
-            self._drafts.keep(replace(draft, said=draft.said.with_form(fields, shown.said if shown else draft.said)))
+            self._drafts.save(replace(draft, said=draft.said.with_form(fields, shown.said if shown else draft.said)))
         return RedirectResponse(f"/ask/{draft.id}{'/plan' if fields.get('next') else ''}", 303)
 
     async def change_file(self, request: Request) -> Response:
         """Put another table in the place of a question's. The answers stay if it has the same headers."""
-        old = self._own(request)
+        old = self._own_draft(request)
         file = self._files.of(old.owner, form(await request.body()).get("file", ""))
         if not old.task and file.id != old.file:
             new = replace(old, file=file.id, name=file.name)
-            before, after = (await self._tried(old))[0], (await self._tried(new))[0]
+            before, after = (await self._try_understanding(old))[0], (await self._try_understanding(new))[0]
             if before is None or after is None or before.look.headers != after.look.headers:
-                new = replace(new, said=self._first_said(old.said.replaces))
-            self._drafts.keep(new)
+                new = replace(new, said=self._initial_form(old.said.replaces))
+            self._drafts.save(new)
             self._files.delete(old.file)
         return RedirectResponse(f"/ask/{old.id}", 303)
 
     async def plan(self, request: Request) -> Response:
         """Show the plan in sentences, whom to ask, and what would stop the question later."""
-        draft = self._own(request)
-        understood = None if draft.task else (await self._tried(draft))[0]
+        draft = self._own_draft(request)
+        understood = None if draft.task else (await self._try_understanding(draft))[0]
         if understood is None or not understood.schema:
             return RedirectResponse(f"/ask/{draft.id}?missing", 303)
-        with self._service.reading() as reading:
-            known = [each for each in queries.members(reading).participants if each.status == ACTIVE]
-        draft = self._filled(draft, [participant.msp_id for participant in known])
+        with self._service.snapshot() as snapshot:
+            known = [each for each in queries.members(snapshot).participants if each.status == ACTIVE]
+        draft = self._with_defaults(draft, [participant.msp_id for participant in known])
         made, verdict = await self._checked(draft, understood)
         record, replaces = self._record(made), draft.said.replaces
         page = PlanPage(
@@ -221,25 +230,25 @@ class _Asking:
 
     async def sent(self, request: Request) -> Response:
         """Store the invited organisations, last day and message, and send the question if Send was pressed."""
-        draft, fields = self._own(request), form(await request.body())
-        asked = tuple(name.removeprefix("ask:") for name in fields if name.startswith("ask:"))
+        draft, fields = self._own_draft(request), form(await request.body())
+        invited = tuple(name.removeprefix("ask:") for name in fields if name.startswith("ask:"))
         own = self._service.caller.msp_id
         draft = replace(
             draft,
-            asked=(own, *(msp_id for msp_id in asked if msp_id != own)),
+            asked=(own, *(msp_id for msp_id in invited if msp_id != own)),
             until=_day(fields.get("until", "")),
             message=fields.get("message", "").replace("\r\n", "\n").strip()[:2000],
         )
-        self._drafts.keep(draft)
+        self._drafts.save(draft)
         if not fields.get("send"):
             return RedirectResponse(f"/ask/{draft.id}/plan", 303)
         task = draft.task or await self._send(draft)  # the button may be pressed twice
-        goes_on = self._taking is not None and DATA_MANAGER in held(request)  # with the same table
+        goes_on = self._job_services is not None and DATA_MANAGER in request_roles(request)  # with the same table
         return RedirectResponse(f"/tasks/{task}{'/part' if goes_on else ''}", 303)
 
     async def forget(self, request: Request) -> Response:
         """Delete an unsent question and its table."""
-        draft = self._own(request)
+        draft = self._own_draft(request)
         if not draft.task:
             self._files.delete(draft.file)
             self._drafts.delete(draft.id)
@@ -258,19 +267,19 @@ class _Asking:
 
     def _create(self, draft: Draft, made: TaskDraft, reading: ReadingOptions) -> str:
         """Create the task, or the one with its initial counts."""
-        # stored first, so that `go_on` can resume after a crash
-        self._drafts.keep(replace(draft, task=made.spec["id"]))
+        # stored first, so that `resume_sent_questions` can resume after a crash
+        self._drafts.save(replace(draft, task=made.spec["id"]))
         try:
             task = self._organisation.create(made)
         except FabricFLError:
-            self._drafts.keep(draft)
+            self._drafts.save(draft)
             raise
-        self._choices.keep(name_of(task), Choice(draft.file, reading, (draft.owner,)))
-        self._choices.remember_nothing(reading)
+        self._choices.save(name_of(task), TableChoice(draft.file, reading, (draft.owner,)))
+        self._choices.remember_missing_words(reading)
         self._service.await_copy(task)
         return name_of(task)
 
-    def _own(self, request: Request) -> Draft:
+    def _own_draft(self, request: Request) -> Draft:
         """Return the question that an address names, only to the analyst who writes it."""
         return self._drafts.of(logged_in(request).actor, request.path_params["draft"])
 
@@ -280,51 +289,53 @@ class _Asking:
         Raises:
             FabricFLError: There is no such question, or another organisation has asked it.
         """
-        with self._service.reading() as reading:
-            task = Question(mirrored_ledger(reading), name).current
+        with self._service.snapshot() as snapshot:
+            task = Question(mirrored_ledger(snapshot), name).current
         terms = terms_of(task.data)
         if task.sponsor != self._service.caller.msp_id or terms is None:
             remedy = "Contact that organisation, or ask a new question."
             raise FabricFLError("only the organisation that asked a question can correct it", remedy=remedy)
         return task, terms
 
-    def _first_said(self, replaces: str) -> QuestionForm:
+    def _initial_form(self, replaces: str) -> QuestionForm:
         said = QuestionForm.correcting(replaces, self._to_correct(replaces)[1]) if replaces else QuestionForm()
-        return replace(said, reading=ReadingOptions(missing=self._choices.nothing))
+        return replace(said, reading=ReadingOptions(missing=self._choices.missing_words))
 
     async def _understand(self, draft: Draft) -> Understood:
         file, history = self._files.find(draft.file), None
-        if self._taking is not None:
-            with self._service.reading() as reading:
-                history = History(self._taking.settings.private, populations_on(mirrored_ledger(reading)))
+        if self._job_services is not None:
+            with self._service.snapshot() as snapshot:
+                history = History(self._job_services.settings.private, populations_on(mirrored_ledger(snapshot)))
         read = partial(run_in_subprocess, understand, file.path, draft.said, history, seconds=seconds_for(file.size))
         understood: Understood = await self._read.get((file.id, repr(draft.said), repr(history)), read)
         return understood
 
-    async def _tried(self, draft: Draft) -> tuple[Understood | None, TableError | None]:
+    async def _try_understanding(self, draft: Draft) -> tuple[Understood | None, TableError | None]:
         """Return how a question is understood, or why its table cannot be read."""
         try:
             return await self._understand(draft), None
         except TableError as error:
-            return None, self._files.find(draft.file).named(error)
+            return None, self._files.find(draft.file).page_error(error)
 
     async def _checked(self, draft: Draft, understood: Understood) -> tuple[TaskDraft, Verdict]:
         """Return the task, and whether the contract accepts it and the analyst's own table passes a dry run."""
 
         def judged() -> tuple[TaskDraft, Verdict]:
-            with self._service.reading() as reading:
-                made = self._made(reading, draft, understood)
-                return made, self._judged(reading, draft, made)
+            with self._service.snapshot() as snapshot:
+                made = self._task_draft(snapshot, draft, understood)
+                return made, self._verdict(snapshot, draft, made)
 
         made, verdict = await run_in_threadpool(judged)
-        if not verdict.accepted or self._taking is None:
+        if not verdict.accepted or self._job_services is None:
             return made, verdict
         file = self._files.find(draft.file)
-        key = (draft.file, repr(draft.said), len(draft.asked), self._service.news.number)
+        key = (draft.file, repr(draft.said), len(draft.asked), self._service.changes.number)
         try:
-            await self._read.get(key, partial(self._taking.rehearse, self._record(made), file, understood.reading))
+            await self._read.get(
+                key, partial(self._job_services.rehearse, self._record(made), file, understood.reading)
+            )
         except TableError as error:
-            named = file.named(error)
+            named = file.page_error(error)
             message = f"your own table could not take part: {named.message}"
             return made, Verdict(False, False, named.code, message, named.remedy)
         return made, verdict
@@ -332,42 +343,42 @@ class _Asking:
     def _record(self, made: TaskDraft) -> Task:
         return Task.from_json({**made.spec, "sponsor": self._service.caller.msp_id})
 
-    def _filled(self, draft: Draft, active: list[str]) -> Draft:
+    def _with_defaults(self, draft: Draft, active: list[str]) -> Draft:
         """Return a draft with defaults filled in: invite all active organisations, and lapse after six weeks."""
         own = self._service.caller.msp_id
-        asked = draft.asked or (own, *(msp_id for msp_id in active if msp_id != own))
+        invited = draft.asked or (own, *(msp_id for msp_id in active if msp_id != own))
         until = (
             draft.until
             or (datetime.datetime.now(datetime.UTC).date() + datetime.timedelta(weeks=_DEFAULT_OPEN_WEEKS)).isoformat()
         )
-        return replace(draft, asked=asked, until=until)
+        return replace(draft, asked=invited, until=until)
 
-    def _made(self, reading: Snapshot, draft: Draft, understood: Understood) -> TaskDraft:
+    def _task_draft(self, snapshot: Snapshot, draft: Draft, understood: Understood) -> TaskDraft:
         """Write the task's files, and read them as the command line does."""
 
         def is_taken(name: str) -> bool:
-            return Question(mirrored_ledger(reading), name).exists
+            return Question(mirrored_ledger(snapshot), name).exists
 
         text = task_file(understood, draft.asked, is_taken, until=draft.until, message=draft.message)
         return read_task_file(self._drafts.write_task(draft, text, understood.schema))
 
-    def _judged(self, reading: Snapshot, draft: Draft, made: TaskDraft) -> Verdict:
+    def _verdict(self, snapshot: Snapshot, draft: Draft, made: TaskDraft) -> Verdict:
         if len(draft.asked) < MIN_GROUP_SIZE:
             few = f"only {in_words(len(draft.asked))} would take part, and each could work out another's totals"
             remedy = f"Choose at least {in_words(MIN_GROUP_SIZE)} organisations, including your own."
             return Verdict(False, False, "FL-PLAN-FEW", few, remedy)
-        return judge(reading, self._service.caller, made.spec)
+        return dry_run(snapshot, self._service.caller, made.spec)
 
 
-def go_on(service: Service, desk: Desk, organisation: Organisation) -> None:
+def resume_sent_questions(service: Service, workspace: Workspace, organisation: Organisation) -> None:
     """Resume after a restart: create the task of each sent question that is still open and has none yet.
 
     Args:
         service: Shared state, with the copy of the ledger.
-        desk: The workspace that stores the questions.
+        workspace: The workspace that stores the questions.
         organisation: The organisation in whose name the tasks are created.
     """
-    drafts = Drafts(desk)
+    drafts = Drafts(workspace)
     for draft in drafts.all():
         if draft.task and _is_missing(service, draft.task):
             try:
@@ -379,8 +390,8 @@ def go_on(service: Service, desk: Desk, organisation: Organisation) -> None:
 def _is_missing(service: Service, task: str) -> bool:
     """Return whether an open question still lacks its task, once the copy of the ledger is made."""
     while True:
-        with suppress(CopyMissing), service.reading() as reading:
-            return find(reading, Task, task) is None and not has_ended(reading, task)
+        with suppress(CopyMissing), service.snapshot() as snapshot:
+            return find_json(snapshot, Task, task) is None and not has_ended(snapshot, task)
         time.sleep(_POLL_SECONDS)
 
 

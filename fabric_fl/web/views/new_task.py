@@ -24,17 +24,17 @@ from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.tasks.taskfile import TaskDraft
 from fabric_fl.tasks.taskgroup import COUNTS, name_of
 from fabric_fl.tasks.validator_draw import drawn_validators
-from fabric_fl.web.auth.roles import RoleMissing, for_role, held, require_signing
+from fabric_fl.web.auth.roles import RoleMissing, for_role, request_roles, require_signing
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages
 from fabric_fl.web.queries import Member, members, voters
-from fabric_fl.web.queries.records import find, records_under, under
-from fabric_fl.web.rendering import StillPage
+from fabric_fl.web.queries.records import find_json, json_under, records_under
+from fabric_fl.web.rendering import NonRefreshingPage
 from fabric_fl.web.state import Service
-from fabric_fl.web.task_form import IMAGES, TABLE, Verdict, form_of, judge, packed, proposal
+from fabric_fl.web.task_form import IMAGES, TABLE, Verdict, draft_from_form, dry_run, form_of, to_zip
 from fabric_fl.workspace.columns import drafted_columns
 from fabric_fl.workspace.isolated import run_in_subprocess
-from fabric_fl.workspace.users import ASKER
+from fabric_fl.workspace.users import ANALYST
 from fl_chaincode.records import ACTIVE, Participant, Task
 from fl_chaincode.specification import RULES
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
@@ -59,7 +59,7 @@ _DEFAULTS = {
 
 
 @dataclass(frozen=True, kw_only=True)
-class NewTaskPage(StillPage):
+class NewTaskPage(NonRefreshingPage):
     """The form for a training task."""
 
     template = "new.html"
@@ -87,35 +87,37 @@ class NewTaskPage(StillPage):
 def creation_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
     """Return the form, its files for the command line, and the address that creates a task."""
 
-    def draft(reading: Snapshot, sent: QueryParams, *, whole: bool) -> tuple[dict[str, Any], TaskDraft]:
+    def draft(snapshot: Snapshot, sent: QueryParams, *, whole: bool) -> tuple[dict[str, Any], TaskDraft]:
         """Return the form's fields, filled in, and the task that they describe."""
-        filled = _filled(reading, sent)
+        filled = _filled(snapshot, sent)
         if filled["table"] and not filled["columns"].strip():
             remedy = "Choose it under “Column to predict”."
             raise FabricFLError("the column to predict is missing", code="FL-TASK-FORM", remedy=remedy)
         values = {name: value for name, value in filled.items() if isinstance(value, str)}
-        like = find(reading, Task, values["template"]) if values["template"] not in (TABLE, IMAGES) else None
+        like = find_json(snapshot, Task, values["template"]) if values["template"] not in (TABLE, IMAGES) else None
         if like is not None:
             values["like"] = json.dumps(like)
-        made = proposal(values, filled["trainers"], filled["validators"], organisation.initial if whole else None)
+        made = draft_from_form(
+            values, filled["trainers"], filled["validators"], organisation.initial if whole else None
+        )
         return filled, made
 
     def show(request: Request) -> Response:
         sent = request.query_params
-        with service.reading() as reading:
+        with service.snapshot() as snapshot:
             problem: FabricFLError | None = None
             try:
-                filled, made = draft(reading, sent, whole=False)
-                verdict = judge(reading, service.caller, made.spec)
+                filled, made = draft(snapshot, sent, whole=False)
+                verdict = dry_run(snapshot, service.caller, made.spec)
                 spec = {"stop": None, "purpose": None} | made.spec
             except FabricFLError as error:  # the model could not be built
-                filled, spec, problem = _filled(reading, sent), None, error
+                filled, spec, problem = _filled(snapshot, sent), None, error
                 verdict = Verdict(False, False, error.code, error.message, error.remedy)
-            listed = members(reading).participants
+            listed = members(snapshot).participants
             page = NewTaskPage(
                 form=filled,
                 participants=[participant for participant in listed if participant.status == ACTIVE],
-                tasks=[task["id"] for task in under(reading, Task) if task["model"]["kind"] != COUNTS][-50:],
+                tasks=[task["id"] for task in json_under(snapshot, Task) if task["model"]["kind"] != COUNTS][-50:],
                 rules=[(rule, rule.replace("-", " ")) for rule in RULES],
                 least_in_a_group=MIN_GROUP_SIZE,
                 started=bool(filled["id"]),
@@ -126,11 +128,11 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
         return pages.show(request, page)
 
     def files(request: Request) -> Response:
-        with service.reading() as reading:
-            _, made = draft(reading, request.query_params, whole=True)
-            _refuse(judge(reading, service.caller, made.spec))
+        with service.snapshot() as snapshot:
+            _, made = draft(snapshot, request.query_params, whole=True)
+            _refuse(dry_run(snapshot, service.caller, made.spec))
         headers = {"Content-Disposition": f'attachment; filename="{made.spec["id"]}.zip"'}
-        return Response(packed(made), media_type="application/zip", headers=headers)
+        return Response(to_zip(made), media_type="application/zip", headers=headers)
 
     async def create(request: Request) -> Response:
         # the error code of earlier versions, which programs may rely on
@@ -138,9 +140,9 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
         sent = QueryParams(await request.body())
 
         def created() -> Task:
-            with service.reading() as reading:
-                _, made = draft(reading, sent, whole=True)
-                _refuse(judge(reading, service.caller, made.spec))
+            with service.snapshot() as snapshot:
+                _, made = draft(snapshot, sent, whole=True)
+                _refuse(dry_run(snapshot, service.caller, made.spec))
             task = organisation.create(made)
             service.await_copy(task)
             return task
@@ -151,12 +153,12 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
         columns_route(),
         Route("/tasks/new", show, methods=["GET"]),
         Route("/tasks/new/files", files, methods=["GET"]),
-        Route("/tasks", for_role(ASKER, create), methods=["POST"]),
+        Route("/tasks", for_role(ANALYST, create), methods=["POST"]),
     ]
 
 
 def _may_create(request: Request, organisation: Organisation) -> bool:
-    return organisation.signs and ASKER in held(request)
+    return organisation.signs and ANALYST in request_roles(request)
 
 
 def _refuse(verdict: Verdict) -> None:
@@ -164,12 +166,14 @@ def _refuse(verdict: Verdict) -> None:
         raise FabricFLError(verdict.message, code=verdict.code, remedy=verdict.remedy)
 
 
-def _filled(reading: Snapshot, sent: QueryParams) -> dict[str, Any]:
+def _filled(snapshot: Snapshot, sent: QueryParams) -> dict[str, Any]:
     """Return every field of the form: the value that was sent, or else the template's."""
     template = sent.get("template", TABLE)
-    like = find(reading, Task, template) if template not in (TABLE, IMAGES) else None
-    active = [participant.msp_id for participant in records_under(reading, Participant) if participant.status == ACTIVE]
-    voting = voters(reading)
+    like = find_json(snapshot, Task, template) if template not in (TABLE, IMAGES) else None
+    active = [
+        participant.msp_id for participant in records_under(snapshot, Participant) if participant.status == ACTIVE
+    ]
+    voting = voters(snapshot)
     fields: dict[str, Any] = _DEFAULTS | (form_of(like) if like else {}) | {"template": template if like else TABLE}
     if template == IMAGES:
         fields |= {"template": IMAGES, "answer": "class", "classes": "10"}
@@ -211,7 +215,9 @@ def columns_route() -> Route:
 
     async def columns(request: Request) -> Response:
         target = request.query_params.get("target", "").strip()
-        read = partial(run_in_subprocess, drafted_columns, await request.body(), target, seconds=_SECONDS, most=_BYTES)
+        read = partial(
+            run_in_subprocess, drafted_columns, await request.body(), target, seconds=_SECONDS, max_bytes=_BYTES
+        )
         try:
             return JSONResponse(await run_in_threadpool(read))
         except TableError as error:

@@ -21,8 +21,8 @@ from starlette.staticfiles import StaticFiles
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.web.auth.middleware import HEADERS
-from fabric_fl.web.rendering import STATIC, StillPage, environment
-from fabric_fl.workspace.table_store import MOST_BYTES
+from fabric_fl.web.rendering import STATIC, NonRefreshingPage, environment
+from fabric_fl.workspace.table_store import MAX_BYTES
 
 _MAX_INVITATION_BYTES = 1 << 25
 
@@ -95,7 +95,7 @@ class Joining(Protocol):
 
 
 @dataclass(frozen=True, kw_only=True)
-class NewcomerPage(StillPage):
+class NewcomerPage(NonRefreshingPage):
     """The steps from an invitation to the membership."""
 
     template = "newcomer.html"
@@ -108,9 +108,9 @@ class NewcomerPage(StillPage):
     """What went wrong, and what to do; empty if nothing did."""
 
 
-def create_join_app(joining: Joining, word: str) -> Starlette:
+def create_join_app(joining: Joining, token: str) -> Starlette:
     """Return the page, at `/join/WORD`."""
-    page = f"/join/{word}"
+    page = f"/join/{token}"
     templates = environment()
 
     def show(problem: FabricFLError | None = None) -> Response:
@@ -144,7 +144,7 @@ def create_join_app(joining: Joining, word: str) -> Starlette:
         with tempfile.NamedTemporaryFile(suffix=suffix) as file:
             async for piece in request.stream():
                 file.write(piece)
-                if file.tell() > MOST_BYTES:
+                if file.tell() > MAX_BYTES:
                     return PlainTextResponse("This table is too large to be read here.", 413, HEADERS)
             file.flush()
             try:

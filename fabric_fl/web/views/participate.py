@@ -28,22 +28,29 @@ from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.reporting.withdrawal_text import REFUSED, TAKEN_BACK
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web import queries
-from fabric_fl.web.auth.middleware import posted
+from fabric_fl.web.auth.middleware import posted_form
 from fabric_fl.web.auth.roles import for_role, require_signing
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages, logged_in
 from fabric_fl.web.rendering import AsyncLRUCache, Page
 from fabric_fl.web.state import Service
-from fabric_fl.workspace.approval_requests import Examined, Part, ask, examine, has_holdout, require_open
-from fabric_fl.workspace.approvals import Answer, Approvals, Asked, Consent, Decision
-from fabric_fl.workspace.approvals import needed as approval_needed
+from fabric_fl.workspace.approval_requests import (
+    Examination,
+    RunInputs,
+    examine,
+    has_holdout,
+    request_approval,
+    require_open,
+)
+from fabric_fl.workspace.approvals import Answer, ApprovalRequest, Approvals, Consent, Decision
+from fabric_fl.workspace.approvals import is_approval_required as approval_needed
 from fabric_fl.workspace.drafts import Drafts
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.isolated import run_in_subprocess, seconds_for
-from fabric_fl.workspace.job_supervisor import DONE, NEEDS, WAITS, JobSupervisor, PartError, Parts, State
-from fabric_fl.workspace.matching import look_for, own_schema
-from fabric_fl.workspace.saved_mappings import Choice, Choices
-from fabric_fl.workspace.table_store import BroughtFile, FileRefused, Files
+from fabric_fl.workspace.job_supervisor import DONE, NEEDS_PERSON, WAITING, JobError, JobState, JobStore, JobSupervisor
+from fabric_fl.workspace.matching import own_schema, preview_table
+from fabric_fl.workspace.saved_mappings import ChoiceStore, TableChoice
+from fabric_fl.workspace.table_store import FileRefused, StoredTable, TableStore
 from fabric_fl.workspace.users import APPROVER, DATA_MANAGER, Actor, UserStore
 from fl_chaincode.records import Task
 from hlf.profile import ParticipantFile
@@ -54,35 +61,35 @@ _STARTS = 3
 """A participation that was started this often counts as failed, even if it left no message."""
 
 
-class Participating:
+class JobServices:
     """The workspace services with which the web interface starts and stops the organisation's training jobs.
 
     Args:
-        desk: The organisation's workspace, with its tables and approvals.
+        workspace: The organisation's workspace, with its tables and approvals.
         settings: The contents of its participant.json.
 
     Attributes:
         choices: Users' choices of table and column matching for each question.
-        files: The stored tables.
-        parts: The jobs that should be running.
-        keeper: The supervisor that starts those jobs.
+        tables: The stored tables.
+        jobs: The jobs that should be running.
+        supervisor: The supervisor that starts those jobs.
         approvals: Requests for approval, and the decisions on them.
     """
 
-    def __init__(self, desk: Desk, settings: ParticipantFile) -> None:
-        self.desk = desk
+    def __init__(self, workspace: Workspace, settings: ParticipantFile) -> None:
+        self.workspace = workspace
         self.settings = replace(settings, stores={}, store_options={})  # processes that read tables get no credentials
-        self.choices = Choices(desk)
-        self.files = Files(desk)
-        self.parts = Parts(desk, settings.private)
-        self.keeper = JobSupervisor(self.parts, self.files)
-        self.approvals = Approvals(desk)
+        self.choices = ChoiceStore(workspace)
+        self.tables = TableStore(workspace)
+        self.jobs = JobStore(workspace, settings.private)
+        self.supervisor = JobSupervisor(self.jobs, self.tables)
+        self.approvals = Approvals(workspace)
 
     @property
     def needs_approval(self) -> bool:
         """Whether taking part needs an approval. The setting is read again each time, because it can change."""
-        is_there = (self.desk.profile / "participant.json").exists()
-        return approval_needed(self.desk.profile) if is_there else self.settings.approval
+        is_there = (self.workspace.profile / "participant.json").exists()
+        return approval_needed(self.workspace.profile) if is_there else self.settings.approval
 
     def stop(self, task: str, *, unapproved: bool = False) -> None:
         """End a participation for good, and delete its copy of the table.
@@ -94,84 +101,90 @@ class Participating:
         Raises:
             PartError: A process that was started elsewhere is taking part.
         """
-        wish = self.parts.wish(task)
-        with suppress(PartError) if unapproved else nullcontext():
-            self.parts.end(task)
-        if wish is not None and wish.file:
-            self._release(task, wish.file)
+        desired = self.jobs.desired_job(task)
+        with suppress(JobError) if unapproved else nullcontext():
+            self.jobs.end(task)
+        if desired is not None and desired.file:
+            self._release(task, desired.file)
 
     def forget_ended(self, has_ended: Callable[[str], bool]) -> None:
         """Delete the tables and drafts of questions that have ended, with or without a result."""
-        for wish in self.parts.wishes():
-            state = self.parts.state(wish.task)
-            is_idle = state is not None and state.name in (NEEDS, WAITS)
-            has_failed = (state is not None and state.last is not None) or len(wish.processes) >= _STARTS
-            if is_idle and has_failed and has_ended(wish.task):
-                self.stop(wish.task)
+        for desired in self.jobs.desired_jobs():
+            state = self.jobs.state(desired.task)
+            is_idle = state is not None and state.name in (NEEDS_PERSON, WAITING)
+            has_failed = (state is not None and state.exit_status is not None) or len(desired.processes) >= _STARTS
+            if is_idle and has_failed and has_ended(desired.task):
+                self.stop(desired.task)
         for task, choice in self.choices.with_tables().items():
             if has_ended(task):
                 self._release(task, choice.file)
-        drafts = Drafts(self.desk)
+        drafts = Drafts(self.workspace)
         for draft in drafts.all():
             if draft.task and has_ended(draft.task) and self._release(draft.task, draft.file):
                 drafts.delete(draft.id)
 
     def _release(self, task: str, file: str) -> bool:
         """Delete a question's table unless a participation still reads it. Return whether it is deleted."""
-        if self.parts.need(file):
+        if self.jobs.is_table_in_use(file):
             return False
-        self.files.delete(file)
+        self.tables.delete(file)
         if (choice := self.choices.of(task)).file == file:
-            self.choices.keep(task, replace(choice, file=""))
+            self.choices.save(task, replace(choice, file=""))
         return True
 
     def consent(self, task: str) -> Consent:
         """Return whether the organisation may take part with what it last asked an approver about."""
-        asked = self.approvals.asked(task)
+        request = self.approvals.latest_request(task)
         return self.approvals.consent(
             task,
             is_needed=self.needs_approval,
-            is_covered=lambda decision: asked is not None and decision.covers(asked.basis, asked.export),
+            is_covered=lambda decision: request is not None and decision.covers(request.basis, request.export),
         )
 
-    def rehearse(self, task: Task, file: BroughtFile, reading: ReadingOptions) -> tuple[str, ...]:
+    def rehearse(self, task: Task, file: StoredTable, reading: ReadingOptions) -> tuple[str, ...]:
         """Run the organisation's own part without sending anything. Return what it should know before it joins.
 
         Raises:
             TableError: `participant run` would stop with this error.
         """
-        leaves = _examined(task, self.part(task.to_json(), TABLE, file, reading)).leaving
-        if leaves is not None and leaves.obstacle is not None:
-            message, code, remedy = leaves.obstacle
+        preview = _examined(task, self.run_inputs(task.to_json(), TABLE, file, reading)).preview
+        if preview is not None and preview.obstacle is not None:
+            message, code, remedy = preview.obstacle
             raise TableError(message, code=code, remedy=remedy)
-        return () if leaves is None else leaves.told
+        return () if preview is None else preview.warnings
 
-    def part(self, task: Mapping[str, Any], brings: str, file: BroughtFile | None, reading: ReadingOptions) -> Part:
+    def run_inputs(
+        self, task: Mapping[str, Any], brings: str, file: StoredTable | None, reading: ReadingOptions
+    ) -> RunInputs:
         """Return the data and settings with which the organisation would take part, for dry run, approval and job."""
         if file is None or brings == NOTHING:
-            return Part(self.settings)
+            return RunInputs(self.settings)
         holdout: Path | float | None = None
         if brings == TABLE and holds_out(task):
             holdout = _HOLDOUT
         elif brings == ARRAYS and run_in_subprocess(has_holdout, file.path):
             holdout = file.path
-        return Part(self.settings, file.path, holdout, reading, is_log=brings == LOG)
+        return RunInputs(self.settings, file.path, holdout, reading, is_log=brings == LOG)
 
-    def begin(self, ledger: FLLedger, task: str, part: Part, file: BroughtFile | None, by: Actor) -> None:
-        """Have a participation started. It waits if an approval is needed, or if an approver has declined."""
+    def begin(self, ledger: FLLedger, task: str, inputs: RunInputs, file: StoredTable | None, by: Actor) -> None:
+        """Have the supervisor start a job. The job waits if an approval is needed, or if an approver has declined."""
         require_open(ledger, task)
         if self.needs_approval or self.consent(task).answer is Answer.NO:
             hands = (*([file.owner] if file else []), *self.choices.of(task).hands)
-            ask(self.desk, ledger, task, part, by, file.name if file else "", hands=hands, read=_examined)
-        words = [] if part.data is None else ["--log" if part.is_log else "--data", str(part.data)]
-        words += [] if part.holdout is None else ["--holdout", str(part.holdout)]
-        words += ["--profile", str(self.desk.profile.absolute())]
-        self.parts.begin(task, words, person=by.name, file=file.id if file else "", reading=part.reading)
-        self.keeper.wake()
+            request_approval(
+                self.workspace, ledger, task, inputs, by, file.name if file else "", contributors=hands, read=_examined
+            )
+        words = [] if inputs.data is None else ["--log" if inputs.is_log else "--data", str(inputs.data)]
+        words += [] if inputs.holdout is None else ["--holdout", str(inputs.holdout)]
+        words += ["--profile", str(self.workspace.profile.absolute())]
+        self.jobs.begin(task, words, person=by.name, file=file.id if file else "", reading=inputs.reading)
+        self.supervisor.wake()
 
 
-def _examined(task: Task, part: Part) -> Examined:
-    return run_in_subprocess(examine, task, part, seconds=seconds_for(part.data.stat().st_size if part.data else 0))
+def _examined(task: Task, inputs: RunInputs) -> Examination:
+    return run_in_subprocess(
+        examine, task, inputs, seconds=seconds_for(inputs.data.stat().st_size if inputs.data else 0)
+    )
 
 
 @dataclass(frozen=True)
@@ -201,7 +214,7 @@ class Approval:
         refusal: The latest decision if it declines the request or withdraws the approval.
     """
 
-    request: Asked | None
+    request: ApprovalRequest | None
     approvers: Sequence[str]
     is_outdated: bool
     is_lacking: bool
@@ -245,21 +258,21 @@ class PartPage(Page):
     steps: Sequence[str]
     """The steps of taking part."""
     step: str
-    """The one that is open."""
-    state: State | None
+    """The current step."""
+    state: JobState | None
     """How the participation is; None before it is begun."""
     approval: Approval | None
     """How far the approval is; None if none is needed."""
     is_approved: bool
     """Whether an approval is in force."""
-    file: BroughtFile | None
+    file: StoredTable | None
     """The table; None until one is chosen."""
     problem: FabricFLError | None
     """Why it cannot be read."""
     seen: TablePreview | None
-    """How it is understood."""
+    """The table's preview, with its matched columns."""
     shown: str
-    """Identifies that understanding, so that nothing starts with one that the data manager has not seen."""
+    """The preview's fingerprint, so that no job starts with a matching that the data manager has not seen."""
     warnings: Sequence[str]
     """Notices that the organisation should read before it joins."""
     obstacle: FabricFLError | None
@@ -274,61 +287,67 @@ class PartPage(Page):
     """What withdrawing means."""
 
 
-def part_routes(service: Service, pages: Pages, organisation: Organisation, taking: Participating) -> list[Route]:
+def part_routes(service: Service, pages: Pages, organisation: Organisation, job_services: JobServices) -> list[Route]:
     """Return the page on which a data manager takes part, and what its buttons call."""
     me = service.caller.msp_id
     looked = AsyncLRUCache(16)
 
     def invitation(task: str) -> Invitation:
-        with service.reading() as reading:
-            record = Question(mirrored_ledger(reading), task).current
+        with service.snapshot() as snapshot:
+            record = Question(mirrored_ledger(snapshot), task).current
         return Invitation(record, terms_of(record.data), brought(record.to_json(), me))
 
     async def seen(
-        invited: Invitation, choice: Choice
-    ) -> tuple[BroughtFile | None, TablePreview | None, FabricFLError | None]:
+        invited: Invitation, choice: TableChoice
+    ) -> tuple[StoredTable | None, TablePreview | None, FabricFLError | None]:
         """Return the chosen table, its preview with matched columns, and the error if it cannot be read."""
         if not choice.file:
             return None, None, None
         try:
-            file = taking.files.find(choice.file)
+            file = job_services.tables.find(choice.file)
             if invited.brings != TABLE or invited.terms is None:
                 return file, None, None
-            arguments = (invited.terms, file.path, choice.said, dict(taking.choices.known), taking.settings)
-            key = (repr(arguments), service.news.number)  # other analyses may have begun since
+            arguments = (
+                invited.terms,
+                file.path,
+                choice.said,
+                dict(job_services.choices.earlier_mappings),
+                job_services.settings,
+            )
+            key = (repr(arguments), service.changes.number)  # other analyses may have begun since
             table = await looked.get(
-                key, lambda: run_in_subprocess(look_for, *arguments, invited.task, seconds=seconds_for(file.size))
+                key, lambda: run_in_subprocess(preview_table, *arguments, invited.task, seconds=seconds_for(file.size))
             )
         except FileRefused as error:
             return None, None, error
         except TableError as error:
-            return file, None, file.named(error)
+            return file, None, file.page_error(error)
         return file, table, None
 
     async def rehearsed(
-        invited: Invitation, file: BroughtFile | None, table: TablePreview | None
+        invited: Invitation, file: StoredTable | None, table: TablePreview | None
     ) -> tuple[tuple[str, ...], FabricFLError | None]:
         """Dry-run a matched table. Return the notices to read before joining, and any error that would stop it."""
         if file is None or table is None or not table.is_ready:
             return (), None
-        key = (file.id, invited.task.id, repr(table.reading), service.news.number)
+        key = (file.id, invited.task.id, repr(table.reading), service.changes.number)
         try:
-            return await looked.get(key, lambda: taking.rehearse(invited.task, file, table.reading)), None
+            return await looked.get(key, lambda: job_services.rehearse(invited.task, file, table.reading)), None
         except TableError as error:
-            return (), file.named(error)
+            return (), file.page_error(error)
 
     async def show(request: Request) -> Response:
         task = request.path_params["task"]
         invited = invitation(task)
         record, terms = invited.task, invited.terms
-        with service.reading() as reading:
-            report = queries.task_report(reading, service.caller, record.id)
-            is_missing = me in missing(mirrored_ledger(reading, service.caller).status(record.id))
-            has_ended, contact = queries.has_ended(reading, task), queries.member(reading, record.sponsor).contact
-        choice, state = taking.choices.of(task), taking.parts.state(task)
+        with service.snapshot() as snapshot:
+            report = queries.task_report(snapshot, service.caller, record.id)
+            is_missing = me in missing(mirrored_ledger(snapshot, service.caller).status(record.id))
+            has_ended, contact = queries.has_ended(snapshot, task), queries.member(snapshot, record.sponsor).contact
+        choice, state = job_services.choices.of(task), job_services.jobs.state(task)
         file, table, problem = (None, None, None) if state is not None or has_ended else await seen(invited, choice)
         warnings, obstacle = await rehearsed(invited, file, table)
-        approval = _approval(taking, task, record)
+        approval = _approval(job_services, task, record)
         steps = [_FILE, *[_COLUMNS] * (invited.brings == TABLE), *[_APPROVAL] * (approval is not None), _RUNS]
         page = PartPage(
             live=state is not None,
@@ -350,11 +369,11 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
             step=_step(state, table, approval),
             state=state,
             approval=approval,
-            is_approved=taking.approvals.stands(task) is not None,
+            is_approved=job_services.approvals.current_approval(task) is not None,
             file=file,
             problem=problem,
             seen=table,
-            shown="" if table is None else shown(table),
+            shown="" if table is None else preview_fingerprint(table),
             warnings=warnings,
             obstacle=obstacle,
             look_again="again" in request.query_params,
@@ -364,50 +383,52 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
 
     async def bring(request: Request) -> Response:
         """Put a table that has just arrived in the place of an earlier one."""
-        task, form = request.path_params["task"], await posted(request)
-        old, new, who = taking.choices.of(task), form.get("file", ""), logged_in(request).actor
+        task, form = request.path_params["task"], await posted_form(request)
+        old, new, who = job_services.choices.of(task), form.get("file", ""), logged_in(request).actor
         if new:
-            taking.files.of(who, new)  # or it is rejected
+            job_services.tables.of(who, new)  # or it is rejected
         invited = invitation(task)
-        table = (await seen(invited, Choice(new, old.said)))[1]
+        table = (await seen(invited, TableChoice(new, old.said)))[1]
         # most likely the same table, in which a cell was corrected
         is_same = not new or (table is not None and old.said.columns.keys() <= {*table.headers})
-        said = old.said if is_same else ReadingOptions(missing=taking.choices.nothing)
+        said = old.said if is_same else ReadingOptions(missing=job_services.choices.missing_words)
         if new and invited.terms is not None:
             said = said.for_another_table(invited.terms.schema)
-        taking.choices.keep(task, Choice(new, said, old.hands if is_same else ()))
-        if old.file and old.file != new and not taking.parts.need(old.file):
-            taking.files.delete(old.file)
+        job_services.choices.save(task, TableChoice(new, said, old.hands if is_same else ()))
+        if old.file and old.file != new and not job_services.jobs.is_table_in_use(old.file):
+            job_services.tables.delete(old.file)
         return RedirectResponse(request.url.path.removesuffix("/file"), 303)
 
     async def save(request: Request) -> Response:
         """Store the answers about a table. Start the job if requested, if they are complete and match the preview."""
-        task, form = request.path_params["task"], await posted(request)
-        invited, before, who = invitation(task), taking.choices.of(task), logged_in(request).actor
+        task, form = request.path_params["task"], await posted_form(request)
+        invited, before, who = invitation(task), job_services.choices.of(task), logged_in(request).actor
         said = replied_to((await seen(invited, before))[1] or TablePreview(), before.said, form)
-        choice = Choice(before.file, said, (*dict.fromkeys((*before.hands, who)),))
+        choice = TableChoice(before.file, said, (*dict.fromkeys((*before.hands, who)),))
         file, table, problem = await seen(invited, choice)
-        taking.choices.keep(task, choice)
+        job_services.choices.save(task, choice)
         needs_file = invited.brings not in (NOTHING, PROGRAM)
         is_ready = problem is None and (table is None or table.is_ready) and (file is not None or not needs_file)
         if "begin" not in form or not is_ready or (await rehearsed(invited, file, table))[1] is not None:
             return RedirectResponse(request.url.path + "?again" * ("hx-request" not in request.headers), 303)
-        if table is not None and form.get("shown") != shown(table):
+        if table is not None and form.get("shown") != preview_fingerprint(table):
             return RedirectResponse(f"{request.url.path}?again=changed", 303)
         await run_in_threadpool(begin, task, invited, file, table, who)
         return RedirectResponse(request.url.path, 303)
 
-    def begin(task: str, invited: Invitation, file: BroughtFile | None, table: TablePreview | None, who: Actor) -> None:
+    def begin(task: str, invited: Invitation, file: StoredTable | None, table: TablePreview | None, who: Actor) -> None:
         require_signing(organisation)
-        part = taking.part(invited.task.to_json(), invited.brings, file, table.reading if table else ReadingOptions())
-        taking.begin(organisation.connected.ledger, task, part, file, who)
+        inputs = job_services.run_inputs(
+            invited.task.to_json(), invited.brings, file, table.reading if table else ReadingOptions()
+        )
+        job_services.begin(organisation.connected.ledger, task, inputs, file, who)
         if table is not None:
-            taking.choices.remember(table.reading)
+            job_services.choices.remember(table.reading)
 
     async def end(request: Request) -> Response:
         """Stop a job: permanently if the form says so, otherwise so that the user can start it again."""
-        task, form = request.path_params["task"], await posted(request)
-        await run_in_threadpool(taking.stop if "for_good" in form else taking.parts.end, task)
+        task, form = request.path_params["task"], await posted_form(request)
+        await run_in_threadpool(job_services.stop if "for_good" in form else job_services.jobs.end, task)
         return RedirectResponse(request.url.path.removesuffix("/end"), 303)
 
     def refuse(request: Request) -> Response:
@@ -415,7 +436,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
         require_signing(organisation)
         task = request.path_params["task"]
         organisation.decline(task)
-        UserStore(taking.desk).log(logged_in(request).name, f"declined to take part in {task}")
+        UserStore(job_services.workspace).log(logged_in(request).name, f"declined to take part in {task}")
         return RedirectResponse(request.url.path.removesuffix("/refuse"), 303)
 
     page = "/tasks/{task}/part"
@@ -428,28 +449,32 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
     ]
 
 
-def _approval(taking: Participating, task: str, record: Task) -> Approval | None:
+def _approval(job_services: JobServices, task: str, record: Task) -> Approval | None:
     """Return how far the approval of a question is; None if the organisation needs none."""
-    consent, approvals = taking.consent(task), taking.approvals
-    if not taking.needs_approval and consent.answer is not Answer.NO:
+    consent, approvals = job_services.consent(task), job_services.approvals
+    if not job_services.needs_approval and consent.answer is not Answer.NO:
         return None
-    asked = approvals.asked(task)
-    if asked is None:
-        approvers = [each.name for each in UserStore(taking.desk).colleagues() if APPROVER in each.roles]
+    request = approvals.latest_request(task)
+    if request is None:
+        approvers = [each.name for each in UserStore(job_services.workspace).colleagues() if APPROVER in each.roles]
         return Approval(None, approvers, is_outdated=False, is_lacking=False, refusal=None)
-    is_outdated = not asked.is_about(record)
-    refusal = approvals.refusal(task) if approvals.is_decided(asked) else None
-    return Approval(asked, approvals.approvers(asked), is_outdated, is_outdated or not consent.allows, refusal)
+    is_outdated = not request.is_about(record)
+    refusal = approvals.refusal(task) if approvals.is_decided(request) else None
+    return Approval(request, approvals.approvers(request), is_outdated, is_outdated or not consent.allows, refusal)
 
 
-def _step(state: State | None, table: TablePreview | None, approval: Approval | None) -> str:
+def _step(state: JobState | None, table: TablePreview | None, approval: Approval | None) -> str:
     """Return the step that is open. Nothing runs while an approval is lacking."""
     if state is None:
         return _COLUMNS if table else _FILE
-    is_stopped = state.name == NEEDS and state.last is not None and state.last.code.startswith("FL-APPROVAL-")
+    is_stopped = (
+        state.name == NEEDS_PERSON
+        and state.exit_status is not None
+        and state.exit_status.code.startswith("FL-APPROVAL-")
+    )
     return _APPROVAL if approval and (is_stopped or (approval.is_lacking and state.name != DONE)) else _RUNS
 
 
-def shown(table: TablePreview) -> str:
+def preview_fingerprint(table: TablePreview) -> str:
     """Return a fingerprint of a table's preview, by which a submitted form proves what the user has seen."""
     return json.dumps([sorted(table.reading.arguments()), table.complete])

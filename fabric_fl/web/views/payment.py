@@ -14,7 +14,7 @@ from fabric_fl.reporting.task_text import thousands
 from fabric_fl.web import queries
 from fabric_fl.web.queries.findings import Findings, recent_findings
 from fabric_fl.web.queries.pay import Share
-from fabric_fl.web.queries.records import needed_record
+from fabric_fl.web.queries.records import require_record
 from fabric_fl.web.rendering import Page
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import Participant, Task
@@ -63,20 +63,20 @@ class PaymentPage(Page):
     """The calculation; None if it is too long for a page."""
 
 
-def payment_page(reading: Snapshot, caller: Caller, name: str, msp_id: str, before: int | None = None) -> PaymentPage:
+def payment_page(snapshot: Snapshot, caller: Caller, name: str, msp_id: str, before: int | None = None) -> PaymentPage:
     """Return the page of a payment, with the newest settled rounds or the newest before the round `before`.
 
     Raises:
         LedgerRefused: There is no such task or organisation.
     """
-    ledger = mirrored_ledger(reading)
+    ledger = mirrored_ledger(snapshot)
     task = ledger.task(name)
-    share = next((share for share in queries.pay(reading, name, limit=1).shares if share.msp_id == msp_id), None)
+    share = next((share for share in queries.pay(snapshot, name, limit=1).shares if share.msp_id == msp_id), None)
     if share is None:
-        share = Share(needed_record(reading, Participant, msp_id).msp_id, 0, 0, 0, 0, None, 0)
+        share = Share(require_record(snapshot, Participant, msp_id).msp_id, 0, 0, 0, 0, None, 0)
     settled = [scored for scored in ledger.scores(name).rounds if scored.settlement is not None]
     earlier = [scored for scored in settled if before is None or scored.round < before]
-    scored, findings = queries.recent_contributions(reading, name), recent_findings(reading, name)
+    scored, findings = queries.recent_contributions(snapshot, name), recent_findings(snapshot, name)
     return PaymentPage(
         task=name,
         msp_id=msp_id,
@@ -84,7 +84,7 @@ def payment_page(reading: Snapshot, caller: Caller, name: str, msp_id: str, befo
         rows=tuple(_rows(task, msp_id, earlier[-_ROUNDS:]))[::-1],
         older=earlier[-_ROUNDS].round if len(earlier) > _ROUNDS else None,
         has_calculation=bool(settled) and task.scoring.rule != "none",
-        lines=queries.explained(reading, caller, name, msp_id),
+        lines=queries.explained(snapshot, caller, name, msp_id),
     )
 
 
@@ -117,14 +117,14 @@ def _contribution(task: Task, msp_id: str, scored: Contributions, findings: Find
     value = scored.totals[msp_id].contribution
     if value is None:
         return scored.unscored or "None of its updates has been scored."
-    whose = "Its" if task.masking is None else "Its group's"
+    possessive = "Its" if task.masking is None else "Its group's"
     contribution = f"contribution is {value:.2f}, where 1 is average"
     if msp_id in findings.idle:
         when = "" if findings.newest is None else f" among the last {findings.newest}"
-        return f"{whose} updates were {findings.idle[msp_id]}{when}, and its {contribution}."
+        return f"{possessive} updates were {findings.idle[msp_id]}{when}, and its {contribution}."
     if findings.indistinct:
-        return f"{whose} {contribution}, but the scorers could not tell the members apart."
-    return f"{whose} {contribution}, by the scores that the other organisations gave its updates."
+        return f"{possessive} {contribution}, but the scorers could not tell the members apart."
+    return f"{possessive} {contribution}, by the scores that the other organisations gave its updates."
 
 
 def _rows(task: Task, msp_id: str, rounds: list[ScoredRound]) -> Iterator[PaymentRow]:

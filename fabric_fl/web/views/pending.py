@@ -12,9 +12,9 @@ from fabric_fl.web import queries
 from fabric_fl.web.queries.questions import QuestionLine, questions, times_of
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.view_context import View
-from fabric_fl.web.views.agreement import Agreed, Contact, agreed, contacts
-from fabric_fl.web.views.questions import Errand, errand
-from fabric_fl.web.views.task_controls import Steering, steering
+from fabric_fl.web.views.agreement import Agreement, Contact, agreement_of, contacts
+from fabric_fl.web.views.questions import PendingAction, pending_action
+from fabric_fl.web.views.task_controls import TaskControls, task_controls
 from fl_chaincode.records import FINISHED
 
 _EARLIER = 3
@@ -29,7 +29,7 @@ class SentPage(Page):
 
     question: QuestionLine
     """Its words and its state."""
-    agreed: Agreed
+    agreed: Agreement
     """The invited organisations, and the plan."""
     is_counted: bool
     """Whether the initial counts are complete."""
@@ -39,7 +39,7 @@ class SentPage(Page):
     """Whether an approver of this organisation still has to decide."""
     has_begun: bool
     """Whether a data manager has chosen to take part on these pages."""
-    errand: Errand | None
+    errand: PendingAction | None
     """What it needs from the reader."""
     steps: tuple[queries.Step, ...]
     """What its creator can decide if organisations do not take part."""
@@ -49,7 +49,7 @@ class SentPage(Page):
     """How long the last questions took until they were answered, the shortest first."""
     command: str
     """How an organisation takes part on the command line."""
-    steer: Steering
+    steer: TaskControls
     """What this organisation can change."""
     link: str = ""
     """The page's full address."""
@@ -61,29 +61,32 @@ def sent_page(view: View, question: Question) -> SentPage:
     """Return the page of a question that has no result."""
     line, me, task = view.line(question), view.caller.msp_id, question.current
     progress = line.progress
-    steps = [step for step in queries.steps(view.reading, view.caller) if step.task == line.name and me in step.who]
+    steps = [step for step in queries.steps(view.snapshot, view.caller) if step.task == line.name and me in step.who]
     if me in progress.declined:  # The creator cannot continue without itself.
         steps = []
     return SentPage(
         question=line,
-        agreed=agreed(task),
+        agreed=agreement_of(task),
         is_counted=question.counts is not None and view.ledger.head(question.counts.id).j > 0,
         failure=view.results.not_created(line.name),
         needs_approval=line.name in view.own.to_approve,
         has_begun=line.name in view.own.begun,
-        errand=errand(view, line) if progress.is_open else None,
+        errand=pending_action(view, line) if progress.is_open else None,
         steps=tuple(step for step in steps if step.buttons and not step.buttons[0].page),
         contacts=contacts(view.ledger, (who for who in progress.missing if who not in (me, *progress.declined))),
         earlier_seconds=tuple(sorted(islice(_durations(view), _EARLIER))),
         command=run_command(task.to_json()),
-        steer=steering(view.ledger, me, question),
+        steer=task_controls(view.ledger, me, question),
     )
 
 
 def _durations(view: View) -> Iterator[float]:
     """Yield how long each answered question took, the newest first. Only those that waited for tables count."""
-    for earlier in questions(view.reading):
+    for earlier in questions(view.snapshot):
         if earlier.counts is not None and earlier.state == FINISHED:
-            (asked, _), (_, answered) = times_of(view.reading, earlier.counts.id), times_of(view.reading, earlier.name)
-            if asked is not None and answered is not None and answered >= asked:
-                yield (answered - asked) / 1000
+            (created, _), (_, answered) = (
+                times_of(view.snapshot, earlier.counts.id),
+                times_of(view.snapshot, earlier.name),
+            )
+            if created is not None and answered is not None and answered >= created:
+                yield (answered - created) / 1000

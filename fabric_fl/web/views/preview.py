@@ -37,7 +37,7 @@ class Preview:
         names: Registered names, by MSP id.
         day: On which the page is written, as 2026-01-31.
         command: The command that regenerates the page.
-        told: For an analysis, notices about the organisation's own patients that it should read before joining.
+        warnings: For an analysis, notices about the organisation's own patients that it should read before joining.
         known: The masked tasks on the ledger.
     """
 
@@ -54,16 +54,16 @@ class Preview:
     names: Mapping[str, str]
     day: str
     command: str
-    told: Sequence[str] = ()
+    warnings: Sequence[str] = ()
     known: MaskedTasks | None = None
 
     @property
-    def is_study(self) -> bool:
+    def is_analysis(self) -> bool:
         """Whether the task is an analysis, whose rounds only add up totals."""
         return bool(kind_of(planned_kind(self.task)).results)
 
     @property
-    def threes(self) -> bool:
+    def has_rounded_counts(self) -> bool:
         """Whether its counts are randomly rounded to multiples of three."""
         if self.is_counting:
             return has_rounded_counts(self.task.id)
@@ -83,7 +83,7 @@ class Preview:
         ]
 
     @property
-    def reading(self) -> tuple[str, ...]:
+    def who_reads(self) -> tuple[str, ...]:
         """Sentences about who can read which of this organisation's data."""
         return who_reads(self.task, self.organisation, self.known)
 

@@ -10,14 +10,14 @@ from fabric_fl.web.queries.questions import QuestionLine
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.results import Result
 from fabric_fl.web.view_context import View
-from fabric_fl.workspace.users import APPROVER, ASKER, DATA_MANAGER
+from fabric_fl.workspace.users import ANALYST, APPROVER, DATA_MANAGER
 
 _PAGE = 25
 """Questions that have ended on one page. Each needs its model, which may have to be fetched."""
 
 
 @dataclass(frozen=True)
-class Errand:
+class PendingAction:
     """What a question needs from the reader.
 
     Attributes:
@@ -44,7 +44,7 @@ class Entry:
 
     question: QuestionLine
     result: str = ""
-    errand: Errand | None = None
+    errand: PendingAction | None = None
     models: tuple[int, int] | None = None
 
 
@@ -81,10 +81,10 @@ def questions_page(
         before: Lists only questions that have ended and were asked before the question with this number.
         with_training: Whether training tasks count as questions, as they do in the JSON API.
     """
-    asked = [each for each in stages.questions(view.reading) if with_training or not stages.is_training(each)]
+    questions = [each for each in stages.questions(view.snapshot) if with_training or not stages.is_training(each)]
     still_open: list[Entry] = []
     ended: list[tuple[int, Question, QuestionLine]] = []
-    for number, question in zip(range(len(asked), 0, -1), asked, strict=True):
+    for number, question in zip(range(len(questions), 0, -1), questions, strict=True):
         is_wanted = len(ended) <= _PAGE and (before is None or number < before)
         if not is_wanted and question.has_ended:
             continue
@@ -102,33 +102,35 @@ def questions_page(
         under_way=tuple(entry for entry in still_open if not entry.errand),
         answered=_answered(view, valid),
         invalid=tuple(Entry(line) for _, question, line in shown if question not in valid),
-        total=len(asked),
+        total=len(questions),
         find=find,
         older=shown[-1][0] if len(ended) > _PAGE else None,
     )
 
 
-def errand(view: View, line: QuestionLine) -> Errand | None:
+def pending_action(view: View, line: QuestionLine) -> PendingAction | None:
     """Return what an open question needs from the reader; None if nothing."""
     name, me, own, progress = line.name, view.caller.msp_id, view.own, line.progress
     part, approval = f"/tasks/{name}/part", f"/tasks/{name}/approval"
     if name in own.to_approve:
-        return Errand("It needs your approval.", "Review the request", approval) if APPROVER in view.roles else None
+        return (
+            PendingAction("It needs your approval.", "Review the request", approval) if APPROVER in view.roles else None
+        )
     if DATA_MANAGER in view.roles:
         if name in own.declined:
-            return Errand("Your approver has declined it.", "Read why", approval)
+            return PendingAction("Your approver has declined it.", "Read why", approval)
         if name in own.stuck:
-            return Errand("Your organisation's part has stopped.", "See why", part)
+            return PendingAction("Your organisation's part has stopped.", "See why", part)
         if me in progress.missing and me not in progress.declined and name not in own.begun:
-            return Errand("", "Add your table", part)
+            return PendingAction("", "Add your table", part)
     return None
 
 
 def _open(view: View, question: Question, line: QuestionLine) -> Entry:
-    needed, task = errand(view, line), question.task
-    is_ours = line.validity.creator == view.caller.msp_id and ASKER in view.roles
+    needed, task = pending_action(view, line), question.task
+    is_ours = line.validity.creator == view.caller.msp_id and ANALYST in view.roles
     if needed is None and is_ours and line.progress.stage == stages.STOPPED:
-        needed = Errand(line.progress.why, "See what you can do", f"/tasks/{line.name}")
+        needed = PendingAction(line.progress.why, "See what you can do", f"/tasks/{line.name}")
     trains = stages.is_training(question)
     return Entry(line, errand=needed, models=(view.ledger.head(line.name).j, task.rounds) if task and trains else None)
 
@@ -141,7 +143,7 @@ def _answered(view: View, lines: dict[Question, QuestionLine]) -> tuple[Entry, .
     """Return questions with their results. If a store fails, the list does not wait for it again and again."""
     entries, has_failed = [], False
     for question, line in lines.items():
-        result = Result() if has_failed else view.results.of(view.reading, question, is_brief=True)
+        result = Result() if has_failed else view.results.of(view.snapshot, question, is_brief=True)
         has_failed = has_failed or result.is_unreachable
         entries.append(Entry(line, "" if result.headline is None else result.headline.sentence))
     return tuple(entries)

@@ -19,9 +19,9 @@ from fabric_fl.web.queries.questions import QuestionLine
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.results import Usage, usage
 from fabric_fl.web.view_context import View
-from fabric_fl.web.views.agreement import Agreed, Contact, agreed, contacts
-from fabric_fl.web.views.calculator import Ward, ward_of
-from fabric_fl.web.views.task_controls import Steering, steering
+from fabric_fl.web.views.agreement import Agreement, Contact, agreement_of, contacts
+from fabric_fl.web.views.calculator import RiskCalculator, current_calculator
+from fabric_fl.web.views.task_controls import TaskControls, task_controls
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -44,7 +44,7 @@ class AnswerPage(Page):
     """Data in the result whose use has since been revoked."""
     pictures: Pictures | None
     """Its pictures and tables."""
-    ward: Ward | None
+    ward: RiskCalculator | None
     """Its calculator, if the question asks for a prediction."""
     has_calculator: bool
     """Whether the model has a calculator, here or on a separate page."""
@@ -58,11 +58,11 @@ class AnswerPage(Page):
     """False while survival curves or the benefit are still being computed."""
     usage: Usage | None
     """How programs use the model."""
-    agreed: Agreed
+    agreed: Agreement
     """The organisations that took part, and the plan."""
     creator: Contact
     """Whom to tell if something is wrong."""
-    steer: Steering
+    steer: TaskControls
     """What this organisation can change."""
 
 
@@ -85,15 +85,15 @@ class InvalidPage(Page):
 def answer_page(view: View, question: Question) -> AnswerPage:
     """Return the page of an analysis that has ended with a model."""
     ledger, task, organisation = view.ledger, question.current, view.results.organisation
-    result, analysis = view.results.of(view.reading, question), analysis_in(task)
+    result, analysis = view.results.of(view.snapshot, question), analysis_in(task)
     report, headline = result.report, result.headline
     drawn = None if report is None or headline is None else pictures(analysis, report, headline, result.curves)
     is_settled = report is not None and bool(report.records)
     ward = None
     if drawn is not None and drawn.main == Picture.CALCULATOR and organisation is not None:
         with suppress(FabricFLError):  # The calculator's own page says why it has none.
-            ward = ward_of(ledger, organisation, task)
-    outcome = queries.task_outcome(view.reading, task.to_json())
+            ward = current_calculator(ledger, organisation, task)
+    outcome = queries.task_outcome(view.snapshot, task.to_json())
     benefit = why_no_benefit(ledger, task) if result.benefit is None else result.benefit.title
     return AnswerPage(
         live=ward is None,  # A refresh would empty the calculator's fields.
@@ -111,9 +111,9 @@ def answer_page(view: View, question: Question) -> AnswerPage:
         methods="" if report is None else methods(task, ledger.head(task.id), report),
         is_complete=question.has_ended,
         usage=usage(ledger, task) if is_settled else None,
-        agreed=agreed(task),
+        agreed=agreement_of(task),
         creator=contacts(ledger, [task.sponsor])[0],
-        steer=steering(ledger, view.caller.msp_id, question),
+        steer=task_controls(ledger, view.caller.msp_id, question),
     )
 
 
@@ -125,7 +125,7 @@ def invalid_page(view: View, question: Question) -> InvalidPage:
     is_answered = correction is not None and not correction.progress.is_open
     return InvalidPage(
         question=line,
-        earlier=view.results.of(view.reading, question).headline,
+        earlier=view.results.of(view.snapshot, question).headline,
         correction=correction,
-        corrected=view.results.of(view.reading, later).headline if later and is_answered else None,
+        corrected=view.results.of(view.snapshot, later).headline if later and is_answered else None,
     )

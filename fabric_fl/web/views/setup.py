@@ -12,17 +12,17 @@ from starlette.routing import Route
 
 from fabric_fl.web import queries
 from fabric_fl.web.auth.login import invitation_path
-from fabric_fl.web.auth.middleware import Rules, posted
+from fabric_fl.web.auth.middleware import AccessRules, posted_form
 from fabric_fl.web.auth.roles import for_role
 from fabric_fl.web.frame import Pages, logged_in
-from fabric_fl.web.rendering import StillPage
+from fabric_fl.web.rendering import NonRefreshingPage
 from fabric_fl.web.state import Service
-from fabric_fl.workspace.approvals import Approvals, needed
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.approvals import Approvals, is_approval_required
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import (
     ADMINISTRATOR,
+    ANALYST,
     APPROVER,
-    ASKER,
     DATA_MANAGER,
     Actor,
     Colleague,
@@ -33,12 +33,12 @@ from fabric_fl.workspace.users import (
 from fl_chaincode.records import ACTIVE
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
-_ROLES = {"analyst": ASKER, "manager": DATA_MANAGER, "approver": APPROVER}
+_ROLES = {"analyst": ANALYST, "manager": DATA_MANAGER, "approver": APPROVER}
 """The role that each field of the form gives."""
 
 
 @dataclass(frozen=True, kw_only=True)
-class StartPage(StillPage):
+class StartPage(NonRefreshingPage):
     """The organisation's name, its people, and the other organisations."""
 
     template = "start.html"
@@ -64,12 +64,12 @@ class StartPage(StillPage):
     typed: Mapping[str, str] = field(default_factory=dict)
     """The fields of the second step, if they were rejected."""
     problem: PeopleError | None = None
-    """Why they were."""
+    """Why those fields were rejected."""
 
 
-def start_routes(service: Service, pages: Pages, rules: Rules, desk: Desk) -> list[Route]:
+def start_routes(service: Service, pages: Pages, rules: AccessRules, workspace: Workspace) -> list[Route]:
     """Return the page of the first start, and the address of its second step."""
-    house, me = UserStore(desk), service.caller.msp_id
+    users, me = UserStore(workspace), service.caller.msp_id
 
     def show(
         request: Request,
@@ -77,18 +77,18 @@ def start_routes(service: Service, pages: Pages, rules: Rules, desk: Desk) -> li
         typed: Mapping[str, str] | None = None,
         problem: PeopleError | None = None,
     ) -> Response:
-        with service.reading() as reading:
-            members = queries.members(reading)
+        with service.snapshot() as snapshot:
+            members = queries.members(snapshot)
         others = [each for each in members.participants if each.msp_id != me and each.status == ACTIVE]
         page = StartPage(
             own=next((each for each in members.participants if each.msp_id == me), None),
-            has_people=not house.is_new,
-            colleagues=house.colleagues(),
-            needs_approval=needed(desk.profile),
+            has_people=not users.is_new,
+            colleagues=users.colleagues(),
+            needs_approval=is_approval_required(workspace.profile),
             others=others,
             unregistered=[msp_id for msp_id in members.unregistered if msp_id != me],
             lacking=max(0, MIN_GROUP_SIZE - 1 - len(others)),
-            is_local=rules.open,
+            is_local=rules.allows_local_reading,
             links=links or {},
             typed=typed or {},
             problem=problem,
@@ -98,15 +98,15 @@ def start_routes(service: Service, pages: Pages, rules: Rules, desk: Desk) -> li
     def let_in(form: Mapping[str, str], by: Actor, origin: str) -> dict[str, str]:
         """Let in the people that the form names, and return their links."""
         is_approved = form.get("approval") != "no"
-        invited = [house.invite(name, roles, by) for name, roles in _people(form, is_approved=is_approved)]
+        invited = [users.invite(name, roles, by) for name, roles in _people(form, is_approved=is_approved)]
         if is_approved:
-            Approvals(desk).require_approvals(by)
-        house.mark_set_up()
-        return {colleague.id: origin + invitation_path(word) for colleague, word in invited}
+            Approvals(workspace).require_approvals(by)
+        users.mark_set_up()
+        return {colleague.id: origin + invitation_path(token) for colleague, token in invited}
 
     async def people(request: Request) -> Response:
-        form, origin = await posted(request), rules.origin(request.headers["host"])
-        if not house.is_new:  # the page was reloaded
+        form, origin = await posted_form(request), rules.origin(request.headers["host"])
+        if not users.is_new:  # the page was reloaded
             return await run_in_threadpool(show, request)
         try:
             links = await run_in_threadpool(let_in, form, logged_in(request).actor, origin)

@@ -14,7 +14,7 @@ from fl_chaincode.records import ACTIVE, CANCELLED
 
 
 @dataclass(frozen=True)
-class Steering:
+class TaskControls:
     """The choices that a question's page offers.
 
     Attributes:
@@ -22,15 +22,15 @@ class Steering:
         is_ours: Whether this organisation created it.
         has_result: Whether the question has a committed model.
         can_withdraw: Whether this organisation can withdraw the question.
-        end: Asks for the task's end; None if this organisation has no say, has asked already, or should withdraw.
+        end: The button to end the task; None if this organisation has no say, has asked already, or should withdraw.
         following: A name for a task that continues from its newest model; "" if none can.
         repeats: Whether that task is the same analysis again, for new patients.
         is_masked: Whether updates are masked.
         trainers: Who takes part now, by MSP ID.
         others: Who can take part in the next task.
-        checking: Who can check the next rounds; empty if this organisation does not elect them.
-        checks: Who checks them now.
-        q: How many of them must agree.
+        checking: The candidates for validator of the next rounds; empty if this organisation does not elect them.
+        checks: The current validators.
+        q: The quorum: how many validators must agree.
     """
 
     task: str
@@ -48,7 +48,7 @@ class Steering:
     q: int
 
 
-def steering(ledger: FLLedger, me: str, question: Question) -> Steering:
+def task_controls(ledger: FLLedger, me: str, question: Question) -> TaskControls:
     """Return what an organisation can change about a question."""
     task = question.current
     status, kind, is_ours = ledger.status(task.id), kind_of(task.model.kind), task.sponsor == me
@@ -57,13 +57,13 @@ def steering(ledger: FLLedger, me: str, question: Question) -> Steering:
     elects = not status.finished and me in status.round.validators
     # A creator ends a training to keep its models. Anything else has no result yet, so it is withdrawn with a reason.
     ends = (not status.finished and question.task is not None and not kind.results) if is_ours else elects
-    return Steering(
+    return TaskControls(
         task=task.id,
         is_ours=is_ours,
         has_result=has_result,
         can_withdraw=is_ours and not question.withdrawal and (has_result or question.state != CANCELLED),
         end=cancel_button(task.id) if ends and me not in status.cancel_wanted_by and not status.cancelled else None,
-        following=next_name(ledger, task.id) if question.task is not None and _goes_on(status) else "",
+        following=next_name(ledger, task.id) if question.task is not None and _can_continue(status) else "",
         repeats=not kind.continues,
         is_masked=task.masking is not None,
         trainers=task.trainers,
@@ -74,7 +74,7 @@ def steering(ledger: FLLedger, me: str, question: Question) -> Steering:
     )
 
 
-def _goes_on(status: TaskStatus) -> bool:
+def _can_continue(status: TaskStatus) -> bool:
     """Return whether a new task can continue from this one's model, or repeat its analysis."""
     task, kind = status.task, kind_of(status.task.model.kind)
     return kind.continues or bool(status.head.j and kind.results and task.adds_up and task.crossing is None)

@@ -16,7 +16,7 @@ from fabric_fl.ledger.waiting import waits_or_stop
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.tasks.taskgroup import Question, has_rounded_counts, name_of
 from fabric_fl.web import queries
-from fabric_fl.web.frame import Pages, before
+from fabric_fl.web.frame import Pages, paging_position
 from fabric_fl.web.queries.findings import recent_findings
 from fabric_fl.web.queries.measurements import measurements
 from fabric_fl.web.queries.questions import times_of
@@ -49,7 +49,7 @@ class DataPage(Page):
     """The ID of the task of the initial counts; None if there are no counts."""
     least: int = 0
     """The smallest count that is published."""
-    threes: bool = False
+    has_rounded_counts: bool = False
     """Whether counts are rounded to multiples of three."""
 
 
@@ -105,44 +105,44 @@ class ReportPage(Page):
     """The report."""
 
 
-def rounds_page(reading: Snapshot, caller: Caller, name: str, first: int | None = None) -> RoundsPage:
+def rounds_page(snapshot: Snapshot, caller: Caller, name: str, first: int | None = None) -> RoundsPage:
     """Return the newest rounds of a task, or the newest before the round `first`.
 
     Raises:
         LedgerRefused: There is no such task.
     """
-    ledger = mirrored_ledger(reading, caller)
+    ledger = mirrored_ledger(snapshot, caller)
     status = ledger.status(name)
     return RoundsPage(
         question=name_of(status.task),
         state=status.state,
         waits=waits_or_stop(ledger, status),
         trainers=len(status.task.trainers),
-        checks=checks(name, queries.round_lines(reading, name, first, rounds_shown(status.task))),
+        checks=checks(name, queries.round_lines(snapshot, name, first, rounds_shown(status.task))),
     )
 
 
 def detail_routes(service: Service, pages: Pages) -> list[Route]:
     """Return the routes of a task's detail pages, and of its report as a file."""
 
-    def rounds(reading: Snapshot, request: Request) -> Page:
-        return rounds_page(reading, service.caller, request.path_params["task"], before(request))
+    def rounds(snapshot: Snapshot, request: Request) -> Page:
+        return rounds_page(snapshot, service.caller, request.path_params["task"], paging_position(request))
 
-    def payment(reading: Snapshot, request: Request) -> Page:
+    def payment(snapshot: Snapshot, request: Request) -> Page:
         task, msp_id = request.path_params["task"], request.path_params["msp_id"]
-        return payment_page(reading, service.caller, task, msp_id, before(request))
+        return payment_page(snapshot, service.caller, task, msp_id, paging_position(request))
 
-    def report(reading: Snapshot, request: Request) -> ReportPage:
+    def report(snapshot: Snapshot, request: Request) -> ReportPage:
         name, organisation = request.path_params["task"], pages.results.organisation
-        began_ms, ended_ms = times_of(reading, name)
+        began_ms, ended_ms = times_of(snapshot, name)
         make = partial(
             closing_report,
-            mirrored_ledger(reading),
+            mirrored_ledger(snapshot),
             name,
             began_ms=began_ms,
             ended_ms=ended_ms,
-            findings=recent_findings(reading, name),
-            measured=measurements(reading, name),
+            findings=recent_findings(snapshot, name),
+            measured=measurements(snapshot, name),
         )
         if organisation is not None:
             with suppress(FabricFLError):  # If no store can be reached, the rest of the report is still true.
@@ -151,8 +151,8 @@ def detail_routes(service: Service, pages: Pages) -> list[Route]:
 
     def report_file(request: Request) -> Response:
         task = request.path_params["task"]
-        with service.reading() as reading:
-            text = report(reading, request).it.to_html(f"fabric-fl report {task} --out report.html")
+        with service.snapshot() as snapshot:
+            text = report(snapshot, request).it.to_html(f"fabric-fl report {task} --out report.html")
         return HTMLResponse(text, headers={"Content-Disposition": f'attachment; filename="{task}-report.html"'})
 
     return [
@@ -166,8 +166,8 @@ def detail_routes(service: Service, pages: Pages) -> list[Route]:
     ]
 
 
-def _data(reading: Snapshot, request: Request) -> Page:
-    question = Question(mirrored_ledger(reading), request.path_params["task"])
+def _data(snapshot: Snapshot, request: Request) -> Page:
+    question = Question(mirrored_ledger(snapshot), request.path_params["task"])
     terms = terms_of(question.current.data)
     if terms is None:
         return DataPage(task=question.name, state=question.state)
@@ -178,16 +178,16 @@ def _data(reading: Snapshot, request: Request) -> Page:
         question=queries.question(terms),
         counted=terms.counted if terms.counts else None,
         least=queries.fewest(terms),
-        threes=has_rounded_counts(terms.counted),
+        has_rounded_counts=has_rounded_counts(terms.counted),
     )
 
 
-def _round(reading: Snapshot, request: Request) -> Page:
-    return RoundPage(it=queries.round_report(reading, request.path_params["task"], request.path_params["number"]))
+def _round(snapshot: Snapshot, request: Request) -> Page:
+    return RoundPage(it=queries.round_report(snapshot, request.path_params["task"], request.path_params["number"]))
 
 
-def _pay(reading: Snapshot, request: Request) -> Page:
-    ledger, name = mirrored_ledger(reading), request.path_params["task"]
-    pay = queries.pay(reading, name, before(request), _PAID)
-    totals = earnings(reading, ledger.task(name), pay)
+def _pay(snapshot: Snapshot, request: Request) -> Page:
+    ledger, name = mirrored_ledger(snapshot), request.path_params["task"]
+    pay = queries.pay(snapshot, name, paging_position(request), _PAID)
+    totals = earnings(snapshot, ledger.task(name), pay)
     return PayPage(state=ledger.head(name).status, earnings=totals, spans=queries.paid_spans(pay.rounds))

@@ -10,9 +10,9 @@ from starlette.routing import Route
 
 from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.tasks.taskgroup import Question
-from fabric_fl.web.auth.middleware import Rules
-from fabric_fl.web.auth.roles import held
-from fabric_fl.web.frame import Pages, before
+from fabric_fl.web.auth.middleware import AccessRules
+from fabric_fl.web.auth.roles import request_roles
+from fabric_fl.web.frame import Pages, paging_position
 from fabric_fl.web.queries.questions import ANSWERED, is_training
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
@@ -24,8 +24,8 @@ from fabric_fl.web.views.result import AnswerPage, InvalidPage, answer_page, inv
 from fabric_fl.web.views.task_details import RoundsPage, rounds_page
 from fabric_fl.web.views.training import TrainingPage, training_page
 from fabric_fl.web.views.training_list import training_list_page
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.job_supervisor import Parts
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.job_supervisor import JobStore
 
 QuestionPage = SentPage | AnswerPage | InvalidPage | TrainingPage | RoundsPage
 
@@ -44,7 +44,7 @@ def question_page(view: View, name: str, *, as_it_was: bool = False, with_curves
     """
     question = Question.of(view.ledger, name)
     if question.name != name:
-        return rounds_page(view.reading, view.caller, name)
+        return rounds_page(view.snapshot, view.caller, name)
     if is_training(question):
         return training_page(view, question, with_curves=with_curves)
     line = view.line(question)
@@ -54,7 +54,11 @@ def question_page(view: View, name: str, *, as_it_was: bool = False, with_curves
 
 
 def task_routes(
-    service: Service, pages: Pages, rules: Rules | None = None, desk: Desk | None = None, parts: Parts | None = None
+    service: Service,
+    pages: Pages,
+    rules: AccessRules | None = None,
+    workspace: Workspace | None = None,
+    jobs: JobStore | None = None,
 ) -> list[Route]:
     """Return the routes of the lists of questions and of training tasks, and of each entry.
 
@@ -62,41 +66,45 @@ def task_routes(
         service: Shared state, with the copy of the ledger.
         pages: Renders the pages.
         rules: Access rules, which give the origin for links to share.
-        desk: The workspace, with the requests for approval.
-        parts: The organisation's jobs, which show where it has begun to take part.
+        workspace: The workspace, with the requests for approval.
+        jobs: The organisation's jobs, which show where it has begun to take part.
     """
 
-    def view(reading: Snapshot, request: Request) -> View:
-        return View(reading, service.caller, pages.results, held(request), own_work(desk, parts))
+    def view(snapshot: Snapshot, request: Request) -> View:
+        return View(snapshot, service.caller, pages.results, request_roles(request), own_work(workspace, jobs))
 
-    def beside(request: Request) -> Hashable:
+    def local_key(request: Request) -> Hashable:
         name, results = request.path_params.get("task"), pages.results
         of_task = None if name is None else (results.compared(name), results.not_created(name))
-        return of_task, own_work(desk, parts), held(request), request.headers.get("host")
+        return of_task, own_work(workspace, jobs), request_roles(request), request.headers.get("host")
 
-    def listed(reading: Snapshot, request: Request) -> Page:
+    def listed(snapshot: Snapshot, request: Request) -> Page:
         find = request.query_params.get("find", "").strip()
-        return questions_page(view(reading, request), find, before(request), with_training=False)
+        return questions_page(view(snapshot, request), find, paging_position(request), with_training=False)
 
-    def trained(reading: Snapshot, request: Request) -> Page:
-        return training_list_page(view(reading, request), before(request), request.query_params.get("task", ""))
+    def trained(snapshot: Snapshot, request: Request) -> Page:
+        return training_list_page(
+            view(snapshot, request), paging_position(request), request.query_params.get("task", "")
+        )
 
-    def compared(reading: Snapshot, request: Request) -> Page:
-        return compare_page(view(reading, request), request.query_params.getlist("task"))
+    def compared(snapshot: Snapshot, request: Request) -> Page:
+        return compare_page(view(snapshot, request), request.query_params.getlist("task"))
 
-    def one(reading: Snapshot, request: Request) -> Page:
+    def one(snapshot: Snapshot, request: Request) -> Page:
         name = request.path_params["task"]
-        if before(request) is not None:
-            return rounds_page(reading, service.caller, name, before(request))
+        if paging_position(request) is not None:
+            return rounds_page(snapshot, service.caller, name, paging_position(request))
         as_it_was = "as-it-was" in request.query_params
-        page = question_page(view(reading, request), name, as_it_was=as_it_was, with_curves=False)
+        page = question_page(view(snapshot, request), name, as_it_was=as_it_was, with_curves=False)
         if isinstance(page, SentPage) and rules is not None:
-            return replace(page, link=f"{rules.origin(request.headers['host'])}/tasks/{name}", is_local=rules.open)
+            return replace(
+                page, link=f"{rules.origin(request.headers['host'])}/tasks/{name}", is_local=rules.allows_local_reading
+            )
         return page
 
     return [
-        pages.route("/tasks", listed, beside),
-        pages.route("/tasks/{task}", one, beside),
-        pages.route("/training", trained, beside),
-        pages.route("/training/compare", compared, beside),
+        pages.route("/tasks", listed, local_key),
+        pages.route("/tasks/{task}", one, local_key),
+        pages.route("/training", trained, local_key),
+        pages.route("/training/compare", compared, local_key),
     ]

@@ -27,9 +27,9 @@ from fabric_fl.web.auth.roles import for_role, require_signing
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages
 from fabric_fl.web.queries.records import find_record
-from fabric_fl.web.rendering import StillPage
+from fabric_fl.web.rendering import NonRefreshingPage
 from fabric_fl.web.state import Service
-from fabric_fl.web.views.actions import Given
+from fabric_fl.web.views.actions import FormFields
 from fabric_fl.workspace.trading import parse_prices
 from fabric_fl.workspace.users import ADMINISTRATOR
 from fl_chaincode.codec import Record
@@ -89,7 +89,7 @@ class Trade:
     """
 
     title: str
-    review: Callable[[FLLedger, str, Given], Review]
+    review: Callable[[FLLedger, str, FormFields], Review]
     about: tuple[str, ...] = ()
     fields: tuple[Field, ...] = ()
     record: type[Record] | None = None
@@ -99,21 +99,21 @@ def _tokens(amount: int) -> str:
     return "1 token" if amount == 1 else f"{thousands(amount)} tokens"
 
 
-def _positive(given: Given, name: str) -> int:
-    number = given.number(name)
+def _positive(form: FormFields, name: str) -> int:
+    number = form.number(name)
     if not number:
         raise FabricFLError(f"the {name} is 0", code="FL-PAGE-FIELD", remedy="Enter at least 1.")
     return number
 
 
-def _transfer(ledger: FLLedger, _: str, given: Given) -> Review:
-    to, amount = ledger.participant(given.text("to")).msp_id, _positive(given, "amount")
+def _transfer(ledger: FLLedger, _: str, form: FormFields) -> Review:
+    to, amount = ledger.participant(form.text("to")).msp_id, _positive(form, "amount")
     question = f"Pay {_tokens(amount)} to " + called(to) + "?"
     return Review(question, _FINAL, f"Pay {_tokens(amount)}", ("tokens", "transfer", to, amount), amount)
 
 
-def _publish_prices(_: FLLedger, __: str, given: Given) -> Review:
-    entries, description = given.several("services"), given.optional("description") or ""
+def _publish_prices(_: FLLedger, __: str, form: FormFields) -> Review:
+    entries, description = form.several("services"), form.optional("description") or ""
     prices = [f"{_tokens(price)} for one {service}" for service, price in parse_prices(entries).items()]
     return Review(
         f"Ask {listed(prices)}?",
@@ -123,9 +123,9 @@ def _publish_prices(_: FLLedger, __: str, given: Given) -> Review:
     )
 
 
-def _place_order(ledger: FLLedger, _: str, given: Given) -> Review:
-    prices, service = ledger.prices(given.text("provider")), given.text("service")
-    quantity, job = _positive(given, "quantity"), given.text("job")
+def _place_order(ledger: FLLedger, _: str, form: FormFields) -> Review:
+    prices, service = ledger.prices(form.text("provider")), form.text("service")
+    quantity, job = _positive(form, "quantity"), form.text("job")
     if service not in prices.services:
         message = f"the provider no longer lists a price for {service}"
         raise FabricFLError(message, code="FL-PRICE-UNKNOWN", remedy="Choose a service on the page Tokens.")
@@ -141,8 +141,8 @@ def _place_order(ledger: FLLedger, _: str, given: Given) -> Review:
     )
 
 
-def _confirm_order(ledger: FLLedger, me: str, given: Given) -> Review:
-    order = ledger.order(me, given.text("order"))
+def _confirm_order(ledger: FLLedger, me: str, form: FormFields) -> Review:
+    order = ledger.order(me, form.text("order"))
     return Review(
         f"Pay {_tokens(order.amount)} to " + called(order.provider) + f" for {order.quantity} {order.service}?",
         f"You confirm that the job “{order.job}” is done. The provider gets the locked tokens. {_FINAL}",
@@ -151,8 +151,8 @@ def _confirm_order(ledger: FLLedger, me: str, given: Given) -> Review:
     )
 
 
-def _refund_order(ledger: FLLedger, _: str, given: Given) -> Review:
-    order = ledger.order(given.text("buyer"), given.text("order"))
+def _refund_order(ledger: FLLedger, _: str, form: FormFields) -> Review:
+    order = ledger.order(form.text("buyer"), form.text("order"))
     return Review(
         f"Return {_tokens(order.amount)} to " + called(order.buyer) + "?",
         f"Your organisation will not be paid for the job “{order.job}”. {_FINAL}",
@@ -161,9 +161,9 @@ def _refund_order(ledger: FLLedger, _: str, given: Given) -> Review:
     )
 
 
-def _make_offer(_: FLLedger, __: str, given: Given) -> Review:
-    amount, currency, terms = _positive(given, "amount"), given.currency("currency"), given.optional("terms") or ""
-    price = to_minor_units(given.text("price"), currency)
+def _make_offer(_: FLLedger, __: str, form: FormFields) -> Review:
+    amount, currency, terms = _positive(form, "amount"), form.currency("currency"), form.optional("terms") or ""
+    price = to_minor_units(form.text("price"), currency)
     return Review(
         f"Offer {_tokens(amount)} for {money(price, currency)} in total?",
         "The tokens are locked, and you can withdraw the offer until a member accepts it. The money is paid outside "
@@ -174,8 +174,8 @@ def _make_offer(_: FLLedger, __: str, given: Given) -> Review:
     )
 
 
-def _take_offer(ledger: FLLedger, _: str, given: Given) -> Review:
-    offer, reference = ledger.offer(given.text("seller"), given.text("offer")), given.text("reference")
+def _take_offer(ledger: FLLedger, _: str, form: FormFields) -> Review:
+    offer, reference = ledger.offer(form.text("seller"), form.text("offer")), form.text("reference")
     terms = f" The seller's terms are: “{offer.terms}”." if offer.terms else ""
     return Review(
         f"Buy {_tokens(offer.amount)} from " + called(offer.seller) + f" for {money(offer.price, offer.currency)}?",
@@ -186,8 +186,8 @@ def _take_offer(ledger: FLLedger, _: str, given: Given) -> Review:
     )
 
 
-def _withdraw_offer(ledger: FLLedger, me: str, given: Given) -> Review:
-    offer = ledger.offer(me, given.text("offer"))
+def _withdraw_offer(ledger: FLLedger, me: str, form: FormFields) -> Review:
+    offer = ledger.offer(me, form.text("offer"))
     return Review(
         f"Withdraw the offer of {_tokens(offer.amount)} for {money(offer.price, offer.currency)}?",
         "The tokens return to your organisation's balance.",
@@ -196,8 +196,8 @@ def _withdraw_offer(ledger: FLLedger, me: str, given: Given) -> Review:
     )
 
 
-def _confirm_offer(ledger: FLLedger, me: str, given: Given) -> Review:
-    offer = ledger.offer(me, given.text("offer"))
+def _confirm_offer(ledger: FLLedger, me: str, form: FormFields) -> Review:
+    offer = ledger.offer(me, form.text("offer"))
     if offer.buyer is None or offer.reference is None:
         raise FabricFLError("no member has accepted this offer", code="FL-OFFER-STATUS", remedy="Wait for a buyer.")
     return Review(
@@ -209,8 +209,8 @@ def _confirm_offer(ledger: FLLedger, me: str, given: Given) -> Review:
     )
 
 
-def _cancel_offer(ledger: FLLedger, _: str, given: Given) -> Review:
-    offer = ledger.offer(given.text("seller"), given.text("offer"))
+def _cancel_offer(ledger: FLLedger, _: str, form: FormFields) -> Review:
+    offer = ledger.offer(form.text("seller"), form.text("offer"))
     return Review(
         f"Ask to cancel the sale of {_tokens(offer.amount)} for {money(offer.price, offer.currency)}?",
         "The tokens return to the seller when both buyer and seller have asked. The ledger returns no money.",
@@ -266,7 +266,7 @@ TRADES: Mapping[str, Trade] = {
 
 
 @dataclass(frozen=True, kw_only=True)
-class TradePage(StillPage):
+class TradePage(NonRefreshingPage):
     """The form for one use of tokens, or its review."""
 
     template = "trade.html"
@@ -308,16 +308,16 @@ def trade_route(service: Service, pages: Pages, organisation: Organisation) -> R
         if is_filled and trade.record and not request_id:
             return RedirectResponse(f"?{urlencode(entered | {'request_id': secrets.token_hex(6)})}", 303)
         review, problem = None, None
-        with service.reading() as reading:
-            ledger = mirrored_ledger(reading, service.caller)
+        with service.snapshot() as snapshot:
+            ledger = mirrored_ledger(snapshot, service.caller)
             balance = ledger.balance(me)
             members = tuple(
                 each.msp_id for each in ledger.participants() if each.status == ACTIVE and each.msp_id != me
             )
-            is_done = bool(trade.record and request_id and find_record(reading, trade.record, me, request_id))
+            is_done = bool(trade.record and request_id and find_record(snapshot, trade.record, me, request_id))
             if is_filled and not is_done:
                 try:
-                    review = _affordable(trade.review(ledger, me, Given(entered)), balance)
+                    review = _affordable(trade.review(ledger, me, FormFields(entered)), balance)
                 except FabricFLError as error:
                     if not trade.fields:
                         raise

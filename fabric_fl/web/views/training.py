@@ -17,13 +17,13 @@ from fabric_fl.web.queries.findings import Findings, recent_findings
 from fabric_fl.web.queries.measurements import measurements
 from fabric_fl.web.queries.pay import Share
 from fabric_fl.web.queries.questions import QuestionLine
-from fabric_fl.web.queries.records import needed_record
+from fabric_fl.web.queries.records import require_record
 from fabric_fl.web.queries.settlement_cache import until_next_settlement
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.results import Usage, usage
 from fabric_fl.web.view_context import View
-from fabric_fl.web.views.agreement import Agreed, agreed
-from fabric_fl.web.views.task_controls import Steering, steering
+from fabric_fl.web.views.agreement import Agreement, agreement_of
+from fabric_fl.web.views.task_controls import TaskControls, task_controls
 from fl_chaincode.records import COMMITTED, Task
 
 _ROUNDS, _ATTESTATIONS = 60, 600
@@ -111,7 +111,7 @@ class TrainingPage(Page):
     headline: Headline | None
     """How good the common model is, in words; None before the first model is measured."""
     result: queries.TaskOutcome | None
-    """The same by the validators' metrics, and which model is the best."""
+    """The models' quality by the validators' metrics, and which model is the best."""
     has_benefit: bool
     """Whether the headline comes from a comparison over all organisations' held-out records."""
     notes: tuple[str, ...]
@@ -130,15 +130,15 @@ class TrainingPage(Page):
     """What people should do so that it continues."""
     usage: Usage | None
     """How to use the model; None before the first."""
-    agreed: Agreed
+    agreed: Agreement
     """The organisations that take part, and the plan."""
-    steer: Steering
+    steer: TaskControls
     """What this organisation can change."""
 
 
 def training_page(view: View, question: Question, *, with_curves: bool = True) -> TrainingPage:
     """Return the page of a question whose task trains a model. `with_curves` is that of `queries.task_report`."""
-    reading, ledger, task = view.reading, view.ledger, question.current
+    reading, ledger, task = view.snapshot, view.ledger, question.current
     it = queries.task_report(reading, view.caller, task.id, limit=rounds_shown(task), with_curves=with_curves)
     result, results = queries.task_outcome(reading, it.task), view.results.of(reading, question)
     return TrainingPage(
@@ -155,34 +155,36 @@ def training_page(view: View, question: Question, *, with_curves: bool = True) -
         checks=checks(task.id, it.rounds),
         steps=tuple(step for step in queries.steps(reading, view.caller) if step.task == task.id),
         usage=usage(ledger, task),
-        agreed=agreed(task),
-        steer=steering(ledger, view.caller.msp_id, question),
+        agreed=agreement_of(task),
+        steer=task_controls(ledger, view.caller.msp_id, question),
     )
 
 
-def earnings(reading: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
+def earnings(snapshot: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
     """Return each organisation's contribution beside its payment."""
-    scored = queries.recent_contributions(reading, task.id)
+    scored = queries.recent_contributions(snapshot, task.id)
     values = {msp_id: total.contribution for msp_id, total in scored.totals.items()}
     rows = sorted(
         (Earning(share, values.get(share.msp_id)) for share in pay.shares),
         key=lambda row: (row.contribution is None, -(row.contribution or 0), -row.share.paid),
     )
     paid = sum(share.paid for share in pay.shares)
-    plot, findings = _contribution_plot(reading, task.id), recent_findings(reading, task.id)
+    plot, findings = _contribution_plot(snapshot, task.id), recent_findings(snapshot, task.id)
     return Earnings(pay, tuple(rows), paid, scored.unscored, plot, findings)
 
 
 @until_next_settlement
-def _metric_plots(reading: Snapshot, name: str) -> tuple[Plot, ...]:
-    task = needed_record(reading, Task, name)
-    result, known = queries.task_outcome(reading, task.to_json()), guesses(task.model.loss, terms_of(task.data))
-    return tuple(plots(measurements(reading, name), known, result.outcome.curve if result else "", task.trainers))
+def _metric_plots(snapshot: Snapshot, name: str) -> tuple[Plot, ...]:
+    task = require_record(snapshot, Task, name)
+    result, known = queries.task_outcome(snapshot, task.to_json()), guesses(task.model.loss, terms_of(task.data))
+    return tuple(plots(measurements(snapshot, name), known, result.outcome.curve if result else "", task.trainers))
 
 
 @until_next_settlement
-def _contribution_plot(reading: Snapshot, name: str) -> Plot | None:
-    return contribution_plot(queries.recent_contributions(reading, name), needed_record(reading, Task, name).trainers)
+def _contribution_plot(snapshot: Snapshot, name: str) -> Plot | None:
+    return contribution_plot(
+        queries.recent_contributions(snapshot, name), require_record(snapshot, Task, name).trainers
+    )
 
 
 def rounds_shown(task: Task) -> int:

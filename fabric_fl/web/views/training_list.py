@@ -11,7 +11,7 @@ from fabric_fl.web.queries.measurements import measurements
 from fabric_fl.web.queries.questions import QuestionLine, training_tasks
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.view_context import View
-from fabric_fl.web.views.questions import Errand, errand
+from fabric_fl.web.views.questions import PendingAction, pending_action
 
 _PAGE = 25
 """Training tasks on one page."""
@@ -39,7 +39,7 @@ class TrainingSummary:
     planned: int
     waits: tuple[Wait, ...]
     curve: Sparkline | None
-    errand: Errand | None
+    errand: PendingAction | None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,7 +60,7 @@ class TrainingListPage(Page):
 
 def training_list_page(view: View, before: int | None = None, ticked: str = "") -> TrainingListPage:
     """Return one page of training tasks. They are numbered from the list's end, and the page begins below `before`."""
-    names = training_tasks(view.reading)
+    names = training_tasks(view.snapshot)
     rest = names if before is None else names[max(0, len(names) - before + 1) :]
     return TrainingListPage(
         tasks=tuple(summary(view, name) for name in rest[:_PAGE]),
@@ -85,6 +85,6 @@ def summary(view: View, name: str) -> TrainingSummary:
         models=status.head.j,
         planned=status.task.rounds,
         waits=waits_or_stop(view.ledger, status),
-        curve=sparkline(measurements(view.reading, name)),
-        errand=errand(view, line) if line.progress.is_open else None,
+        curve=sparkline(measurements(view.snapshot, name)),
+        errand=pending_action(view, line) if line.progress.is_open else None,
     )

@@ -12,14 +12,14 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.web.auth.login import invitation_path
-from fabric_fl.web.auth.middleware import Rules, posted
+from fabric_fl.web.auth.middleware import AccessRules, posted_form
 from fabric_fl.web.auth.roles import for_role
-from fabric_fl.web.auth.sessions import People
+from fabric_fl.web.auth.sessions import Authenticator
 from fabric_fl.web.frame import Pages, logged_in
-from fabric_fl.web.rendering import StillPage
-from fabric_fl.workspace.approvals import Approvals, needed
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, INVITED_SECONDS, READER, ROLES, Actor, Colleague
+from fabric_fl.web.rendering import NonRefreshingPage
+from fabric_fl.workspace.approvals import Approvals, is_approval_required
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, INVITATION_SECONDS, READER, ROLES, Actor, Colleague
 
 _LOGGED = 30
 MAY = {
@@ -32,7 +32,7 @@ MAY = {
 
 
 @dataclass(frozen=True, kw_only=True)
-class PeoplePage(StillPage):
+class PeoplePage(NonRefreshingPage):
     """The organisation's people and their roles."""
 
     template = "people.html"
@@ -49,7 +49,7 @@ class PeoplePage(StillPage):
     """The colleague who was just invited."""
     link: str
     """That colleague's link; "" if there is none."""
-    alone: bool
+    is_local: bool
     """Whether only this computer can reach the pages."""
     needed: bool | None
     """Whether approvals are required; None if this page cannot change that."""
@@ -59,62 +59,66 @@ class PeoplePage(StillPage):
     """The user who has proposed to make approvals optional."""
 
 
-def people_routes(people: People, pages: Pages, rules: Rules, profile: Path | None = None) -> list[Route]:
+def people_routes(
+    authenticator: Authenticator, pages: Pages, rules: AccessRules, profile: Path | None = None
+) -> list[Route]:
     """Return the routes of the user administration page and its buttons.
 
     Args:
-        people: Manages users and their sessions.
+        authenticator: Manages users and their sessions.
         pages: Renders the page.
         rules: Access rules, which give the origin for invitation links.
         profile: The organisation's folder, whose participant.json says whether approvals are needed.
     """
-    approvals = None if profile is None else Approvals(Desk(profile))
+    approvals = None if profile is None else Approvals(Workspace(profile))
 
     def page(request: Request, new: tuple[Colleague, str] | None = None) -> Response:
         origin = rules.origin(request.headers["host"])
         shown = PeoplePage(
-            colleagues=people.house.colleagues(),
-            log=people.house.logged(_LOGGED),
+            colleagues=authenticator.users.colleagues(),
+            log=authenticator.users.log_entries(_LOGGED),
             may=MAY,
-            days=INVITED_SECONDS // 86400,
+            days=INVITATION_SECONDS // 86400,
             link=origin + invitation_path(new[1]) if new else "",
             new=new[0] if new else None,
-            alone=rules.open,
-            needed=None if profile is None else needed(profile),
-            is_new=people.house.is_new,
+            is_local=rules.allows_local_reading,
+            needed=None if profile is None else is_approval_required(profile),
+            is_new=authenticator.users.is_new,
             ending=None if approvals is None else approvals.ending_proposed_by(),
         )
         return pages.show(request, shown)
 
     async def invite(request: Request) -> Response:
-        sent = await posted(request)
-        is_first = people.house.is_new
-        new = await run_in_threadpool(people.house.invite, sent.get("name", ""), _ticked(sent), _who(request))
+        sent = await posted_form(request)
+        is_first = authenticator.users.is_new
+        new = await run_in_threadpool(authenticator.users.invite, sent.get("name", ""), _ticked(sent), _who(request))
         if is_first and approvals is not None and "optional" not in sent:
             await run_in_threadpool(approvals.require_approvals, _who(request))
         return await run_in_threadpool(page, request, new)
 
     def invite_again(request: Request) -> Response:
-        return page(request, people.house.invite_again(request.path_params["colleague"], _who(request)))
+        return page(request, authenticator.users.invite_again(request.path_params["colleague"], _who(request)))
 
     async def change(request: Request) -> Response:
-        given = _ticked(await posted(request))
-        await run_in_threadpool(people.house.set_roles, request.path_params["colleague"], given, _who(request))
+        given = _ticked(await posted_form(request))
+        await run_in_threadpool(authenticator.users.set_roles, request.path_params["colleague"], given, _who(request))
         return RedirectResponse("/people", 303)
 
     def remove(request: Request) -> Response:
-        people.house.remove(request.path_params["colleague"], _who(request))
+        authenticator.users.remove(request.path_params["colleague"], _who(request))
         return RedirectResponse("/people", 303)
 
     async def decide(request: Request) -> Response:
         assert approvals is not None  # otherwise this route is not registered
-        change = approvals.require_approvals if "needed" in await posted(request) else approvals.propose_ending
+        change = approvals.require_approvals if "needed" in await posted_form(request) else approvals.propose_ending
         await run_in_threadpool(change, _who(request))
         return RedirectResponse("/people", 303)
 
     async def confirm(request: Request) -> Response:
         assert approvals is not None
-        await run_in_threadpool(approvals.decide_ending, _who(request), confirms="confirm" in await posted(request))
+        await run_in_threadpool(
+            approvals.decide_ending, _who(request), confirms="confirm" in await posted_form(request)
+        )
         return RedirectResponse("/", 303)
 
     about_approvals = [

@@ -22,24 +22,24 @@ from fabric_fl.learning import TrainingTask
 from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.ledger.newer_tasks import read_task
 from fabric_fl.web import queries
-from fabric_fl.web.auth.middleware import posted
-from fabric_fl.web.auth.roles import for_role, held, require_signing
+from fabric_fl.web.auth.middleware import posted_form
+from fabric_fl.web.auth.roles import for_role, request_roles, require_signing
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages, logged_in
-from fabric_fl.web.queries.records import needed
-from fabric_fl.web.rendering import StillPage
+from fabric_fl.web.queries.records import require_json
+from fabric_fl.web.rendering import NonRefreshingPage
 from fabric_fl.web.state import Service
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.isolated import run_in_subprocess
-from fabric_fl.workspace.saved_mappings import Choice, Choices
-from fabric_fl.workspace.table_store import BroughtFile, FileRefused, Files
+from fabric_fl.workspace.saved_mappings import ChoiceStore, TableChoice
+from fabric_fl.workspace.table_store import FileRefused, StoredTable, TableStore
 from fabric_fl.workspace.users import APPROVER, DATA_MANAGER
-from fabric_fl.workspace.validation_store import Check, Checks
+from fabric_fl.workspace.validation_store import StoredValidation, ValidationStore
 from fl_chaincode.records import Model, Task
 
 
 @dataclass(frozen=True, kw_only=True)
-class CheckPage(StillPage):
+class CheckPage(NonRefreshingPage):
     """The page on which an organisation checks a model on its own patients."""
 
     template = "check.html"
@@ -50,39 +50,39 @@ class CheckPage(StillPage):
     """This page's address."""
     problem: FabricFLError | None
     """Why the table cannot be used."""
-    check: Check | None
+    check: StoredValidation | None
     """The result for the model that people use; None until there is one."""
     others: str
     """A sentence about the other organisations that have checked it."""
     trained: bool
     """Whether this organisation has helped to train the model."""
-    brings: bool
+    is_data_manager: bool
     """Whether the reader is a data manager."""
-    approves: bool
+    is_approver: bool
     """Whether the reader is an approver."""
     seen: TablePreview | None
     """How the table is understood; None without a table."""
-    file: BroughtFile | None
+    file: StoredTable | None
     """The table."""
     look_again: bool
     """Whether the reader has just saved answers about the table."""
-    told: str = SIGNED
+    signing_notice: str = SIGNED
     """What the other organisations learn from a signed check."""
 
 
-def check_routes(service: Service, pages: Pages, organisation: Organisation, desk: Desk) -> list[Route]:
+def check_routes(service: Service, pages: Pages, organisation: Organisation, workspace: Workspace) -> list[Route]:
     """Return the page on which a model is checked, and what its buttons call."""
-    checks, files, choices = Checks(desk), Files(desk), Choices(desk)
+    checks, files, choices = ValidationStore(workspace), TableStore(workspace), ChoiceStore(workspace)
 
     def model_of(name: str) -> tuple[Task, Model, str]:
         """Return a task, the model that people use, and who has checked it."""
-        with service.reading() as reading:
-            record, ledger = needed(reading, Task, name), mirrored_ledger(reading, service.caller)
-            task, model = read_task(record), ledger.model(name, queries.number_to_use(reading, record))
+        with service.snapshot() as snapshot:
+            record, ledger = require_json(snapshot, Task, name), mirrored_ledger(snapshot, service.caller)
+            task, model = read_task(record), ledger.model(name, queries.number_to_use(snapshot, record))
             return task, model, checked_by_others(task, model.digest, ledger.validations(name))
 
     def show(request: Request, table: TablePreview | None = None, problem: FabricFLError | None = None) -> Response:
-        name, may = request.path_params["task"], held(request)
+        name, may = request.path_params["task"], request_roles(request)
         task, model, others = model_of(name)
         check = checks.of(name)
         choice = choices.of(_choice_key(name))
@@ -93,15 +93,15 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
             check=check if check is not None and check.digest == model.digest else None,
             others=others,
             trained=service.caller.msp_id in task.trainers,
-            brings=DATA_MANAGER in may,
-            approves=APPROVER in may,
+            is_data_manager=DATA_MANAGER in may,
+            is_approver=APPROVER in may,
             seen=table,
             file=files.find(choice.file) if table is not None else None,
             look_again="again" in request.query_params,
         )
         return pages.show(request, shown, 200 if problem is None else 422)
 
-    def looked(name: str) -> tuple[Task, Model, BroughtFile | None, TablePreview | None]:
+    def looked(name: str) -> tuple[Task, Model, StoredTable | None, TablePreview | None]:
         """Return task, model, chosen table and its preview. The last two are None if no table was added."""
         task, model, _ = model_of(name)
         choice = choices.of(_choice_key(name))
@@ -112,11 +112,16 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         except FileRefused:  # it was deleted meanwhile
             return task, model, None, None
         schema = schema_to_check(TrainingTask.from_spec(task))
-        return task, model, file, run_in_subprocess(look, file.path, schema, choice.said, dict(choices.known))
+        return (
+            task,
+            model,
+            file,
+            run_in_subprocess(look, file.path, schema, choice.said, dict(choices.earlier_mappings)),
+        )
 
     def forget(name: str, file: str) -> None:
         """Delete a table that has been used or cannot be read, and clear the choice."""
-        choices.keep(_choice_key(name), Choice())
+        choices.save(_choice_key(name), TableChoice())
         if file:
             files.delete(file)
 
@@ -135,13 +140,13 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
             return
         blob = encode(organisation.model(task, model.j))
         made, notes = run_in_subprocess(check_file, TrainingTask.from_spec(task), blob, file.path, table.reading)
-        checks.keep(name, Check(model.j, model.digest, file.name, who, made, notes))
+        checks.save(name, StoredValidation(model.j, model.digest, file.name, who, made, notes))
         choices.remember(table.reading)
         forget(name, file.id)
 
     async def page_of(request: Request) -> Response:
         table = None
-        if DATA_MANAGER in held(request):
+        if DATA_MANAGER in request_roles(request):
             try:
                 table = (await run_in_threadpool(looked, request.path_params["task"]))[-1]
             except TableError as error:
@@ -156,12 +161,12 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
 
     async def bring(request: Request) -> Response:
         name, who = request.path_params["task"], logged_in(request)
-        new, old = (await posted(request)).get("file", ""), choices.of(_choice_key(name)).file
+        new, old = (await posted_form(request)).get("file", ""), choices.of(_choice_key(name)).file
         if new:
             files.of(who.actor, new)
         if old != new:
             await run_in_threadpool(forget, name, old)
-        choices.keep(_choice_key(name), Choice(new))
+        choices.save(_choice_key(name), TableChoice(new))
         try:
             await run_in_threadpool(partial(compare, name, who.name, sure=False))
         except TableError as error:
@@ -170,11 +175,11 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
 
     async def say(request: Request) -> Response:
         """Store the user's answers about the table, and validate the model if requested and nothing is unresolved."""
-        name, who, form = request.path_params["task"], logged_in(request), await posted(request)
+        name, who, form = request.path_params["task"], logged_in(request), await posted_form(request)
         before = choices.of(_choice_key(name))
         try:
             if (table := (await run_in_threadpool(looked, name))[-1]) is not None:
-                choices.keep(_choice_key(name), Choice(before.file, replied_to(table, before.said, form)))
+                choices.save(_choice_key(name), TableChoice(before.file, replied_to(table, before.said, form)))
             if "begin" in form:
                 await run_in_threadpool(partial(compare, name, who.name, sure=True))
         except TableError as error:
@@ -195,7 +200,7 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         require_signing(organisation)
         connected = organisation.connected
         sign_check(connected.ledger, connected.msp_id, model, check.made)
-        checks.keep(name, replace(check, signed=True))
+        checks.save(name, replace(check, signed=True))
         return RedirectResponse(f"/tasks/{name}/check", 303)
 
     page = "/tasks/{task}/check"

@@ -13,7 +13,7 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.cli.results import printed
 from fabric_fl.data import DataSpec
 from fabric_fl.web.charts.analysis_charts import pictures
-from fabric_fl.web.queries.results import WIDTH, shown
+from fabric_fl.web.queries.results import WIDTH, chart_layout
 from fabric_fl.web.rendering import environment
 
 NAMES = ("term", "per", "coefficient", "standard_error", "ratio", "low", "high", "p", "label", "why")
@@ -47,7 +47,7 @@ def rendered(report):
 
 
 def test_a_forest_plot_has_equal_steps_for_equal_ratios():
-    study = shown(RATIOS)
+    study = chart_layout(RATIOS)
     age, sex, ward = study.rows
     assert ward.at is None
     # from 0.25 to 8 are five doublings, and 1 is two of them from the left
@@ -64,14 +64,14 @@ def test_a_forest_plot_has_equal_steps_for_equal_ratios():
 )
 def test_the_axis_of_ratios_has_no_more_marks_than_there_is_room_for(low, high, ticks):
     drawn = Report("t", RATIOS.header, RATIOS.lines[1:2], [record("sex", 1.0, low, high)], picture="ratios")
-    assert " ".join(tick.text for tick in shown(drawn).ticks) == ticks
+    assert " ".join(tick.text for tick in chart_layout(drawn).ticks) == ticks
 
 
 def test_very_wide_interval_is_clipped_at_the_edge_of_the_plot():
     wide = Report(
         RATIOS.title, RATIOS.header, RATIOS.lines[:1], [record("<b>age</b>", 2.0, 1e-9, 1e12)], picture="ratios"
     )
-    (row,) = shown(wide).rows
+    (row,) = chart_layout(wide).rows
     assert 0 <= row.low < row.at < row.high <= WIDTH
 
 
@@ -89,7 +89,7 @@ def test_survival_curves_step_down_at_events_and_list_the_numbers_at_risk():
         for group, time, watched, share in steps
     ]
     report = Report("t", ("", "5"), [("a", "0.9 (20)"), ("b", "1.0 (7)")], records, picture="curves")
-    study = shown(report)
+    study = chart_layout(report)
     first, second = study.lines
     assert [tick.text for tick in study.ticks] == ["0", "2", "4", "6", "8", "10"]
     assert first.at_risk == (20, 20, 20, 18, 18, 18)
@@ -113,7 +113,7 @@ def test_a_life_table_is_drawn_from_end_to_end_of_its_steps():
         }
         for group, time, begun, watched, share in steps
     ]
-    study = shown(Report("t", ("", "5"), [("a", "0.9 (18)"), ("b", "1.0 (7)")], records, picture="curves"))
+    study = chart_layout(Report("t", ("", "5"), [("a", "0.9 (18)"), ("b", "1.0 (7)")], records, picture="curves"))
     first, second = study.lines
     assert [tick.text for tick in study.ticks] == ["0", "10", "30"]
     assert first.at_risk == (20, 18, 10)
@@ -129,7 +129,7 @@ def test_importance_is_drawn_as_bars():
         [{"share": 0.75}, {"share": 0.25}],
         picture="importance",
     )
-    assert [row.high for row in shown(report).rows] == [WIDTH, WIDTH / 3]
+    assert [row.high for row in chart_layout(report).rows] == [WIDTH, WIDTH / 3]
 
 
 def test_printed_table_lets_a_long_note_span_columns():

@@ -116,5 +116,5 @@ def test_the_flow_of_a_report_is_a_sequence_of_labels_and_numbers_as_in_released
 def test_the_paper_prints_the_plain_flow_of_another_package():
     report = Report("Title", (), (), (), flow=[("all", 1200), ("analysed", 900)])
 
-    assert [table.rows for table in tables.people(report)] == [[("all", "1,200"), ("analysed", "900")]]
+    assert [table.rows for table in tables.people_tables(report)] == [[("all", "1,200"), ("analysed", "900")]]
     assert "flow" not in as_json(report)

@@ -19,7 +19,7 @@ from fabric_fl.learning.models.model_file import SavedModel
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.network.membership.invitation import Invitation, Request
 from fabric_fl.network.membership.joining import Newcomer
-from fabric_fl.web.server import server, settle
+from fabric_fl.web.server import listen, server
 from fabric_fl.web.views.onboarding import create_join_app
 from fl_chaincode.records import Task
 from hlf.devnet.identity import Organization
@@ -52,7 +52,7 @@ def ask(tmp_path, monkeypatch):
     agreed = threading.Event()
     monkeypatch.setattr(Newcomer, "wait", lambda *_: agreed.wait(60))
     monkeypatch.setattr(Newcomer, "begin", lambda self, request: self.profile(request))
-    listening = settle("127.0.0.1", 0)
+    listening = listen("127.0.0.1", 0)
     serving = server(create_join_app(FolderJoining(folder, folder / ".network"), WORD), listening)
     thread = threading.Thread(target=serving.run, args=([listening.socket],), daemon=True)
     thread.start()

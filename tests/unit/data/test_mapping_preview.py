@@ -10,9 +10,9 @@ from fabric_fl.data import ReadingOptions, TableError
 from fabric_fl.data.mapping.build_preview import Known, look
 from fabric_fl.data.mapping.replies import replied, replied_to
 from fabric_fl.data.schema import Category, Level, Number, Schema, YesNo
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.isolated import run_in_subprocess
-from fabric_fl.workspace.saved_mappings import Choices
+from fabric_fl.workspace.saved_mappings import ChoiceStore
 
 SCHEMA = Schema(
     (
@@ -202,10 +202,10 @@ def test_cells_with_the_same_word_for_no_value_are_counted(tmp_path):
 
 
 def test_saved_replies_apply_to_the_next_export(tmp_path):
-    choices = Choices(Desk(tmp_path))
+    choices = ChoiceStore(Workspace(tmp_path))
     choices.remember(ReadingOptions(columns={"status": "death"}, yes={"death": ["2"]}, units={"death": ""}))
 
-    seen = look(written(tmp_path, *rows()), SCHEMA, ReadingOptions(), choices.known)
+    seen = look(written(tmp_path, *rows()), SCHEMA, ReadingOptions(), choices.earlier_mappings)
 
     assert seen.is_ready
     assert seen.reading.yes == {"death": ["2"]}
@@ -226,24 +226,24 @@ def test_a_workbook_that_unpacks_to_a_gigabyte_is_refused_with_a_sentence(tmp_pa
 
 
 def test_saved_replies_of_another_schema_do_not_block_this_one(tmp_path):
-    choices = Choices(Desk(tmp_path))
+    choices = ChoiceStore(Workspace(tmp_path))
     columns = {"sex": "sex", "weight": "weight"}
     choices.remember(ReadingOptions(columns, {"weight": "stone"}, yes={"sex": "w"}, levels={"sex": {"w": "f"}}))
 
-    seen = look(written(tmp_path, *rows()), SCHEMA, ReadingOptions(yes={"unused": "1"}), choices.known)
+    seen = look(written(tmp_path, *rows()), SCHEMA, ReadingOptions(yes={"unused": "1"}), choices.earlier_mappings)
 
     assert (seen.reading.levels, seen.reading.units, seen.reading.yes) == ({}, {}, {})
 
 
 def test_the_dates_between_which_a_time_was_counted_are_remembered(tmp_path):
-    choices = Choices(Desk(tmp_path))
+    choices = ChoiceStore(Workspace(tmp_path))
     choices.remember(ReadingOptions({"days": "time"}))
     choices.remember(ReadingOptions({"OP": "time.since,age.until", "Kontakt": "time.until", "geb.": "age.since"}))
     file = written(
         tmp_path, *["13.2.1950;20.5.2010;30.5.2010;70;female;ja"] * 30, header="geb.;OP;Kontakt;weight;sex;death"
     )
 
-    time, age, *_ = look(file, SCHEMA, ReadingOptions(), choices.known).lines
+    time, age, *_ = look(file, SCHEMA, ReadingOptions(), choices.earlier_mappings).lines
 
     assert (time.dates, time.first[0]) == (("OP", "Kontakt"), "10 days")
     assert age.dates == ("geb.", "OP")

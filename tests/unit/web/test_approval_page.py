@@ -10,9 +10,9 @@ from scenes import Consortium
 from served_pages import ATTRIBUTES, ServedPages
 from visitors import Visitor
 
-from fabric_fl.workspace.approval_text import Basis
+from fabric_fl.workspace.approval_text import ApprovalDigests
 from fabric_fl.workspace.approvals import Approvals
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from hlf.devnet.identity import Organization
 
 ORGANISATION = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
@@ -21,7 +21,7 @@ PAGE = "/tasks/heart/approval"
 
 @pytest.fixture
 def desk(tmp_path):
-    return Desk(tmp_path)
+    return Workspace(tmp_path)
 
 
 @pytest.fixture
@@ -48,7 +48,7 @@ def test_approver_approves_exactly_the_page_that_was_shown(pages, desk):
     sent, challenge = fields(page)
 
     assert anna.send(PAGE, **sent, passkey=anna.device.sign(challenge)).status == 303
-    decision = Approvals(desk).stands("heart")
+    decision = Approvals(desk).current_approval("heart")
     assert (decision.who, decision.how, decision.asked) == ("Anna Weber", "with a passkey", asked)
     assert decision.proof["number"] == sent["number"]
     assert "Anna Weber has approved this" in anna.get(PAGE).text
@@ -70,7 +70,7 @@ def test_requester_sees_a_declined_request_on_the_home_page(tmp_path, desk):
     asked = ask(desk, by="Max")
     with ServedPages(scenario.ledger, tmp_path, ORGANISATION, desk=desk) as pages:
         anna, manager = Visitor(pages).come_in("Anna", "approver"), Visitor(pages).come_in("Max", "data manager")
-        Approvals(desk).refuse("heart", asked.digest, "Anna", "with a passkey", "The ethics vote is missing.")
+        Approvals(desk).decline("heart", asked.digest, "Anna", "with a passkey", "The ethics vote is missing.")
         assert "Anna has declined it: The ethics vote is missing." in manager.get("/").text
         assert "has declined it" not in anna.get("/").text
 
@@ -92,7 +92,7 @@ def test_approval_signature_is_valid_for_one_request_and_only_once(pages, desk):
     assert anna.send(PAGE, **sent, passkey=answer).status == 422
     ask(desk, table="d" * 64)
     assert "has changed since you read it" in anna.send(PAGE, **sent, passkey=anna.device.sign(challenge)).text
-    assert Approvals(desk).stands("heart") is None
+    assert Approvals(desk).current_approval("heart") is None
 
 
 def test_the_passkey_signs_the_tick_for_newer_exports(pages, desk):
@@ -101,7 +101,7 @@ def test_the_passkey_signs_the_tick_for_newer_exports(pages, desk):
     sent, challenge = fields(anna.get(PAGE))
     assert "another challenge" in anna.send(PAGE, **sent, newer="on", passkey=anna.device.sign(challenge)).text
 
-    with_tick = Approvals(desk).asked("heart").challenge(sent["number"], newer=True)
+    with_tick = Approvals(desk).latest_request("heart").challenge(sent["number"], newer=True)
     assert anna.send(PAGE, **sent, newer="on", passkey=anna.device.sign(with_tick)).status == 303
 
 
@@ -116,7 +116,7 @@ def test_approver_must_give_a_reason_to_decline_and_may_approve_later(pages, des
     assert text.index("Anna has declined: The ethics vote is missing.") < text.index("Stays in your organisation")
     assert "You can still approve it." in text
     assert anna.send(PAGE, **sent, passkey=anna.device.sign(challenge)).status == 303
-    assert Approvals(desk).stands("heart").who == "Anna"
+    assert Approvals(desk).current_approval("heart").who == "Anna"
 
 
 def test_a_data_manager_reads_the_page_and_does_not_decide(pages, desk):
@@ -136,14 +136,14 @@ def test_holder_of_the_organisations_certificate_approves_without_a_passkey(page
 
     assert challenge is None
     assert owner.send(PAGE, **sent).status == 303
-    assert Approvals(desk).stands("heart").how == "logged in with the organisation's certificate"
+    assert Approvals(desk).current_approval("heart").how == "logged in with the organisation's certificate"
 
 
 def test_request_for_a_newer_export_shows_only_what_has_changed(pages, desk):
     owner = Visitor(pages, pages.log_in().token)
     Approvals(desk).approve("heart", ask(desk).digest, "Anna", "on paper")
     newer = replace(STATEMENT, records=218, about="218 records")
-    Approvals(desk).ask("heart", newer, Basis("a" * 64, "b" * 64, "d" * 64), "Max")
+    Approvals(desk).create_request("heart", newer, ApprovalDigests("a" * 64, "b" * 64, "d" * 64), "Max")
 
     page = owner.get(PAGE).text
     assert "What has changed since Anna approved it" in page

@@ -8,8 +8,8 @@ import time
 import pytest
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.table_store import MOST_BYTES, Files
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.table_store import MAX_BYTES, TableStore
 from hlf.devnet.identity import Organization
 
 ORG1 = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
@@ -18,8 +18,8 @@ ORG1 = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
 @pytest.fixture(scope="module")
 def pages(tmp_path_factory):
     folder = tmp_path_factory.mktemp("pages")
-    with ServedPages(None, folder, ORG1, desk=Desk(folder)) as served:
-        served.files = Files(Desk(folder))
+    with ServedPages(None, folder, ORG1, desk=Workspace(folder)) as served:
+        served.files = TableStore(Workspace(folder))
         yield served
 
 
@@ -61,7 +61,7 @@ def test_unauthorised_table_is_rejected_before_its_body_is_read(pages, session):
 def test_table_with_an_oversized_content_length_is_rejected_unread(pages, session):
     lines = [f"{name.replace('_', '-')}: {text}" for name, text in session.items()]
     with socket.create_connection(("127.0.0.1", pages.port), timeout=60) as connection:
-        head = ["PUT /files HTTP/1.1", f"Host: 127.0.0.1:{pages.port}", f"Content-Length: {MOST_BYTES + 1}", *lines]
+        head = ["PUT /files HTTP/1.1", f"Host: 127.0.0.1:{pages.port}", f"Content-Length: {MAX_BYTES + 1}", *lines]
         connection.sendall("\r\n".join([*head, "", ""]).encode())
         assert b" 413 " in connection.recv(4096)
 

@@ -13,7 +13,7 @@ from served_pages import ATTRIBUTES, ServedPages
 from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.tabular.counts_task import counting_spec, describe_counts
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fl_chaincode.canonical import H
 from hlf.devnet.identity import Organization
 
@@ -23,7 +23,7 @@ QUESTION = "Does diabetes change how soon death comes?"
 def home(scenario, folder, msp_id):
     """Return what somebody with all roles reads on the first page of an organisation."""
     organisation = Organization.create("org", msp_id, client_attributes=ATTRIBUTES)
-    with ServedPages(scenario.ledger, folder, organisation, desk=Desk(folder), signs=True) as pages:
+    with ServedPages(scenario.ledger, folder, organisation, desk=Workspace(folder), signs=True) as pages:
         page = pages.get("/", Cookie=pages.cookie(pages.log_in().token)).text
     return " ".join(unescape(re.sub(r"<[^>]+>", " ", page)).split())
 

@@ -16,10 +16,10 @@ from served_pages import ATTRIBUTES, ServedPages
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.tasks.taskfile import read_task_file
 from fabric_fl.web.auth.middleware import cookie_name
-from fabric_fl.web.views.new_question import go_on
+from fabric_fl.web.views.new_question import resume_sent_questions
 from fabric_fl.workspace.drafts import Drafts
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.saved_mappings import Choices
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.saved_mappings import ChoiceStore
 from hlf.certificates import certificate_pem
 from hlf.devnet.ca.authority import subject_name
 from hlf.devnet.identity import Organization
@@ -85,7 +85,7 @@ def organisation():
 @pytest.fixture(scope="module")
 def pages(organisation, tmp_path_factory):
     folder = tmp_path_factory.mktemp("pages")
-    with ServedPages(consortium().ledger, folder, organisation, signs=True, desk=Desk(folder)) as served:
+    with ServedPages(consortium().ledger, folder, organisation, signs=True, desk=Workspace(folder)) as served:
         served.folder = folder
         yield served
 
@@ -127,7 +127,7 @@ def test_the_plan_has_no_record_and_nothing_is_on_the_ledger_before_it_is_sent(p
     assert "Send the question" in shown
     cells = {str(cell) for row in rows() for cell in row if any(sign.isdigit() for sign in str(cell))}
     assert [cell for cell in cells if cell in leaves] == []
-    with pages.service.reading() as reading:
+    with pages.service.snapshot() as reading:
         assert reading.get("task/therapy-relapse") is None
 
 
@@ -188,18 +188,18 @@ def test_open_questions_about_dates_and_codes_block_the_plan_page(doctor):
 def test_a_corrected_file_keeps_the_answers_and_another_table_does_not(pages, doctor):
     address = doctor.post("/ask", file=doctor.put(table()).json["id"]).headers["Location"]
     doctor.post(address, trial="yes")
-    drafts, before = Drafts(Desk(pages.folder)), len(pages.taking.files.all())
+    drafts, before = Drafts(Workspace(pages.folder)), len(pages.taking.tables.all())
 
     doctor.post(f"{address}/file", file=doctor.put(table().replace("23.07", "23.08")).json["id"])
     assert drafts.find(address.rpartition("/")[2]).said.trial == "yes"
     doctor.post(f"{address}/file", file=doctor.put(table().replace("Therapy", "Drug")).json["id"])
     assert drafts.find(address.rpartition("/")[2]).said.trial == ""
-    assert len(pages.taking.files.all()) == before
+    assert len(pages.taking.tables.all()) == before
 
 
 def test_only_its_creator_corrects_a_question_and_the_plan_names_it(organisation, tmp_path):
     ledger = consortium().ledger
-    with ServedPages(ledger, tmp_path, organisation, signs=True, desk=Desk(tmp_path)) as pages:
+    with ServedPages(ledger, tmp_path, organisation, signs=True, desk=Workspace(tmp_path)) as pages:
         doctor = Person(pages, organisation.client)
         address = doctor.post("/ask", file=doctor.put(table()).json["id"]).headers["Location"]
         doctor.answer(address, trial="yes", at="365.25")
@@ -221,7 +221,7 @@ def test_only_its_creator_corrects_a_question_and_the_plan_names_it(organisation
 
     other, folder = Organization.create("org2", "Org2MSP", client_attributes=ATTRIBUTES), tmp_path / "other"
     folder.mkdir()
-    with ServedPages(ledger, folder, other, signs=True, desk=Desk(folder)) as pages:
+    with ServedPages(ledger, folder, other, signs=True, desk=Workspace(folder)) as pages:
         refused = pages.get("/ask?replaces=therapy-relapse", Cookie=pages.cookie(pages.log_in().token))
         assert "the organisation that asked a question can correct it" in refused.text
 
@@ -235,7 +235,9 @@ def test_a_word_for_no_value_is_asked_once(pages, doctor):
     assert open_ in text(doctor.get(question))
     doctor.post(question, **{"missing__n/k": "1"})
     assert answered in text(doctor.get(question))
-    Choices(Desk(pages.folder)).remember_nothing(ReadingOptions(missing=("n/k", "99")))  # as when it is sent
+    ChoiceStore(Workspace(pages.folder)).remember_missing_words(
+        ReadingOptions(missing=("n/k", "99"))
+    )  # as when it is sent
 
     following = doctor.post("/ask", file=doctor.put(file).json["id"]).headers["Location"]
     assert answered in text(doctor.get(following))
@@ -257,15 +259,15 @@ class Organisation:
 def test_restarted_web_interface_resumes_questions_that_were_sent(pages, doctor, question):
     doctor.answer(question, kind="soon", trial="no")
     doctor.get(f"{question}/plan")
-    drafts, organisation = Drafts(Desk(pages.folder)), Organisation()
+    drafts, organisation = Drafts(Workspace(pages.folder)), Organisation()
     draft = drafts.find(question.rpartition("/")[2])
 
-    drafts.keep(replace(draft, task="therapy-relapse"))
-    go_on(pages.service, Desk(pages.folder), organisation)
+    drafts.save(replace(draft, task="therapy-relapse"))
+    resume_sent_questions(pages.service, Workspace(pages.folder), organisation)
     assert organisation.created == ["therapy-relapse"]
 
-    drafts.keep(replace(draft, task="heart"))  # which has ended
-    go_on(pages.service, Desk(pages.folder), organisation)
+    drafts.save(replace(draft, task="heart"))  # which has ended
+    resume_sent_questions(pages.service, Workspace(pages.folder), organisation)
     assert organisation.created == ["therapy-relapse"]
     pages.taking.forget_ended(pages.service.has_ended)
     assert draft.id not in [kept.id for kept in drafts.all()]

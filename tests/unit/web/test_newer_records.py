@@ -11,7 +11,7 @@ from mirrored import RecordedLedger, copy
 from specifications import specification
 
 from fabric_fl.web import queries
-from fabric_fl.web.task_form import judge
+from fabric_fl.web.task_form import dry_run
 from fl_chaincode.records import Settlement, Task
 
 NEW = "later"
@@ -111,8 +111,8 @@ def test_the_form_rejects_a_masked_task_whose_sums_it_cannot_check_beside_a_newe
     usual, later = copy(scenario.ledger, tmp_path / "usual"), newer(copy(scenario.ledger, tmp_path / "later"))
 
     with usual.reading() as before, later.reading() as after:
-        assert judge(before, caller(ORG1), specification(id="next", **masked)).accepted
-        verdict = judge(after, caller(ORG1), specification(id="next", **masked))
+        assert dry_run(before, caller(ORG1), specification(id="next", **masked)).accepted
+        verdict = dry_run(after, caller(ORG1), specification(id="next", **masked))
 
     assert not verdict.accepted
     assert f"a newer version has created {TASK}: this version does not know its later" in verdict.message

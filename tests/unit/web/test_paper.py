@@ -17,7 +17,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.models import CommittedModels
 from fabric_fl.web.charts.journal_figures import figures
 from fabric_fl.web.paper import paper_of
-from fabric_fl.web.tables import findings
+from fabric_fl.web.tables import results_table
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of lifelines
 
@@ -97,7 +97,7 @@ def test_two_columns_with_almost_the_same_information_give_a_note_instead_of_a_t
     monkeypatch.setattr("fabric_fl.analyses.regression.coefficient_table.ALMOST_THE_SAME", 20)
     study, model = committedstudy.study("logistic", columns=["age", "days", "stage"])
 
-    table = findings(study.report(model), "diabetes", name="ratios")
+    table = results_table(study.report(model), "diabetes", name="ratios")
 
     assert not table.rows
     assert "age and days contain almost the same information" in table.notes[0]

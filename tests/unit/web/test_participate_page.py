@@ -20,8 +20,8 @@ from fabric_fl.jobs.lock import job_lock
 from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.reporting.withdrawal_text import REFUSED, TAKEN_BACK
 from fabric_fl.workspace.approvals import ON_PAPER, ApprovalMissing
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.job_supervisor import NEEDS, WAITS
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.job_supervisor import NEEDS_PERSON, WAITING
 from fl_chaincode.records import Decline
 from hlf.devnet.identity import Organization
 
@@ -43,7 +43,7 @@ def patients(status="Status"):
 def pages(tmp_path_factory):
     folder = tmp_path_factory.mktemp("pages")
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
-    with ServedPages(consortium().ledger, folder, organisation, desk=Desk(folder), signs=True) as served:
+    with ServedPages(consortium().ledger, folder, organisation, desk=Workspace(folder), signs=True) as served:
         yield served
 
 
@@ -78,7 +78,7 @@ class Visitor:
 
 
 def records(pages, kind):
-    with pages.service.reading() as reading:
+    with pages.service.snapshot() as reading:
         return list(mirrored_ledger(reading, pages.service.caller).records(kind))
 
 
@@ -105,11 +105,11 @@ def test_data_manager_matches_a_table_and_takes_part(pages):
 
     text = visitor.post(PAGE, **visitor.fields(begin="yes", **{"yes.died": "2"}))
     assert "Nothing has started yet." in text  # the data manager has not seen how the table is read now
-    assert pages.taking.parts.wish("stroke") is None
+    assert pages.taking.jobs.desired_job("stroke") is None
 
     text = visitor.post(PAGE, **visitor.fields(begin="yes"))
     assert "Your organisation is joining now." in text
-    wish = pages.taking.parts.wish("stroke")
+    wish = pages.taking.jobs.desired_job("stroke")
     assert wish.person == "user.org1"
     options = " ".join(wish.words)
     assert "--holdout 0.2" in options
@@ -124,7 +124,7 @@ def test_data_manager_matches_a_table_and_takes_part(pages):
 
 def test_decline_pause_and_withdraw_state_their_consequences(tmp_path):
     organisation = Organization.create("org2", ORG2, client_attributes=ATTRIBUTES)
-    with ServedPages(consortium().ledger, tmp_path, organisation, desk=Desk(tmp_path), signs=True) as pages:
+    with ServedPages(consortium().ledger, tmp_path, organisation, desk=Workspace(tmp_path), signs=True) as pages:
         visitor, taking = Visitor(pages), pages.taking
         assert f"Decline this question {REFUSED} Decline" in visitor.read()
         text = visitor.post(f"{PAGE}/refuse")
@@ -134,16 +134,16 @@ def test_decline_pause_and_withdraw_state_their_consequences(tmp_path):
 
         visitor.drop(patients())  # and still it can
         file = taking.choices.of("stroke").file
-        taking.parts.begin("stroke", ["--data", "x"], file=file)
+        taking.jobs.begin("stroke", ["--data", "x"], file=file)
         text = visitor.read()
         assert "Pause You can resume later." in text
         assert f"Withdraw from this question {TAKEN_BACK} This copy of your table is deleted." in text
         visitor.post(f"{PAGE}/end")
-        assert [kept.id for kept in taking.files.all()] == [file]
-        taking.parts.begin("stroke", ["--data", "x"], file=file)
+        assert [kept.id for kept in taking.tables.all()] == [file]
+        taking.jobs.begin("stroke", ["--data", "x"], file=file)
         text = visitor.post(f"{PAGE}/end", for_good="yes")
-        assert taking.parts.wish("stroke") is None
-        assert taking.files.all() == []
+        assert taking.jobs.desired_job("stroke") is None
+        assert taking.tables.all() == []
         assert "Drop your table here" in text
 
 
@@ -154,7 +154,7 @@ def test_saved_answers_apply_to_the_next_table(pages):
     assert said.levels == {"sex": {"w": "female"}}
     pages.taking.choices.remember(said)
 
-    (pages.taking.desk.parts / "stroke.match").unlink()  # as for a new question
+    (pages.taking.workspace.jobs / "stroke.match").unlink()  # as for a new question
     text = visitor.drop(patients())
 
     assert "Your table fits. 79 of 80 records have all required values." in text
@@ -165,7 +165,7 @@ def test_saved_answers_apply_to_the_next_table(pages):
 
 def test_corrected_file_keeps_the_earlier_answers(tmp_path):
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
-    with ServedPages(consortium().ledger, tmp_path, organisation, desk=Desk(tmp_path), signs=True) as pages:
+    with ServedPages(consortium().ledger, tmp_path, organisation, desk=Workspace(tmp_path), signs=True) as pages:
         visitor = Visitor(pages)
         visitor.read()
         visitor.drop(patients())
@@ -213,7 +213,7 @@ def test_a_made_up_table_or_answer_is_refused(pages):
 def test_required_approval_is_requested_before_the_job_runs(tmp_path):
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
     with ServedPages(
-        consortium().ledger, tmp_path, organisation, desk=Desk(tmp_path), signs=True, approval=True
+        consortium().ledger, tmp_path, organisation, desk=Workspace(tmp_path), signs=True, approval=True
     ) as pages:
         visitor = Visitor(pages)
         visitor.read()
@@ -230,23 +230,23 @@ def test_required_approval_is_requested_before_the_job_runs(tmp_path):
 
         visitor.post(PAGE, **visitor.fields(begin="yes"))
 
-        asked = pages.taking.approvals.asked("stroke")
+        asked = pages.taking.approvals.latest_request("stroke")
         assert asked.by == "user.org1"
         assert 0 < asked.statement.records < 79  # some are kept for scoring
         assert "In sex, w means female." in asked.statement.match
         assert "Liste.csv" in visitor.read("/tasks/stroke/approval")
         assert asked.statement.title in visitor.read("/")
         assert 'href="/tasks/stroke/approval">Review the request' in visitor.page
-        private, parts = pages.taking.settings.private, pages.taking.parts
+        private, parts = pages.taking.settings.private, pages.taking.jobs
         text = visitor.read()  # before any process has said so
         assert "Waiting for approval" in text
         assert "joining now" not in text
         with pytest.raises(ApprovalMissing), job_lock(private, "stroke"), recording_exit_status(private, "stroke"):
             raise ApprovalMissing("nobody has approved it")  # as `participant run` says
         assert "Waiting for approval" in visitor.read()
-        assert parts.state("stroke").name == NEEDS
+        assert parts.state("stroke").name == NEEDS_PERSON
 
-        pages.taking.approvals.refuse("stroke", asked.digest, "Dr Data", ON_PAPER, "The ethics vote is missing")
+        pages.taking.approvals.decline("stroke", asked.digest, "Dr Data", ON_PAPER, "The ethics vote is missing")
 
         assert "Dr Data has declined: The ethics vote is missing" in visitor.read()
         assert "Dr Data has declined it: The ethics vote is missing" in visitor.read("/")
@@ -254,10 +254,10 @@ def test_required_approval_is_requested_before_the_job_runs(tmp_path):
 
         pages.taking.approvals.approve("stroke", asked.digest, "Dr Data", ON_PAPER)
 
-        assert parts.state("stroke").name == WAITS  # so the page starts it again
+        assert parts.state("stroke").name == WAITING  # so the page starts it again
         assert "Your organisation is joining now." in visitor.read()
 
         visitor.post("/tasks/stroke/approval/take-back", why="A patient has objected.")
 
-        assert parts.wish("stroke") is None
-        assert pages.taking.files.all() == []
+        assert parts.desired_job("stroke") is None
+        assert pages.taking.tables.all() == []

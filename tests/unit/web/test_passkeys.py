@@ -6,7 +6,7 @@ import pytest
 from authenticator import SoftPasskey, letters
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from fabric_fl.web.auth.passkeys import PasskeyError, signed, verify_registration, works_at
+from fabric_fl.web.auth.passkeys import PasskeyError, verify_assertion, verify_registration, works_at
 
 HERE = "http://localhost:8686"
 
@@ -24,13 +24,13 @@ def test_passkey_signature_is_valid_only_for_its_challenge_and_key(key):
     device = SoftPasskey(HERE, key)
     passkey = verify_registration(device.make(b"come in"), HERE, b"come in")
 
-    assert signed(device.sign(b"may we?"), passkey, HERE, b"may we?") == 1
-    assert signed(device.sign(b"may we?"), passkey, HERE, b"may we?") == 2
+    assert verify_assertion(device.sign(b"may we?"), passkey, HERE, b"may we?") == 1
+    assert verify_assertion(device.sign(b"may we?"), passkey, HERE, b"may we?") == 2
     with pytest.raises(PasskeyError, match="another challenge"):
-        signed(device.sign(b"may we?"), passkey, HERE, b"may they?")
+        verify_assertion(device.sign(b"may we?"), passkey, HERE, b"may they?")
     other = verify_registration(SoftPasskey(HERE).make(b"come in"), HERE, b"come in")
     with pytest.raises(PasskeyError, match="is not valid"):
-        signed(device.sign(b"may we?"), other, HERE, b"may we?")
+        verify_assertion(device.sign(b"may we?"), other, HERE, b"may we?")
 
 
 @pytest.mark.parametrize("origin", ["http://localhost:8687", "https://localhost:8686", "https://evil.example"])
@@ -41,12 +41,12 @@ def test_passkey_response_from_another_origin_is_rejected(origin):
     device.origin = origin
     for answer, judge in (
         (device.make(b"x"), verify_registration),
-        (device.sign(b"x"), lambda *said: signed(said[0], passkey, *said[1:])),
+        (device.sign(b"x"), lambda *said: verify_assertion(said[0], passkey, *said[1:])),
     ):
         with pytest.raises(PasskeyError, match="another page"):
             judge(answer, HERE, b"x")
     with pytest.raises(PasskeyError, match="another page"):
-        signed(SoftPasskey(HERE).sign(b"x", crossOrigin=True), passkey, HERE, b"x")
+        verify_assertion(SoftPasskey(HERE).sign(b"x", crossOrigin=True), passkey, HERE, b"x")
 
 
 def test_passkey_without_user_verification_is_rejected():
@@ -63,7 +63,7 @@ def test_registration_response_is_not_accepted_as_a_signature():
     passkey = verify_registration(device.make(b"x"), HERE, b"x")
 
     with pytest.raises(PasskeyError):
-        signed(device.make(b"x"), passkey, HERE, b"x")
+        verify_assertion(device.make(b"x"), passkey, HERE, b"x")
 
 
 @pytest.mark.parametrize(

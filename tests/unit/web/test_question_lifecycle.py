@@ -21,7 +21,7 @@ from fabric_fl.jobs.exit_status import recording_exit_status
 from fabric_fl.jobs.lock import job_lock
 from fabric_fl.tabular.plan_check import PlanError
 from fabric_fl.tasks.taskgroup import require_not_ended
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from hlf.devnet.identity import Organization
 
 ORGANISATION = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
@@ -43,7 +43,7 @@ def table():
 
 @pytest.fixture
 def pages(tmp_path):
-    with ServedPages(consortium().ledger, tmp_path, ORGANISATION, signs=True, desk=Desk(tmp_path)) as served:
+    with ServedPages(consortium().ledger, tmp_path, ORGANISATION, signs=True, desk=Workspace(tmp_path)) as served:
         yield served
 
 
@@ -78,7 +78,7 @@ def test_each_kind_of_question_passes_its_rehearsal_with_an_equals_sign_in_a_hea
     task = sent(doctor, **said)
     take_part(doctor, task)
 
-    words = pages.taking.parts.wish(task).words
+    words = pages.taking.jobs.desired_job(task).words
     assert reading_in(Path(words[words.index("--reading") + 1])).columns[MUTATION] == "Mutation"  # its label
     assert {file.name for file in (pages.taking.settings.private / "studies").glob("*")} <= {
         "key"
@@ -122,7 +122,7 @@ def test_a_data_manager_reads_warnings_and_obstacles_before_joining(pages, docto
     pages.follow()
     assert take_part(doctor, task).headers["Location"].endswith("?again")
     assert "cannot take part with this table: 1 of your patients" in text(doctor.get(f"/tasks/{task}/part"))
-    assert pages.taking.parts.wish(task) is None
+    assert pages.taking.jobs.desired_job(task) is None
 
 
 @pytest.mark.parametrize("has_failed", [False, True])
@@ -134,14 +134,18 @@ def test_an_ended_question_says_so_and_keeps_no_table(pages, doctor, has_failed)
         with pytest.raises(PlanError), job_lock(private, task), recording_exit_status(private, task):
             raise PlanError("it is not what was planned")
     taking.forget_ended(pages.service.has_ended)
-    assert len(taking.files.all()) == 1
+    assert len(taking.tables.all()) == 1
     assert "Withdraw the question" in text(doctor.get(f"/tasks/{task}"))
     assert ("withdraw from this question" in text(doctor.get(f"/tasks/{task}"))) == has_failed
 
     doctor.send("/decide/cancel", task=f"{task}-data-2")
     taking.forget_ended(pages.service.has_ended)
 
-    assert (taking.files.all(), taking.parts.wish(task), list(taking.desk.drafts.iterdir())) == ([], None, [])
+    assert (taking.tables.all(), taking.jobs.desired_job(task), list(taking.workspace.drafts.iterdir())) == (
+        [],
+        None,
+        [],
+    )
     assert "This question was ended before it had a result." in text(doctor.get(f"/tasks/{task}"))
     assert "Ended without a result" in text(doctor.get("/tasks"))
     assert "This question has ended." in text(doctor.get(f"/tasks/{task}/part"))

@@ -23,7 +23,7 @@ from fabric_fl.web.results import Results
 from fabric_fl.web.view_context import View
 from fabric_fl.web.views.questions import questions_page
 from fabric_fl.web.views.tasks import question_page
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fl_chaincode.caller import Caller
 from hlf.devnet.identity import Organization
 
@@ -39,7 +39,7 @@ def scene(tmp_path_factory):
     commit(scenario.ledger, store, "summary", *study("summary"))
     commit(scenario.ledger, store, "trees", *study("trees", trees=2, depth=2))
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
-    with ServedPages(scenario.ledger, folder, organisation, signs=True, desk=Desk(folder)) as served:
+    with ServedPages(scenario.ledger, folder, organisation, signs=True, desk=Workspace(folder)) as served:
         yield served, Visitor(served, served.log_in().token)
 
 
@@ -170,7 +170,7 @@ def test_a_result_that_cannot_be_fetched_is_explained_and_the_list_tries_only_on
         raise FabricFLError("no store has it", remedy="Try again later.")
 
     results = Results(SimpleNamespace(model=model, compared=lambda _: ""))
-    with pages.service.reading() as reading:
+    with pages.service.snapshot() as reading:
         view = View(reading, pages.service.caller, results)
         assert {entry.result for entry in questions_page(view).answered} == {""}
         assert len(asked) == 1
@@ -185,7 +185,7 @@ def test_a_model_without_records_does_not_hide_the_other_results_of_the_list(sce
             raise too_few("no records are left")
         return pages.acting.model(task, number)
 
-    with pages.service.reading() as reading:
+    with pages.service.snapshot() as reading:
         answered = questions_page(View(reading, pages.service.caller, Results(SimpleNamespace(model=model)))).answered
     assert [entry.question.name for entry in answered if not entry.result] == ["trees"]
 

@@ -8,8 +8,8 @@ from served_pages import ATTRIBUTES, ServedPages
 from starlette.routing import Mount
 from visitors import Visitor
 
-from fabric_fl.workspace.approvals import needed
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.approvals import is_approval_required
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import ROLES
 from hlf.devnet.identity import Organization
 from hlf.profile import ParticipantFile
@@ -177,7 +177,7 @@ def settings(folder):
 def pages(tmp_path_factory):
     folder = tmp_path_factory.mktemp("pages")
     settings(folder)
-    with ServedPages(None, folder, ORGANISATION, desk=Desk(folder)) as served:
+    with ServedPages(None, folder, ORGANISATION, desk=Workspace(folder)) as served:
         yield served
 
 
@@ -227,7 +227,9 @@ def test_local_user_without_a_login_can_only_read(pages):
 def test_request_for_a_public_host_name_reaches_only_the_login_routes(tmp_path):
     """For example, through a tunnel that passes TLS on and is otherwise indistinguishable from a local user."""
     settings(tmp_path)
-    with ServedPages(None, tmp_path, ORGANISATION, tls=True, desk=Desk(tmp_path), called="fl.hospital.example") as own:
+    with ServedPages(
+        None, tmp_path, ORGANISATION, tls=True, desk=Workspace(tmp_path), called="fl.hospital.example"
+    ) as own:
         through = {"Host": "fl.hospital.example"}
         let_in = {route for route in ROUTES if "FL-PAGE-STRANGER" not in call(own, route, **through).text}
         assert own.get("/tasks").status == 200
@@ -244,17 +246,17 @@ def test_proxied_request_without_a_login_reaches_only_the_login_routes(pages):
 
 def test_an_administrator_decides_whether_approvals_are_needed(tmp_path):
     settings(tmp_path)
-    with ServedPages(None, tmp_path, ORGANISATION, desk=Desk(tmp_path)) as pages:
+    with ServedPages(None, tmp_path, ORGANISATION, desk=Workspace(tmp_path)) as pages:
         owner = Visitor(pages, pages.log_in().token)
         for sent, said in (({"needed": "yes"}, True), ({}, False)):
             assert owner.send("/people/approval", **sent).status == 303
-            assert needed(tmp_path) is said
+            assert is_approval_required(tmp_path) is said
             assert ParticipantFile.load(tmp_path / "participant.json").alone == 0  # what else it says stays
 
 
 def test_anonymous_user_of_a_closed_page_reaches_only_the_login_routes(tmp_path):
     settings(tmp_path)
-    with ServedPages(None, tmp_path, ORGANISATION, open_=False, desk=Desk(tmp_path)) as pages:
+    with ServedPages(None, tmp_path, ORGANISATION, open_=False, desk=Workspace(tmp_path)) as pages:
         let_in = {route for route in ROUTES if call(pages, route).status != 401}
 
     assert let_in == {route for route, may in ROUTES.items() if may == ANYBODY}

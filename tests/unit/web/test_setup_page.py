@@ -7,8 +7,8 @@ from scenes import Consortium
 from served_pages import ATTRIBUTES, ServedPages
 from visitors import Visitor
 
-from fabric_fl.workspace.approvals import needed
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.approvals import is_approval_required
+from fabric_fl.workspace.folder import Workspace
 from hlf.devnet.identity import Organization
 
 
@@ -16,7 +16,7 @@ def test_three_steps_let_colleagues_in_and_make_approvals_required(tmp_path):
     fields = {"schema": 1, "msp_id": "Org1MSP", "channel": "fl", "chaincode": "fl", "private": "private"}
     (tmp_path / "participant.json").write_text(json.dumps(fields | {"store": "blobs", "stores": {}}))
     organisation = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
-    with ServedPages(Consortium().ledger, tmp_path, organisation, desk=Desk(tmp_path), signs=True) as pages:
+    with ServedPages(Consortium().ledger, tmp_path, organisation, desk=Workspace(tmp_path), signs=True) as pages:
         owner = Visitor(pages, pages.log_in().token)
         assert owner.get("/").headers["Location"] == "/start"
         for approver, problem in (("", "The approver is missing"), ("ann  lee", "Ann Lee cannot approve their own")):
@@ -25,8 +25,8 @@ def test_three_steps_let_colleagues_in_and_make_approvals_required(tmp_path):
 
         done = owner.send("/start", analyst="Ann Lee", manager="Ann Lee", approval="yes", approver="Bob")
 
-        assert needed(tmp_path)
-        assert [(each.name, set(each.roles)) for each in pages.people.house.colleagues()] == [
+        assert is_approval_required(tmp_path)
+        assert [(each.name, set(each.roles)) for each in pages.people.users.colleagues()] == [
             ("Ann Lee", {"reader", "data manager", "asker"}),
             ("Bob", {"reader", "approver"}),
         ]

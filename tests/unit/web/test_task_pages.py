@@ -19,7 +19,7 @@ from waiting import wait_for
 
 from fabric_fl.ledger.status import Action
 from fabric_fl.reporting.actions import duty_of
-from fabric_fl.web.state import News
+from fabric_fl.web.state import ChangeNotifier
 from fl_chaincode.training import open_votes, pending_actions
 from hlf.devnet.identity import Organization
 
@@ -236,9 +236,9 @@ def test_event_stream_reader_without_any_event_yet_resumes_without_gaps(played, 
 
 
 def test_changes_stream_notifies_an_open_page(pages):
-    number = pages.service.news.number
+    number = pages.service.changes.number
     assert events(pages, f"/changes?seen={number - 1}", 1)[0]["event"] == "changed"
-    pages.service.news.tell()
+    pages.service.changes.notify()
     assert events(pages, "/changes", 1, Last_Event_ID=str(number))[0]["id"] == str(number + 1)
 
 
@@ -252,13 +252,13 @@ def test_deleted_mirror_gives_status_503(played, tmp_path):
 
 
 def test_rapid_changes_are_coalesced_into_one_notification():
-    news = News(0.5)
+    news = ChangeNotifier(0.5)
     for _ in range(9):
-        news.tell()
+        news.notify()
     assert news.number == 1
 
     wait_for(lambda: news.number == 2)  # for the eight that came after the first
-    news.tell(at_once=True)
+    news.notify(immediately=True)
     assert news.number == 3
 
 

@@ -126,7 +126,7 @@ def test_the_bold_line_is_the_mean_weighted_by_records_and_the_headline_explains
 
 
 def test_a_long_task_is_drawn_from_its_first_to_its_newest_round(uncached, monkeypatch):
-    monkeypatch.setattr(measurements, "_MOST_ROUNDS", 2)
+    monkeypatch.setattr(measurements, "_MAX_ROUNDS", 2)
 
     assert curves(uncached, "/tasks/first", "Loss")[-1] == "1.00 0.33"
 

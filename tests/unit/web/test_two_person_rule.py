@@ -8,21 +8,28 @@ from approvals import STATEMENT
 from served_pages import ATTRIBUTES, ServedPages
 from visitors import Visitor
 
-from fabric_fl.workspace.approval_text import Basis
-from fabric_fl.workspace.approvals import BY_CERTIFICATE, BY_PASSKEY, ON_PAPER, ApprovalError, Approvals, needed
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.approval_text import ApprovalDigests
+from fabric_fl.workspace.approvals import (
+    BY_CERTIFICATE,
+    BY_PASSKEY,
+    ON_PAPER,
+    ApprovalError,
+    Approvals,
+    is_approval_required,
+)
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Actor
 from hlf.devnet.identity import Organization
 
 ORGANISATION = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
-BASIS = Basis("a" * 64, "b" * 64, "c" * 64)
+BASIS = ApprovalDigests("a" * 64, "b" * 64, "c" * 64)
 
 
 @pytest.fixture
 def pages(tmp_path):
     fields = {"schema": 1, "msp_id": "Org1MSP", "channel": "fl", "chaincode": "fl", "private": "private"}
     (tmp_path / "participant.json").write_text(json.dumps(fields | {"store": "blobs", "stores": {}}))
-    with ServedPages(None, tmp_path, ORGANISATION, desk=Desk(tmp_path)) as served:
+    with ServedPages(None, tmp_path, ORGANISATION, desk=Workspace(tmp_path)) as served:
         yield served
 
 
@@ -50,7 +57,7 @@ def test_the_first_page_asks_and_a_second_person_makes_approvals_required(owner,
     assert "Should a second person approve" in owner.get("/").text
     invited(owner, "Anna", "approver")
 
-    assert needed(tmp_path)
+    assert is_approval_required(tmp_path)
     assert "Should a second person approve" not in owner.get("/").text
 
 
@@ -62,16 +69,16 @@ def test_explicit_choice_of_optional_approvals_survives_a_new_approver(owner, tm
         owner.send("/people", name="Bob", optional="on")
     else:
         bob = {"id": "b", "name": "Bob", "roles": ["reader"], "passkeys": [], "invited": "", "until": 0}
-        (Desk(tmp_path).root / "people.json").write_text(json.dumps({"people": [bob]}))
+        (Workspace(tmp_path).root / "people.json").write_text(json.dumps({"people": [bob]}))
     invited(owner, "Anna", "approver")
 
-    assert not needed(tmp_path)
+    assert not is_approval_required(tmp_path)
 
 
 def test_an_administrator_cannot_approve_through_links_that_they_made(pages, owner):
     bob, anna = invited(owner, "Bob", "data manager", "administrator"), invited(owner, "Anna", "approver")
     approvals, annas = pages.taking.approvals, f"/people/{actor(anna).id}/link"
-    digest = approvals.ask("heart", STATEMENT, BASIS, actor(bob)).digest
+    digest = approvals.create_request("heart", STATEMENT, BASIS, actor(bob)).digest
 
     for maker in (bob, invited(bob, "Invented", "administrator")):
         false_anna = entered(pages, maker.send(annas))
@@ -87,7 +94,7 @@ def test_an_administrator_cannot_approve_through_links_that_they_made(pages, own
 @pytest.mark.parametrize("way", ["a new link", "an invented approver", "removed and invited again"])
 def test_the_holder_of_a_certificate_cannot_approve_through_later_links(pages, owner, way):
     anna, approvals = invited(owner, "Anna", "approver"), pages.taking.approvals
-    asked = approvals.ask("heart", STATEMENT, BASIS, actor(owner))
+    asked = approvals.create_request("heart", STATEMENT, BASIS, actor(owner))
     assert approvals.objection(asked, actor(anna), BY_PASSKEY) is None  # The first approver is a second person.
 
     if way == "a new link":
@@ -106,9 +113,9 @@ def test_the_holder_of_a_certificate_cannot_approve_through_later_links(pages, o
 
 
 def test_everyone_involved_in_a_request_stays_barred_from_approving_it(tmp_path):
-    approvals, bob, carol = Approvals(Desk(tmp_path)), Actor("Bob", "b"), Actor("Carol", "c")
-    approvals.ask("heart", STATEMENT, BASIS, carol, hands=[bob])
-    asked = approvals.ask("heart", STATEMENT, BASIS, Actor("Dan", "d"))
+    approvals, bob, carol = Approvals(Workspace(tmp_path)), Actor("Bob", "b"), Actor("Carol", "c")
+    approvals.create_request("heart", STATEMENT, BASIS, carol, contributors=[bob])
+    asked = approvals.create_request("heart", STATEMENT, BASIS, Actor("Dan", "d"))
 
     for person in (bob, carol):
         with pytest.raises(ApprovalError, match="has added this table"):
@@ -133,10 +140,10 @@ def test_making_approvals_optional_takes_a_second_person(owner, tmp_path):
     assert "Bob proposes to make approvals optional" in anna.get("/").text
 
     anna.send("/people/approval/end")
-    assert needed(tmp_path)
+    assert is_approval_required(tmp_path)
     assert anna.send("/people/approval/end", confirm="yes").status == 422
 
     owner.send("/people/approval")
-    assert needed(tmp_path)
+    assert is_approval_required(tmp_path)
     anna.send("/people/approval/end", confirm="yes")
-    assert not needed(tmp_path)
+    assert not is_approval_required(tmp_path)

@@ -40,7 +40,7 @@ def test_invited_colleague_logs_in_once_by_link_and_then_by_passkey(pages):
 
 
 def test_invitation_token_from_a_url_is_replaced_on_first_use(pages):
-    _, word = pages.people.house.invite("Anna Weber", ["approver"], "Eve")
+    _, word = pages.people.users.invite("Anna Weber", ["approver"], "Eve")
     anna, reader_of_logs = Visitor(pages), Visitor(pages)
     new = re.search(r'name="word" value="([^"]+)"', anna.get(f"/login/invited?word={word}").text)[1]
 
@@ -52,7 +52,7 @@ def test_invitation_token_from_a_url_is_replaced_on_first_use(pages):
 def test_removed_colleague_loses_access_at_once(pages):
     eve, anna = Visitor(pages, pages.log_in().token), Visitor(pages)
     anna.enter("/login/invited", anna.device.make(anna.challenge()), word=link_in(eve.send("/people", **OFFICER)))
-    number = pages.people.house.colleagues()[0].id
+    number = pages.people.users.colleagues()[0].id
 
     assert eve.send(f"/people/{number}/roles", **{"may administrator": "on"}).status == 303
     assert anna.get("/people").status == 200

@@ -11,8 +11,8 @@ from served_pages import ATTRIBUTES, ServedPages
 from visitors import Visitor
 
 from fabric_fl.blobs import BlobStore
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.table_store import Files
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.table_store import TableStore
 from hlf.devnet.identity import Organization
 
 
@@ -23,8 +23,8 @@ def pages(tmp_path_factory):
     commit(scenario.ledger, BlobStore(folder / "store"), "risk", *study("logistic", columns=["age", "stage"]))
     scenario.call(ORG4, "participants:Register", {"name": "outside"})
     organisation = Organization.create("org4", ORG4, client_attributes=ATTRIBUTES)
-    with ServedPages(scenario.ledger, folder, organisation, signs=True, desk=Desk(folder)) as served:
-        served.files = Files(Desk(folder))
+    with ServedPages(scenario.ledger, folder, organisation, signs=True, desk=Workspace(folder)) as served:
+        served.files = TableStore(Workspace(folder))
         yield served
 
 

@@ -23,8 +23,8 @@ from fabric_fl.web import sse
 from fabric_fl.web.auth import local_user as peer_module
 from fabric_fl.web.auth import sessions
 from fabric_fl.web.auth.login_client import LoginError, signed_bytes
-from fabric_fl.web.server import ListeningError, settle
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.web.server import ListeningError, listen
+from fabric_fl.workspace.folder import Workspace
 from hlf.certificates import certificate_pem
 from hlf.devnet.ca.authority import subject_name
 from hlf.devnet.identity import Organization
@@ -266,14 +266,14 @@ def test_a_session_that_cannot_be_ended_is_not_said_to_have(tmp_path):
 
 
 def test_an_open_stream_ends_with_its_session(pages, session, monkeypatch):
-    monkeypatch.setattr(sse, "_WELCOME_SECONDS", 0)
+    monkeypatch.setattr(sse, "_SESSION_CHECK_SECONDS", 0)
     connection = http.client.HTTPConnection("127.0.0.1", pages.port, timeout=60)
     connection.request("GET", "/changes", headers={"Cookie": pages.cookie(session)})
     response = connection.getresponse()
     assert response.readline() == b"event: changed\n"
 
     log_out(pages, session)
-    pages.service.news.tell()
+    pages.service.changes.notify()
     response.read()  # to its end
     connection.close()
 
@@ -305,7 +305,7 @@ def test_over_tls_the_cookie_belongs_to_this_host_alone(tmp_path):
 def test_pages_that_others_reach_need_tls(tmp_path):
     for host in ("0.0.0.0", "192.0.2.1", "::"):  # refused before anything listens
         with pytest.raises(ListeningError, match="reached by others"):
-            settle(host, 0)
+            listen(host, 0)
 
 
 def test_on_ones_own_machine_another_user_reads_after_a_log_in_alone(tmp_path, monkeypatch):
@@ -321,7 +321,7 @@ def test_on_ones_own_machine_another_user_reads_after_a_log_in_alone(tmp_path, m
 def test_whoever_owns_the_organisations_folder_reads_at_this_machine_also_if_another_user_runs_the_page(
     tmp_path, monkeypatch
 ):
-    listening = settle("127.0.0.1", 0, folder=tmp_path)
+    listening = listen("127.0.0.1", 0, folder=tmp_path)
     listening.socket.close()
     assert listening.rules.owner == os.getuid()
     monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
@@ -388,7 +388,7 @@ def test_a_monitor_reads_the_metrics_for_longer_than_a_session_and_nothing_else(
 )
 def test_a_public_host_is_a_name(name):
     with pytest.raises(ListeningError, match="not a host name"):
-        settle("127.0.0.1", 0, public_host=name)
+        listen("127.0.0.1", 0, public_host=name)
 
 
 def test_a_request_that_is_too_long_is_refused(pages):
@@ -398,9 +398,9 @@ def test_a_request_that_is_too_long_is_refused(pages):
 def test_people_read_the_name_of_the_organisation_and_not_its_id(tmp_path):
     scenario = RecordedScenario()
     scenario.call(ORG1.msp_id, "participants:Update", {"name": "St Mary"})
-    with ServedPages(scenario.ledger, tmp_path, ORG1, desk=Desk(tmp_path)) as pages:
-        _, word = pages.people.house.invite("Anna", ("approver",), "Eve")
-        ask(Desk(tmp_path), "heart")
+    with ServedPages(scenario.ledger, tmp_path, ORG1, desk=Workspace(tmp_path)) as pages:
+        _, word = pages.people.users.invite("Anna", ("approver",), "Eve")
+        ask(Workspace(tmp_path), "heart")
         person = {"Cookie": pages.cookie(pages.log_in().token)}
         for path in ("/login", f"/login/invited?word={word}", "/", "/tasks/heart/approval", "/people", "/nothing"):
             read = re.sub(r"<[^>]+>", " ", pages.get(path, **person).text)

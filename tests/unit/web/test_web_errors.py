@@ -10,7 +10,7 @@ from served_pages import ServedPages
 from fabric_fl.cli import coordinator
 from fabric_fl.errors import FabricFLError
 from fabric_fl.web.auth.login_client import LoginError, log_in
-from fabric_fl.web.backend import Recomputed
+from fabric_fl.web.backend import RecomputedRound
 from fabric_fl.web.views.audit import Recomputations
 from fl_chaincode.caller import ROLES_ATTRIBUTE
 from hlf.devnet.identity import Organization
@@ -66,7 +66,7 @@ class Slow:
 
     def recompute(self, task: str, number: int | None):
         self.ended.wait(60)
-        yield Recomputed(1, "a", "a", "identical", ())
+        yield RecomputedRound(1, "a", "a", "identical", ())
 
 
 def test_one_task_is_recomputed_at_a_time():

@@ -19,7 +19,7 @@ from visitors import Visitor
 from fabric_fl.cli.coordinator import login
 from fabric_fl.data import reader
 from fabric_fl.workspace import isolated as apart_module
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.isolated import run_in_subprocess
 from hlf.devnet.identity import Organization
 from hlf.profile import ConnectionProfile
@@ -43,7 +43,9 @@ SECRETS = {
 def pages(tmp_path):
     (tmp_path / "org1").mkdir()
     folder = tmp_path / "org1"
-    with ServedPages(consortium().ledger, folder, ORGANISATION, signs=True, desk=Desk(folder), approval=True) as served:
+    with ServedPages(
+        consortium().ledger, folder, ORGANISATION, signs=True, desk=Workspace(folder), approval=True
+    ) as served:
         yield served
 
 
@@ -87,9 +89,9 @@ def test_each_secret_appears_only_where_the_table_allows_it(pages, tmp_path, mon
 
     secrets = dict(zip(SECRETS, (link.partition("=")[2], invitation.partition("=")[2], bob.session, CELL), strict=True))
     places = {
-        "process list": [*opened, *pages.taking.parts.wish("stroke").words],
+        "process list": [*opened, *pages.taking.jobs.desired_job("stroke").words],
         "address": [*addresses, *(each.partition("#")[0] for each in (link, invitation))],
-        "log": [caplog.text, (Desk(folder).root / "people.log").read_text()],
+        "log": [caplog.text, (Workspace(folder).root / "people.log").read_text()],
         "temporary folder": contents(tmp_path / "tmp"),
         "organisation's folder": contents(folder),
     }
@@ -128,7 +130,7 @@ def test_the_web_server_itself_reads_no_table(pages, monkeypatch):
     owner.send(draft, kind="along", target="died", patients="Ward 3")
     assert [owner.get(draft).status, owner.get(f"{draft}/plan").status] == [200, 200]
     take_part(owner)
-    assert pages.taking.approvals.asked("stroke").hands == (pages.people.person(owner.session).actor,)
+    assert pages.taking.approvals.latest_request("stroke").hands == (pages.people.person(owner.session).actor,)
     assert owner.send("/data/declare", table=owner.add(TABLE), purpose="stroke").status == 303
     assert owner.send("/tasks/heart/check/file", file=owner.add(TABLE)).status == 303
 

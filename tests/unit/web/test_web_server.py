@@ -14,7 +14,7 @@ from waiting import wait_for
 
 from fabric_fl.web import server
 from fabric_fl.web.auth import middleware
-from fabric_fl.web.server import ListeningError, settle
+from fabric_fl.web.server import ListeningError, listen
 from hlf.devnet.identity import Organization, issue_server_certificate
 
 ORG1 = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
@@ -63,7 +63,7 @@ def test_a_browsers_session_works_only_for_the_user_who_began_it(tmp_path, monke
 
         with monkeypatch.context() as other:
             other.setattr(middleware, "user_of", lambda *_: 54321)
-            other.setattr(middleware, "is_own", lambda *_: False)
+            other.setattr(middleware, "is_own_connection", lambda *_: False)
             for shown in ({"Cookie": cookie}, {"Authorization": f"Bearer {cookie.partition('=')[2]}"}):
                 assert "another user of this computer" in pages.get("/people", **shown).json["message"]
 
@@ -89,16 +89,16 @@ def test_a_wrong_or_missing_key_is_reported_before_anything_listens(tmp_path):
     certificate, key = tmp_path / "tls.crt", tmp_path / "tls.key"
     certificate.write_bytes(ORG1.tls.certificate_pem)
     with pytest.raises(ListeningError, match=r"cannot read .*tls\.key: No such file"):
-        settle("127.0.0.1", 0, certificate, key)
+        listen("127.0.0.1", 0, certificate, key)
 
     key.write_bytes(RENEWED.private_key_pem)
     with pytest.raises(ListeningError, match="is not the private key of the certificate"):
-        settle("127.0.0.1", 0, certificate, key)
+        listen("127.0.0.1", 0, certificate, key)
 
 
 def test_a_port_in_use_is_blamed_on_the_port(pages):
     with pytest.raises(ListeningError) as raised:
-        settle("127.0.0.1", pages.port)
+        listen("127.0.0.1", pages.port)
 
     assert "--port" in raised.value.remedy
     assert "--host" not in raised.value.remedy

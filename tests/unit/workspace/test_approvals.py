@@ -16,7 +16,7 @@ from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.ledger.waiting import declined
 from fabric_fl.reporting.withdrawal_text import REFUSED
 from fabric_fl.workspace.actions import declare_approved
-from fabric_fl.workspace.approval_requests import Part, Permission, ask, decline
+from fabric_fl.workspace.approval_requests import ApprovalCheck, RunInputs, decline, request_approval
 from fabric_fl.workspace.approvals import (
     BY_CERTIFICATE,
     BY_PASSKEY,
@@ -25,7 +25,7 @@ from fabric_fl.workspace.approvals import (
     ApprovalMissing,
     Approvals,
 )
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Actor, Passkey, UserStore
 from hlf.profile import ParticipantFile
 
@@ -63,7 +63,7 @@ def ledger():
 
 @pytest.fixture
 def desk(tmp_path):
-    return Desk(tmp_path)
+    return Workspace(tmp_path)
 
 
 @pytest.fixture
@@ -73,11 +73,11 @@ def part(tmp_path):
     private = tmp_path / "private"
     private.mkdir()
     settings = ParticipantFile("Org3MSP", "fl", "fl", private, "store", {}, approval=True)
-    return Part(settings, table)
+    return RunInputs(settings, table)
 
 
 def asked(desk, ledger, part, by="Max"):
-    return ask(desk, ledger, "lungs", part, by)
+    return request_approval(desk, ledger, "lungs", part, by)
 
 
 def test_the_page_says_what_stays_what_leaves_and_who_could_learn_more(desk, ledger, part):
@@ -97,7 +97,7 @@ def test_the_page_says_what_stays_what_leaves_and_who_could_learn_more(desk, led
 
 
 def test_without_an_approval_nobody_takes_part(desk, ledger, part):
-    task, permission = ledger.task("lungs"), Permission(desk, part)
+    task, permission = ledger.task("lungs"), ApprovalCheck(desk, part)
 
     with pytest.raises(ApprovalMissing, match="needs an approval before") as missing:
         permission.require(task)
@@ -110,7 +110,7 @@ def test_without_an_approval_nobody_takes_part(desk, ledger, part):
 
 def test_who_needs_none_takes_part_as_ever(desk, ledger, part):
     free = replace(part, settings=replace(part.settings, approval=False))
-    assert Permission(desk, free).require(ledger.task("lungs")) is None
+    assert ApprovalCheck(desk, free).require(ledger.task("lungs")) is None
 
 
 @pytest.mark.parametrize("change", ["table", "match", "holdout", "plan"])
@@ -127,7 +127,7 @@ def test_what_changes_is_asked_again(desk, ledger, part, change):
         task = replace(task, rounds=task.rounds + 1)
 
     with pytest.raises(ApprovalMissing, match="is not what Anna has approved"):
-        Permission(desk, part).require(task)
+        ApprovalCheck(desk, part).require(task)
 
 
 def test_a_newer_export_can_be_approved_in_advance_and_shows_its_difference_alone(desk, ledger, part):
@@ -139,7 +139,7 @@ def test_a_newer_export_can_be_approved_in_advance_and_shows_its_difference_alon
 
     approvals.approve("lungs", newer.digest, "Anna", ON_PAPER, newer=True)
     part.data.write_text(part.data.read_text() + "\n44,north,no,no,C1")
-    assert Permission(desk, part).require(task) is not None
+    assert ApprovalCheck(desk, part).require(task) is not None
 
 
 @pytest.mark.parametrize(
@@ -152,16 +152,16 @@ def test_newer_exports_do_not_include_another_table(desk, ledger, part, rows):
     part.data.write_text("\n".join(["age,ward,smokes,sick,name", *rows]))
 
     with pytest.raises(ApprovalMissing, match="the table is not what Anna has approved"):
-        Permission(desk, part).require(ledger.task("lungs"))
+        ApprovalCheck(desk, part).require(ledger.task("lungs"))
 
 
 def test_a_refusal_counts_although_no_approval_is_needed(desk, ledger, part):
     free = replace(part, settings=replace(part.settings, approval=False))
-    Approvals(desk).refuse("lungs", asked(desk, ledger, free).digest, "Anna", ON_PAPER, "No consent.")
+    Approvals(desk).decline("lungs", asked(desk, ledger, free).digest, "Anna", ON_PAPER, "No consent.")
     asked(desk, ledger, replace(free, holdout=0.3))  # asking about something else does not undo it
 
     with pytest.raises(ApprovalMissing, match="Anna has refused the approval of lungs: No consent"):
-        Permission(desk, free).require(ledger.task("lungs"))
+        ApprovalCheck(desk, free).require(ledger.task("lungs"))
 
 
 @pytest.mark.parametrize("name", ["Uniklinik", "uni\u200bklinik\u202e", "Uniklinik (Org2MSP)"])
@@ -183,16 +183,16 @@ def test_a_page_that_has_changed_meanwhile_is_not_approved(desk, ledger, part):
 
 
 def test_who_refuses_or_takes_back_ends_every_earlier_approval(desk, ledger, part):
-    approvals, permission, task = Approvals(desk), Permission(desk, part), ledger.task("lungs")
+    approvals, permission, task = Approvals(desk), ApprovalCheck(desk, part), ledger.task("lungs")
     digest = asked(desk, ledger, part).digest
     approvals.approve("lungs", digest, "Anna", ON_PAPER)
-    approvals.take_back("lungs", "Anna", ON_PAPER, "A patient has objected.")
+    approvals.withdraw("lungs", "Anna", ON_PAPER, "A patient has objected.")
 
     with pytest.raises(ApprovalMissing, match="Anna has taken back the approval of lungs: A patient has objected"):
         permission.require(task)
     approvals.approve("lungs", digest, "Anna", ON_PAPER)
     assert permission.require(task) is not None
-    approvals.refuse("lungs", digest, "Berta", ON_PAPER, "The ethics vote is missing.")
+    approvals.decline("lungs", digest, "Berta", ON_PAPER, "The ethics vote is missing.")
     with pytest.raises(ApprovalMissing, match="Berta has refused"):
         permission.require(task)
     decided = [decision.what for decision in approvals.decisions("lungs")]
@@ -207,7 +207,7 @@ def test_taking_back_ends_a_participation_that_runs(desk, consortium):
 
     def withdraw(step, *_):
         if step == "trained":
-            approvals.take_back(consortium.task, "Anna", ON_PAPER, "A patient has objected.")
+            approvals.withdraw(consortium.task, "Anna", ON_PAPER, "A patient has objected.")
 
     with consortium.participant("Org1MSP", on_step=withdraw) as me:
         me.profile = desk.profile
@@ -240,10 +240,10 @@ def test_an_approval_counts_by_the_formula_with_which_it_was_given(desk, ledger,
     file.write_text(json.dumps(stored))
 
     if not has_hands:
-        assert Permission(desk, part).require(training).who == "Anna"
+        assert ApprovalCheck(desk, part).require(training).who == "Anna"
         training = replace(training, trainers=ORGANISATIONS[1:])
     with pytest.raises(ApprovalMissing, match="the plan is not what Anna has approved"):
-        Permission(desk, part).require(training)
+        ApprovalCheck(desk, part).require(training)
 
 
 def test_a_table_that_is_replaced_while_it_is_read_is_not_the_approved_one(desk, ledger, part):
@@ -253,7 +253,7 @@ def test_a_table_that_is_replaced_while_it_is_read_is_not_the_approved_one(desk,
     part.data.write_text(approved + "\n44,north,no,no,B1")  # this one is read, and the approved one is hashed
 
     with pytest.raises(ApprovalMissing, match="changed while it was read"):
-        Permission(desk, part).require(ledger.task("lungs"), lambda: export.replace(part.data))
+        ApprovalCheck(desk, part).require(ledger.task("lungs"), lambda: export.replace(part.data))
 
 
 def test_nobody_approves_their_own_table_once_there_are_two(desk, ledger, part):
@@ -291,7 +291,7 @@ def test_the_others_read_that_an_organisation_does_not_take_part(ledger):
 @pytest.mark.parametrize("name", ["../people", "", "a/b", "A"])
 def test_a_question_is_no_path(desk, name):
     with pytest.raises(ApprovalError, match="not a question"):
-        Approvals(desk).asked(name)
+        Approvals(desk).latest_request(name)
 
 
 @pytest.fixture
@@ -306,7 +306,7 @@ def purposeful(ledger, part):
 
 
 def approve(desk, own, part, **options):
-    page = ask(desk, own.ledger, "purposeful", part, "Max")
+    page = request_approval(desk, own.ledger, "purposeful", part, "Max")
     return Approvals(desk).approve(
         *("purposeful", page.digest, "Anna", ON_PAPER),
         declare=lambda asked: declare_approved(own, asked, part.settings.private),
@@ -326,7 +326,7 @@ def test_who_approves_a_table_declares_it_for_the_tasks_purpose(desk, purposeful
     assert newest.last_round == earlier.last_round == 8  # what the organisation has decided stays
     approve(desk, purposeful, part)
     assert len(purposeful.ledger.declarations("Org3MSP")) == 2  # the same table is declared once
-    assert Approvals(desk).asked("purposeful").declares.reading == part.reading
+    assert Approvals(desk).latest_request("purposeful").declares.reading == part.reading
 
 
 @pytest.mark.parametrize(
@@ -337,7 +337,7 @@ def test_who_approves_a_table_declares_it_for_the_tasks_purpose(desk, purposeful
     ],
 )
 def test_what_cannot_be_declared_is_not_approved(desk, purposeful, part, change, why):
-    page = ask(desk, purposeful.ledger, "purposeful", part, "Max")
+    page = request_approval(desk, purposeful.ledger, "purposeful", part, "Max")
     change(part.data)
     with pytest.raises(ApprovalError, match=f"nothing is approved.*for cancer: {why}"):
         Approvals(desk).approve(
@@ -385,7 +385,9 @@ def test_a_program_without_an_approval_is_reported_or_stopped(desk, consortium, 
     with pytest.raises(ApprovalMissing, match="fabric-fl approval ask task-1"):
         run()
     assert not ledger.status(consortium.task).submitted
-    page = ask(desk, ledger, consortium.task, Part(ParticipantFile.load(desk.profile / "participant.json")), "Max")
+    page = request_approval(
+        desk, ledger, consortium.task, RunInputs(ParticipantFile.load(desk.profile / "participant.json")), "Max"
+    )
     Approvals(desk).approve(consortium.task, page.digest, "Anna", ON_PAPER)
     assert run()
     assert not [line for line in UserStore(desk).notices() if "without an approval" in line["did"]]

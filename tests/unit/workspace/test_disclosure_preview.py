@@ -29,8 +29,8 @@ from fabric_fl.reporting.visibility import who_reads
 from fabric_fl.tabular.local_table import OwnTable
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web.views.preview import Preview
-from fabric_fl.workspace.approval_requests import Part, ask, examine
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.approval_requests import RunInputs, examine, request_approval
+from fabric_fl.workspace.folder import Workspace
 from fl_chaincode.records import Masking
 from hlf.profile import ParticipantFile
 
@@ -70,7 +70,7 @@ def patients():
 
 
 def part_of(msp_id, private, table, holdout=None):
-    return Part(ParticipantFile(msp_id, "fl", "fl", private, "store", {}), table, holdout)
+    return RunInputs(ParticipantFile(msp_id, "fl", "fl", private, "store", {}), table, holdout)
 
 
 def compare(kind, pages, ledger, chain, store):
@@ -115,8 +115,8 @@ def test_what_leaves_is_what_was_approved(tmp_path, worker, kind):
 
     counted(*creator, reader, draft)
     counting = Question(ledgers[ME], "release").current
-    requests = [ask(Desk(tmp_path), ledgers[ME], "release", parts[ME], "Max")]
-    promised = [examine(counting, part).leaving.counts for part in parts.values()]
+    requests = [request_approval(Workspace(tmp_path), ledgers[ME], "release", parts[ME], "Max")]
+    promised = [examine(counting, part).preview.counts for part in parts.values()]
     everyone(lambda me: me.run(counting.id))
     task = create_task(*creator, "Org1MSP", counted(*creator, reader, draft))
     totals = DataSpec.from_text(task.data).counts
@@ -127,7 +127,7 @@ def test_what_leaves_is_what_was_approved(tmp_path, worker, kind):
     is_covered = parts[ME].basis(task) == requests[0].basis
     assert is_covered == ("training" not in kind)
     if not is_covered:
-        requests.append(ask(Desk(tmp_path), ledgers[ME], "release", parts[ME], "Max"))
+        requests.append(request_approval(Workspace(tmp_path), ledgers[ME], "release", parts[ME], "Max"))
     everyone(lambda me: (me.run("release"), me.benefit("release")))
 
     pages = [request.statement for request in requests]
@@ -169,7 +169,9 @@ def test_what_leaves_of_data_without_columns(tmp_path, consortium, kind):
                 np.savez(plant.folder / f"{name}.npz", **dict(zip("xy", examples(seed), strict=True)))
             trainer = plant.start()
             running.enter_context(Fleet([plant.machine(name) for name in plant.names]))
-        page = ask(Desk(tmp_path), ledger, consortium.task, part_of(ME, tmp_path / "private", file), "Max").statement
+        page = request_approval(
+            Workspace(tmp_path), ledger, consortium.task, part_of(ME, tmp_path / "private", file), "Max"
+        ).statement
         everyone[1]._member.use(trainer)
         consortium.run(everyone)
 
@@ -192,7 +194,7 @@ def test_what_leaves_of_a_log_of_decisions(tmp_path, consortium):
         for _ in ("counts", "training"):
             if ready := counted(ledger, store, BlobReader(store, {}), draft):
                 create_task(ledger, store, ME, ready)
-            pages.append(ask(Desk(tmp_path), ledger, "rule", part, "Max").statement)
+            pages.append(request_approval(Workspace(tmp_path), ledger, "rule", part, "Max").statement)
             me.run(Question(ledger, "rule").current.id)
 
     compare("log of decisions", pages, ledger, consortium.chain, consortium.folder / ME / "store")
@@ -226,9 +228,11 @@ def test_four_commands_say_what_two_others_can_read_before_anyone_joins(call, ch
 def test_a_linked_analysis_says_everywhere_what_two_others_can_read(tmp_path, worker):
     four = Four(tmp_path, worker)
     part = part_of(ME, tmp_path / ME / "private", tmp_path / f"{NAMES[ME]}.csv")
-    page = ask(Desk(tmp_path), four.ledgers[ME], "joint", part, "Max").statement
-    helper = ask(Desk(tmp_path), four.ledgers["Org4MSP"], "joint", part_of("Org4MSP", tmp_path, None), "Max").statement
-    sent = examine(four.task, part).leaving
+    page = request_approval(Workspace(tmp_path), four.ledgers[ME], "joint", part, "Max").statement
+    helper = request_approval(
+        Workspace(tmp_path), four.ledgers["Org4MSP"], "joint", part_of("Org4MSP", tmp_path, None), "Max"
+    ).statement
+    sent = examine(four.task, part).preview
     preview = Preview("t.csv", ME, four.task, False, sent.schema, {}, False, sent.records, 0, (), NAMES, "", "")
 
     for text in (json.dumps(page.learn), json.dumps(helper.learn), preview.to_html(), *who_reads(four.task, ME)):

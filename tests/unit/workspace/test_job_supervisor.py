@@ -14,9 +14,18 @@ import pytest
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.exit_status import read_exit_status, recording_exit_status
 from fabric_fl.jobs.lock import job_lock
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.job_supervisor import DONE, NEEDS, RUNS, WAITS, JobSupervisor, PartError, Parts, _outliving
-from fabric_fl.workspace.table_store import Files
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.job_supervisor import (
+    DONE,
+    NEEDS_PERSON,
+    RUNNING,
+    WAITING,
+    JobError,
+    JobStore,
+    JobSupervisor,
+    _outliving,
+)
+from fabric_fl.workspace.table_store import TableStore
 
 # takes part until it is told by a file how to end, as `participant run` does with lock and last word
 PARTICIPANT = """
@@ -41,8 +50,8 @@ class House:
     def __init__(self, folder):
         self.private = folder / "private"
         self.private.mkdir(exist_ok=True)
-        self.desk = Desk(folder)
-        self.parts, self.files = Parts(self.desk, self.private), Files(self.desk)
+        self.desk = Workspace(folder)
+        self.parts, self.files = JobStore(self.desk, self.private), TableStore(self.desk)
         self.now = 0.0
         self.keeper = self.page()
 
@@ -71,33 +80,33 @@ def house(tmp_path):
     made = House(tmp_path)
     yield made
     made.end()
-    made.await_(lambda: (state := made.parts.state("t1")) is None or state.name != RUNS)
+    made.await_(lambda: (state := made.parts.state("t1")) is None or state.name != RUNNING)
     for process in _outliving:
         process.wait(60)
 
 
 def is_running(house):
     state = house.parts.state("t1")
-    return state is not None and state.name == RUNS
+    return state is not None and state.name == RUNNING
 
 
 def test_a_participation_runs_until_it_has_ended_and_then_its_table_is_deleted(house):
-    with house.files.arriving("my table.csv", "ann") as coming:
+    with house.files.receive("my table.csv", "ann") as coming:
         coming.write(b"a,b\n")
     house.parts.begin("t1", ["--data", str(coming.file.path)], person="ann", file=coming.file.id)
 
-    house.keeper.look()
+    house.keeper.reconcile()
     house.await_(lambda: is_running(house))
     assert house.starts == [f"--data {coming.file.path}"]
     house.end()
     house.await_(lambda: house.parts.state("t1").name == DONE)
-    house.keeper.look()
+    house.keeper.reconcile()
 
     assert not coming.file.path.exists()
 
 
 def test_a_table_stays_as_long_as_another_question_reads_it(house):
-    with house.files.arriving("my table.csv", "ann") as coming:
+    with house.files.receive("my table.csv", "ann") as coming:
         coming.write(b"a,b\n")
     for task in ("t1", "t2"):
         house.parts.begin(task, [], file=coming.file.id)
@@ -105,11 +114,11 @@ def test_a_table_stays_as_long_as_another_question_reads_it(house):
         pass
 
     with job_lock(house.private, "t2"):
-        house.keeper.look()
+        house.keeper.reconcile()
         assert coming.file.path.exists()
         with recording_exit_status(house.private, "t2"):
             pass
-    house.keeper.look()
+    house.keeper.reconcile()
 
     assert not coming.file.path.exists()
 
@@ -118,59 +127,60 @@ def test_a_killed_participation_begins_again_after_five_seconds_then_later_and_l
     house.parts.begin("t1", [])
     waits = []
     for number in range(1, 4):
-        house.keeper.look()
+        house.keeper.reconcile()
         house.await_(lambda number=number: is_running(house) and len(house.starts) == number)
         os.kill(house.parts.state("t1").job.process, signal.SIGKILL)
-        house.await_(lambda: house.parts.state("t1").name == WAITS)
-        house.keeper._tries["t1"].process.wait()
-        waits.append(house.keeper.look())
+        house.await_(lambda: house.parts.state("t1").name == WAITING)
+        house.keeper._backoffs["t1"].process.wait()
+        waits.append(house.keeper.reconcile())
         house.now += waits[-1]
 
     assert waits == [5, 10, 10]  # the third begins after 20 s, and the page looks every ten
-    assert house.keeper.look() == 10
+    assert house.keeper.reconcile() == 10
     assert len(house.starts) == 3
 
 
 def test_it_goes_on_when_the_page_has_ended_and_the_next_page_leaves_it_alone(house):
     house.parts.begin("t1", [])
     program = (
-        "import sys, pathlib; from fabric_fl.workspace.folder import Desk;"
-        "from fabric_fl.workspace.table_store import Files;"
-        "from fabric_fl.workspace.job_supervisor import JobSupervisor, Parts;"
-        "folder = pathlib.Path(sys.argv[1]); desk = Desk(folder);"
-        "parts = Parts(desk, folder / 'private');"
-        "JobSupervisor(parts, Files(desk), (sys.executable, '-c', sys.argv[2], str(folder / 'private'))).look()"
+        "import sys, pathlib; from fabric_fl.workspace.folder import Workspace;"
+        "from fabric_fl.workspace.table_store import TableStore;"
+        "from fabric_fl.workspace.job_supervisor import JobStore, JobSupervisor;"
+        "folder = pathlib.Path(sys.argv[1]); workspace = Workspace(folder);"
+        "jobs = JobStore(workspace, folder / 'private');"
+        "JobSupervisor(jobs, TableStore(workspace), (sys.executable, '-c', sys.argv[2], str(folder / 'private')))"
+        ".reconcile()"
     )
     subprocess.run([sys.executable, "-c", program, str(house.desk.profile), PARTICIPANT], check=True)
     house.await_(lambda: is_running(house))
 
-    house.page().look()
-    house.page().look()
+    house.page().reconcile()
+    house.page().reconcile()
 
     assert len(house.starts) == 1
-    assert len(house.parts.wish("t1").processes) == 1
+    assert len(house.parts.desired_job("t1").processes) == 1
 
 
 def test_two_pages_that_look_at_once_start_one_participation(house):
     house.parts.begin("t1", [])
     pages = [house.page(), house.page()]
     for page in pages:
-        page.look()
-    house.await_(lambda: any(page._tries["t1"].process.poll() is not None for page in pages))
+        page.reconcile()
+    house.await_(lambda: any(page._backoffs["t1"].process.poll() is not None for page in pages))
 
     assert is_running(house)
     assert len(house.starts) == 1
-    assert house.parts.state("t1").last is None  # whoever came second says nothing
+    assert house.parts.state("t1").exit_status is None  # whoever came second says nothing
     house.parts.end("t1")  # whichever it was
     house.await_(lambda: house.parts.state("t1") is None)
 
 
 def test_somebody_at_the_command_line_is_not_disturbed(house):
     with job_lock(house.private, "t1"):
-        with pytest.raises(PartError, match="already"):
+        with pytest.raises(JobError, match="already"):
             house.parts.begin("t1", [])
-        assert (house.parts.state("t1").name, house.parts.state("t1").wish) == (RUNS, None)
-        with pytest.raises(PartError, match="did not start"):
+        assert (house.parts.state("t1").name, house.parts.state("t1").desired) == (RUNNING, None)
+        with pytest.raises(JobError, match="did not start"):
             house.parts.end("t1")
     assert house.parts.state("t1") is None
 
@@ -179,51 +189,51 @@ def test_somebody_at_the_command_line_is_not_disturbed(house):
 def test_what_only_people_can_end_is_not_repeated(house, code):
     house.parts.begin("t1", [])
     house.end(code)
-    house.keeper.look()
-    house.await_(lambda: house.parts.state("t1").name == NEEDS)
-    house.keeper._tries["t1"].process.wait()
+    house.keeper.reconcile()
+    house.await_(lambda: house.parts.state("t1").name == NEEDS_PERSON)
+    house.keeper._backoffs["t1"].process.wait()
 
     house.now += 10_000
-    house.keeper.look()
+    house.keeper.reconcile()
 
     assert len(house.starts) == 1
-    assert house.parts.state("t1").last.remedy == "Mend it."
+    assert house.parts.state("t1").exit_status.remedy == "Mend it."
     house.parts.begin("t1", [])  # a person has mended it
-    house.keeper.look()
+    house.keeper.reconcile()
     house.await_(lambda: len(house.starts) == 2)
 
 
 def test_other_errors_are_tried_again(house):
     house.parts.begin("t1", [])
     house.end("FL-GATEWAY")
-    house.keeper.look()
-    house.await_(lambda: house.parts.state("t1").last is not None)
-    house.keeper._tries["t1"].process.wait()
-    assert house.parts.state("t1").name == WAITS
+    house.keeper.reconcile()
+    house.await_(lambda: house.parts.state("t1").exit_status is not None)
+    house.keeper._backoffs["t1"].process.wait()
+    assert house.parts.state("t1").name == WAITING
 
-    house.keeper.look()
+    house.keeper.reconcile()
     house.now += 5
-    house.keeper.look()
+    house.keeper.reconcile()
 
     house.await_(lambda: len(house.starts) == 2)
 
 
 def test_a_participation_that_is_ended_begins_no_more(house):
     house.parts.begin("t1", [])
-    house.keeper.look()
+    house.keeper.reconcile()
     house.await_(lambda: is_running(house))
 
     house.parts.end("t1")
     house.await_(lambda: house.parts.state("t1") is None)
     house.now += 10_000
-    house.keeper.look()
+    house.keeper.reconcile()
 
     assert len(house.starts) == 1
 
 
 @pytest.mark.parametrize("task", ["../t1", "", "T1", "t1/x", "t1.json"])
 def test_a_task_is_no_path(house, task):
-    with pytest.raises(PartError):
+    with pytest.raises(JobError):
         house.parts.begin(task, [])
 
 
@@ -232,7 +242,7 @@ def test_wishes_and_what_was_said_are_for_their_owner_alone(house):
     with pytest.raises(FabricFLError), job_lock(house.private, "t1"), recording_exit_status(house.private, "t1"):
         raise FabricFLError("no", code="FL-DATA-X")
 
-    files = [house.desk.parts / "t1.json", house.private / "t1" / "said.json"]
+    files = [house.desk.jobs / "t1.json", house.private / "t1" / "said.json"]
     assert {file.stat().st_mode & 0o777 for file in files} == {0o600}
     assert json.loads(files[0].read_text())["words"] == ["--data", "x"]
     assert read_exit_status(house.private, "t1").code == "FL-DATA-X"

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.table_store import FileRefused, Files, label
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.table_store import FileRefused, TableStore, display_name
 
 
 def bring(files, *pieces, name="table.csv", person="ann"):
-    with files.arriving(name, person) as coming:
+    with files.receive(name, person) as coming:
         for piece in pieces or [b"a,b\n1,2\n"]:
             coming.write(piece() if callable(piece) else piece)
     return coming.file
 
 
 def test_a_table_is_kept_as_it_came_for_its_owner_alone(tmp_path):
-    files = Files(Desk(tmp_path))
+    files = TableStore(Workspace(tmp_path))
 
     brought = bring(files, b"a;b\n\xe4;2\n", name="Station 3/Ärzte.csv")
 
@@ -28,7 +28,7 @@ def test_a_table_is_kept_as_it_came_for_its_owner_alone(tmp_path):
 
 
 def test_a_deleted_table_is_gone(tmp_path):
-    files = Files(Desk(tmp_path))
+    files = TableStore(Workspace(tmp_path))
     brought = bring(files)
 
     files.delete(brought.id)
@@ -44,7 +44,7 @@ def test_an_id_is_no_path(tmp_path, name):
     (tmp_path / "connection.json").write_text("{}")
 
     with pytest.raises(FileRefused):
-        Files(Desk(tmp_path)).find(name)
+        TableStore(Workspace(tmp_path)).find(name)
 
 
 @pytest.mark.parametrize(
@@ -52,11 +52,11 @@ def test_an_id_is_no_path(tmp_path, name):
     [("C:\\data\\März.xlsx", "März.xlsx"), ("../x", "x"), ("a\nb\x00.csv", "ab.csv"), ("", "table"), ("/", "table")],
 )
 def test_a_tables_name_is_what_people_call_it(given, shown):
-    assert label(given) == shown
+    assert display_name(given) == shown
 
 
 def test_a_table_that_breaks_off_is_deleted(tmp_path):
-    files = Files(Desk(tmp_path))
+    files = TableStore(Workspace(tmp_path))
 
     def breaks_off():
         raise ConnectionError
@@ -68,21 +68,21 @@ def test_a_table_that_breaks_off_is_deleted(tmp_path):
 
 
 def test_what_a_killed_process_left_is_deleted_and_what_still_comes_is_not(tmp_path):
-    files = Files(Desk(tmp_path))
-    left = Desk(tmp_path).files / ".coming-0123456789abcdef"
+    files = TableStore(Workspace(tmp_path))
+    left = Workspace(tmp_path).tables / ".coming-0123456789abcdef"
     left.mkdir()
     (left / "table").write_bytes(b"a,")
 
-    with files.arriving("t", "ann") as coming:
+    with files.receive("t", "ann") as coming:
         coming.write(b"a,b\n")
-        Files(Desk(tmp_path)).delete_broken()
+        TableStore(Workspace(tmp_path)).delete_broken()
 
     assert not left.exists()
     assert coming.file.path.read_bytes() == b"a,b\n"
 
 
 def test_a_table_that_is_too_large_is_refused_while_it_comes(tmp_path):
-    files = Files(Desk(tmp_path), most=1 << 20)
+    files = TableStore(Workspace(tmp_path), max_bytes=1 << 20)
 
     with pytest.raises(FileRefused, match="more than 1 MB") as refused:
         bring(files, bytes(500_000), bytes(500_000), bytes(500_000), lambda: pytest.fail("it was read on"))
@@ -92,7 +92,7 @@ def test_a_table_that_is_too_large_is_refused_while_it_comes(tmp_path):
 
 
 def test_all_tables_together_have_a_quota(tmp_path):
-    files = Files(Desk(tmp_path), quota=1000)
+    files = TableStore(Workspace(tmp_path), quota=1000)
     first = bring(files, bytes(600))
 
     with pytest.raises(FileRefused, match="reached their limit of 1000 bytes") as refused:
@@ -103,9 +103,9 @@ def test_all_tables_together_have_a_quota(tmp_path):
 
 
 def test_one_person_brings_one_table_at_a_time(tmp_path):
-    files, others = Files(Desk(tmp_path)), Files(Desk(tmp_path))
+    files, others = TableStore(Workspace(tmp_path)), TableStore(Workspace(tmp_path))
 
-    with files.arriving("t", "ann") as coming:
+    with files.receive("t", "ann") as coming:
         coming.write(b"a")
         with pytest.raises(FileRefused, match="still being transferred"):
             bring(others)
@@ -116,4 +116,4 @@ def test_one_person_brings_one_table_at_a_time(tmp_path):
 
 def test_an_empty_file_is_refused(tmp_path):
     with pytest.raises(FileRefused, match="empty"):
-        bring(Files(Desk(tmp_path)), b"")
+        bring(TableStore(Workspace(tmp_path)), b"")

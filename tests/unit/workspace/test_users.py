@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Passkey, PeopleError, UserStore, roles_of
 
 KEY = Passkey("a2V5", "MFkw", 0, "2026-01-01")
@@ -13,16 +13,16 @@ KEY = Passkey("a2V5", "MFkw", 0, "2026-01-01")
 
 @pytest.fixture
 def house(tmp_path):
-    return UserStore(Desk(tmp_path))
+    return UserStore(Workspace(tmp_path))
 
 
 def test_an_invited_colleague_comes_in_once_by_the_link(house):
     invited, word = house.invite("  Anna \n Weber ", ["approver"], "Eve")
 
     assert (invited.name, invited.roles) == ("Anna Weber", ("reader", "approver"))
-    assert house.invited(word) == invited
+    assert house.find_invited(word) == invited
     assert house.accept(word, KEY).passkeys == (KEY,)
-    assert house.invited(word) is None
+    assert house.find_invited(word) is None
     with pytest.raises(PeopleError, match="used before"):
         house.accept(word, KEY)
 
@@ -32,9 +32,9 @@ def test_a_link_is_good_for_three_days(house, monkeypatch):
     now = time.time()
 
     monkeypatch.setattr(time, "time", lambda: now + 3 * 86400 - 10)
-    assert house.invited(word) is not None
+    assert house.find_invited(word) is not None
     monkeypatch.setattr(time, "time", lambda: now + 3 * 86400 + 10)
-    assert house.invited(word) is None
+    assert house.find_invited(word) is None
 
 
 def test_the_word_of_a_link_does_not_stand_in_the_file(house, tmp_path):
@@ -60,11 +60,11 @@ def test_a_passkey_that_has_signed_no_more_often_is_a_copy(house):
     anna, word = house.invite("Anna", [], "Eve")
     house.accept(word, KEY)
 
-    house.count(anna.id, KEY.id, 0)  # devices that do not count
-    house.count(anna.id, KEY.id, 7)
+    house.set_signature_count(anna.id, KEY.id, 0)  # devices that do not count
+    house.set_signature_count(anna.id, KEY.id, 7)
     for copied in (7, 3, 0):
         with pytest.raises(PeopleError, match="may have been copied"):
-            house.count(anna.id, KEY.id, copied)
+            house.set_signature_count(anna.id, KEY.id, copied)
 
 
 @pytest.mark.parametrize("name", ["", "  ", "x" * 81, "a\0b"])
@@ -99,7 +99,7 @@ def test_the_log_says_who_did_what(house):
     house.set_roles(anna.id, ["approver"], "Eve")
     house.remove(anna.id, "Eve")
 
-    assert [(line["who"], line["did"]) for line in house.logged(2)] == [
+    assert [(line["who"], line["did"]) for line in house.log_entries(2)] == [
         ("Eve", "removed Anna"),
         ("Eve", "made Anna reader, approver"),
     ]

@@ -219,7 +219,7 @@ def test_every_function_that_takes_a_secret_is_called_here():
 
 @pytest.mark.parametrize("form", SECRETS)
 @pytest.mark.parametrize("name", CALLS)
-def test_nothing_that_is_said_quotes_the_secret(name, form, caplog, capsys, tmp_path):
+def test_no_message_log_or_repr_quotes_the_secret(name, form, caplog, capsys, tmp_path):
     said = []
     with caplog.at_level(logging.DEBUG):
         for call in CALLS[name]:

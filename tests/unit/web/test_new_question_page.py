@@ -29,7 +29,7 @@ HEADER = ("Patient no", "Enrolled", "Last seen", "Relapse", "Therapy", "Tumour s
 
 
 def rows():
-    """Return 150 patients; no number of theirs stands in a plan by chance."""
+    """Return 150 patients whose values cannot appear in a plan by chance."""
     for number in range(150):
         seen = f"{1 + number % 28:02}.07.{2014 + number % 5}"
         size = 23.07 + number * 0.31
@@ -142,7 +142,7 @@ def test_plan_page_reports_what_the_contract_would_reject(doctor, question):
 
 
 def colleague(organisation):
-    """Return the identity of somebody else of the house, with the same roles."""
+    """Return the identity of another user of the organisation, with the same roles."""
     key = ec.generate_private_key(ec.SECP256R1())
     certificate = organisation.ca.issue(
         key.public_key(), subject_name("other.org1", ("client",)), attributes={"hf.Type": "client", **ATTRIBUTES}

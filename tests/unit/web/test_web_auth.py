@@ -1,4 +1,4 @@
-"""Who comes in at the coordinator's door, and who does not."""
+"""Authentication of the web interface: logins, sessions, CSRF protection, host names and TLS."""
 
 import base64
 import datetime
@@ -64,7 +64,7 @@ def test_a_signed_challenge_opens_the_page_in_a_browser(pages):
     assert pages.post("/login", f"ticket={ticket}").status == 403  # the link opens the page once
 
 
-def test_a_link_opens_the_page_also_where_somebody_is_logged_in(pages):
+def test_login_link_works_for_a_user_who_is_already_logged_in(pages):
     cookie, link = pages.cookie(pages.log_in().token), pages.log_in().link
     form = pages.get("/login", Cookie=cookie).text.partition('action="/login"')[2]
     sent = {"form_token": re.search(r'name="form_token" value="([^"]+)"', form)[1], "ticket": link.partition("=")[2]}
@@ -72,7 +72,7 @@ def test_a_link_opens_the_page_also_where_somebody_is_logged_in(pages):
     assert pages.post("/login", urllib.parse.urlencode(sent), Cookie=cookie).status == 303
 
 
-def test_logging_in_waits_until_the_copy_has_the_block_that_admitted_the_organisation(pages, monkeypatch):
+def test_login_waits_until_the_mirror_has_the_block_that_admitted_the_organisation(pages, monkeypatch):
     service, configurations = pages.service, [MSPManager({"Org2MSP": ORG2.msp()}), pages.msps]
     monkeypatch.setattr(service._follower, "following", Following(height=3, behind=40, problem=""))
     monkeypatch.setattr(Snapshot, "meta", lambda _, name: 1)
@@ -87,7 +87,7 @@ def test_logging_in_waits_until_the_copy_has_the_block_that_admitted_the_organis
     assert configurations == []
 
 
-def test_a_token_serves_programs(pages, session):
+def test_bearer_token_authenticates_api_requests(pages, session):
     assert pages.get("/api/v1/tasks", Authorization=f"Bearer {session}").json == {"tasks": [], "older": None}
 
 
@@ -108,7 +108,7 @@ def test_people_of_another_organisation_do_not_log_in(pages):
         pages.log_in(pretender)
 
 
-def test_a_session_of_another_organisations_page_is_none_here(pages, tmp_path):
+def test_session_of_another_organisations_page_is_rejected(pages, tmp_path):
     with ServedPages(None, tmp_path, ORG2) as other:
         theirs = other.log_in().token
         assert other.get("/tasks", Cookie=other.cookie(theirs)).status == 200
@@ -170,7 +170,7 @@ def test_a_challenge_is_answered_once_and_for_one_page_only(pages):
     assert "one of this page's" in pages.post("/login/answer", answer_to(pages, "made up", pages.url)).json["message"]
 
 
-def test_a_challenge_and_a_session_grow_old(pages, session, monkeypatch):
+def test_challenge_and_session_expire(pages, session, monkeypatch):
     challenge = pages.post("/login/challenge").json["challenge"]
     now = time.time()
 
@@ -181,7 +181,7 @@ def test_a_challenge_and_a_session_grow_old(pages, session, monkeypatch):
     assert pages.get("/tasks", Cookie=pages.cookie(session)).status == 401
 
 
-def test_a_forged_cookie_is_none(pages, session):
+def test_forged_cookie_is_rejected(pages, session):
     middle = len(session) // 2
     changed = session[:middle] + ("A" if session[middle] != "A" else "B") + session[middle + 1 :]
     for forged in (changed, session[:-1], "x", "", "é", '"' * 50):
@@ -194,7 +194,7 @@ def test_a_forged_cookie_is_none(pages, session):
 @pytest.mark.parametrize(
     "body", ["", "null", "[]", "{", '{"challenge": 1}', '{"challenge":"","identity":"AA","signature":""}']
 )
-def test_what_is_no_answer_is_refused(pages, body):
+def test_malformed_login_answer_is_rejected(pages, body):
     assert pages.post("/login/answer", body).status == 403
 
 
@@ -210,7 +210,7 @@ def test_another_site_cannot_use_a_session(pages, session):
     assert pages.post("/logout", body, Origin=pages.url, **cookie).status == 303
 
 
-def test_a_form_token_of_another_session_is_none(pages, session):
+def test_form_token_of_another_session_is_rejected(pages, session):
     other = pages.people.form_token(pages.log_in().token + "x")
 
     assert pages.post("/logout", f"form_token={other}", Cookie=pages.cookie(session)).status == 403
@@ -238,7 +238,7 @@ def log_out(pages, session: str) -> int:
     return pages.post("/logout", urllib.parse.urlencode({"form_token": token}), **cookie).status
 
 
-def test_who_logs_out_ends_the_session_for_copies_of_the_cookie_everywhere(tmp_path):
+def test_logout_ends_the_session_for_every_copy_of_the_cookie(tmp_path):
     with (
         ServedPages(None, tmp_path, ORG1, open_=False) as first,
         ServedPages(None, tmp_path, ORG1, open_=False) as second,
@@ -259,7 +259,7 @@ def test_who_logs_out_ends_the_session_for_copies_of_the_cookie_everywhere(tmp_p
         assert again.get("/tasks", Cookie=again.cookie(copied)).status == 401
 
 
-def test_a_session_that_cannot_be_ended_is_not_said_to_have(tmp_path):
+def test_logout_fails_visibly_if_the_session_cannot_be_ended(tmp_path):
     with ServedPages(None, tmp_path, ORG1, open_=False) as pages:
         (tmp_path / "ended").write_text("no folder")
         assert log_out(pages, pages.log_in().token) == 422
@@ -278,7 +278,7 @@ def test_an_open_stream_ends_with_its_session(pages, session, monkeypatch):
     connection.close()
 
 
-def test_browsers_are_told_what_they_must_not_do(pages, session):
+def test_responses_carry_security_headers(pages, session):
     for path in ("/", "/nothing", "/static/page.css", "/api/v1/tasks", "/login"):
         headers = pages.get(path, Cookie=pages.cookie(session)).headers
         assert "default-src 'none'" in headers["Content-Security-Policy"]
@@ -288,7 +288,7 @@ def test_browsers_are_told_what_they_must_not_do(pages, session):
     assert pages.get("/", Cookie=pages.cookie(session)).headers["Cache-Control"] == "no-store"
 
 
-def test_over_tls_the_cookie_belongs_to_this_host_alone(tmp_path):
+def test_tls_cookie_is_secure_and_host_only(tmp_path):
     with ServedPages(None, tmp_path, ORG1, open_=False, tls=True) as pages:
         ticket = pages.log_in().link.partition("ticket=")[2]
         entered = pages.post("/login", f"ticket={ticket}")
@@ -308,7 +308,7 @@ def test_pages_that_others_reach_need_tls(tmp_path):
             listen(host, 0)
 
 
-def test_on_ones_own_machine_another_user_reads_after_a_log_in_alone(tmp_path, monkeypatch):
+def test_another_local_user_needs_a_login(tmp_path, monkeypatch):
     with ServedPages(None, tmp_path, ORG1) as pages:
         assert pages.get("/tasks").status == 200
         monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
@@ -318,9 +318,7 @@ def test_on_ones_own_machine_another_user_reads_after_a_log_in_alone(tmp_path, m
         assert pages.get("/tasks", Cookie=pages.cookie(pages.log_in().token)).status == 200
 
 
-def test_whoever_owns_the_organisations_folder_reads_at_this_machine_also_if_another_user_runs_the_page(
-    tmp_path, monkeypatch
-):
+def test_owner_of_the_organisations_folder_can_read_a_page_that_another_user_runs(tmp_path, monkeypatch):
     listening = listen("127.0.0.1", 0, folder=tmp_path)
     listening.socket.close()
     assert listening.rules.owner == os.getuid()
@@ -330,7 +328,7 @@ def test_whoever_owns_the_organisations_folder_reads_at_this_machine_also_if_ano
             assert pages.get("/tasks").status == status
 
 
-def test_the_log_in_page_offers_to_read_to_whom_it_is_open(tmp_path, pages):
+def test_login_page_offers_read_access_only_to_local_users(tmp_path, pages):
     offer = '<a class="button" href="/">Read</a>'
     with ServedPages(None, tmp_path, ORG1) as own:
         assert offer in own.get("/login").text
@@ -341,7 +339,7 @@ def test_the_log_in_page_offers_to_read_to_whom_it_is_open(tmp_path, pages):
 
 
 @pytest.mark.parametrize("header", ["Forwarded", "Via", "X_Forwarded_For", "x_forwarded_proto", "X_Real_IP"])
-def test_who_comes_through_a_proxy_needs_a_log_in(tmp_path, header):
+def test_proxied_request_needs_a_login(tmp_path, header):
     with ServedPages(None, tmp_path, ORG1) as pages:
         assert pages.get("/tasks", **{header: "192.0.2.1"}).json["code"] == "FL-PAGE-STRANGER"
 
@@ -354,7 +352,7 @@ def test_who_comes_through_a_proxy_needs_a_log_in(tmp_path, header):
         (socket.AF_INET6, "::ffff:127.0.0.1", "127.0.0.1"),
     ],
 )
-def test_linux_says_whose_connection_it_is(family, called, listening):
+def test_user_of_finds_the_owner_of_a_loopback_connection(family, called, listening):
     with (
         socket.create_server((listening, 0), family=socket.AF_INET6 if ":" in listening else socket.AF_INET) as server,
         socket.socket(family) as client,
@@ -366,7 +364,7 @@ def test_linux_says_whose_connection_it_is(family, called, listening):
             assert peer_module.user_of((peer[0], 1), connection.getsockname()[:2]) is None
 
 
-def test_a_monitor_reads_the_metrics_for_longer_than_a_session_and_nothing_else(tmp_path, monkeypatch):
+def test_metrics_token_does_not_expire_and_opens_only_the_metrics(tmp_path, monkeypatch):
     with ServedPages(None, tmp_path, ORG1, open_=False) as pages:
         token = {"Authorization": f"Bearer {(tmp_path / 'metrics.token').read_text()}"}
         now = time.time()
@@ -386,7 +384,7 @@ def test_a_monitor_reads_the_metrics_for_longer_than_a_session_and_nothing_else(
 @pytest.mark.parametrize(
     "name", ["https://fl.hospital.example", "fl.hospital.example/pages", "fl hospital", "*.example"]
 )
-def test_a_public_host_is_a_name(name):
+def test_public_host_must_be_a_host_name(name):
     with pytest.raises(ListeningError, match="not a host name"):
         listen("127.0.0.1", 0, public_host=name)
 

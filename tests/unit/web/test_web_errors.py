@@ -1,4 +1,4 @@
-"""What the coordinator's page refuses to who is welcome: with a code and a remedy each."""
+"""Errors of the web interface for authenticated users, each with a code and a remedy."""
 
 import threading
 
@@ -43,7 +43,7 @@ def test_an_auditor_creates_no_task(pages):
 
 
 @pytest.mark.parametrize(("path", "number"), [(f"/tasks/{TASK}/proof", "99"), ("/tasks/none/proof", "")])
-def test_what_is_not_there_is_not_recomputed(pages, path, number):
+def test_recomputation_of_an_unknown_task_or_round_is_a_404(pages, path, number):
     assert pages.post(path, f"number={number}").status == 404
 
 
@@ -51,7 +51,7 @@ def test_there_is_no_audit_file_of_an_unknown_task(pages):
     assert pages.get("/tasks/none/audit").status == 404
 
 
-def test_programs_are_told_what_they_may_ask(pages):
+def test_api_errors_point_to_the_openapi_description(pages):
     for path, status, code in (("/nothing", 404, "FL-API-PATH"), ("/events?after=yesterday", 422, "FL-API-REQUEST")):
         answer = pages.get(f"/api/v1{path}")
         assert (answer.status, answer.json["code"]) == (status, code)
@@ -81,7 +81,7 @@ def test_one_task_is_recomputed_at_a_time():
     assert changed.wait(60)
 
 
-def test_a_page_that_is_none_cannot_be_logged_in_to(pages):
+def test_login_to_an_invalid_or_unreachable_address_fails_with_a_remedy(pages):
     (port,) = free_ports(1)
     for address in ("fl.hospital.example", f"http://127.0.0.1:{port}"):
         with pytest.raises(LoginError) as refused:

@@ -102,7 +102,7 @@ def test_each_secret_appears_only_where_the_table_allows_it(pages, tmp_path, mon
     } == SECRETS
 
 
-def test_the_table_of_one_colleague_is_not_anothers(pages):
+def test_colleague_cannot_use_another_colleagues_table(pages):
     everything = ("asker", "data manager", "approver")
     doctor = Visitor(pages).come_in("user.org1", *everything)  # the name in the owner's certificate
     carol, owner = Visitor(pages).come_in("Carol", *everything), Visitor(pages, pages.log_in().token)
@@ -136,7 +136,7 @@ def test_the_web_server_itself_reads_no_table(pages, monkeypatch):
 
 
 @pytest.mark.parametrize("role", ["owner", "colleague"])
-def test_each_route_in_the_table_of_routes_keeps_to_its_row(pages, monkeypatch, role):
+def test_each_table_route_obeys_its_declared_owner_and_reading_process(pages, monkeypatch, role):
     """Called with another person's table in every field, or with one's own: none reads or deletes what it must not."""
     for name in ("sheet_layouts", "text_layouts"):
         monkeypatch.setattr(reader, name, lambda *_, **__: read_here.append(route))

@@ -104,7 +104,7 @@ def test_a_port_in_use_is_blamed_on_the_port(pages):
     assert "--host" not in raised.value.remedy
 
 
-def test_idle_connections_make_room(tmp_path, monkeypatch):
+def test_idle_connections_are_closed_to_admit_new_ones(tmp_path, monkeypatch):
     monkeypatch.setattr(server, "_MAX_CONNECTIONS", 5)
     with ServedPages(None, tmp_path, ORG1) as pages, ExitStack() as idle:
         for _ in range(8):

@@ -1,4 +1,4 @@
-"""Nobody takes part before somebody has approved exactly that."""
+"""Approvals: an organisation takes part only in exactly what an approver has approved."""
 
 import hashlib
 import json
@@ -108,13 +108,13 @@ def test_without_an_approval_nobody_takes_part(desk, ledger, part):
     assert permission.require(task).asked.digest == page.digest
 
 
-def test_who_needs_none_takes_part_as_ever(desk, ledger, part):
+def test_no_approval_is_needed_if_the_organisation_does_not_require_one(desk, ledger, part):
     free = replace(part, settings=replace(part.settings, approval=False))
     assert ApprovalCheck(desk, free).require(ledger.task("lungs")) is None
 
 
 @pytest.mark.parametrize("change", ["table", "match", "holdout", "plan"])
-def test_what_changes_is_asked_again(desk, ledger, part, change):
+def test_changed_table_match_holdout_or_plan_needs_a_new_approval(desk, ledger, part, change):
     Approvals(desk).approve("lungs", asked(desk, ledger, part).digest, "Anna", ON_PAPER)
     task = ledger.task("lungs")
     if change == "table":
@@ -130,7 +130,7 @@ def test_what_changes_is_asked_again(desk, ledger, part, change):
         ApprovalCheck(desk, part).require(task)
 
 
-def test_a_newer_export_can_be_approved_in_advance_and_shows_its_difference_alone(desk, ledger, part):
+def test_newer_exports_can_be_approved_in_advance_and_show_only_their_changes(desk, ledger, part):
     approvals, task = Approvals(desk), ledger.task("lungs")
     first = asked(desk, ledger, part)
     part.data.write_text(part.data.read_text() + "".join(f"\n{40 + row},north,no,no,B{row}" for row in range(12)))
@@ -182,7 +182,7 @@ def test_a_page_that_has_changed_meanwhile_is_not_approved(desk, ledger, part):
         Approvals(desk).approve("lungs", read.digest, "Anna", ON_PAPER)
 
 
-def test_who_refuses_or_takes_back_ends_every_earlier_approval(desk, ledger, part):
+def test_declining_or_withdrawing_cancels_every_earlier_approval(desk, ledger, part):
     approvals, permission, task = Approvals(desk), ApprovalCheck(desk, part), ledger.task("lungs")
     digest = asked(desk, ledger, part).digest
     approvals.approve("lungs", digest, "Anna", ON_PAPER)
@@ -199,8 +199,8 @@ def test_who_refuses_or_takes_back_ends_every_earlier_approval(desk, ledger, par
     assert decided == ["refused", "approved", "taken back", "approved"]
 
 
-def test_taking_back_ends_a_participation_that_runs(desk, consortium):
-    """Also that of a program, and before it sends an update that it has just trained."""
+def test_withdrawn_approval_ends_a_running_job(desk, consortium):
+    """This holds for an SDK program too, and before it sends an update that it has just trained."""
     consortium.create_task(k=3)  # so that this organisation is selected
     approvals, ledger = Approvals(desk), consortium.ledgers["Org1MSP"]
     approvals.approve(consortium.task, approvals_ask(desk, consortium.task).digest, "Anna", ON_PAPER)
@@ -226,7 +226,7 @@ def test_approved_counts_do_not_cover_a_model(ledger, part):
 
 
 @pytest.mark.parametrize("has_hands", [False, True])
-def test_an_approval_counts_by_the_formula_with_which_it_was_given(desk, ledger, part, has_hands):
+def test_approval_is_checked_with_the_digest_formula_of_its_version(desk, ledger, part, has_hands):
     """The first approvals hashed only the plan of a training task, and had no `hands`. Later ones must not do so."""
     terms = SCHEMA | {"plan": {"question": "Who is sick?"}}
     training = replace(ledger.task("lungs"), data=json.dumps(terms))
@@ -256,7 +256,7 @@ def test_a_table_that_is_replaced_while_it_is_read_is_not_the_approved_one(desk,
         ApprovalCheck(desk, part).require(ledger.task("lungs"), lambda: export.replace(part.data))
 
 
-def test_nobody_approves_their_own_table_once_there_are_two(desk, ledger, part):
+def test_self_approval_is_rejected_once_there_is_a_second_approver(desk, ledger, part):
     approvals, house = Approvals(desk), UserStore(desk)
     digest = asked(desk, ledger, part, by="Max").digest
     approvals.approve("lungs", digest, "Max", BY_CERTIFICATE)  # there is no other approver
@@ -274,7 +274,7 @@ def test_nobody_approves_their_own_table_once_there_are_two(desk, ledger, part):
         approvals.approve("lungs", hers, "Anna", BY_PASSKEY)
 
 
-def test_a_digest_says_nothing_without_its_secret(desk, ledger, part):
+def test_request_digest_depends_on_a_secret_and_is_stable_for_the_same_request(desk, ledger, part):
     first = asked(desk, ledger, part)
     again = replace(first, secret="00" * 32)
 
@@ -282,14 +282,14 @@ def test_a_digest_says_nothing_without_its_secret(desk, ledger, part):
     assert asked(desk, ledger, part) == first  # who asks for the same page again gets the same one
 
 
-def test_the_others_read_that_an_organisation_does_not_take_part(ledger):
+def test_declining_a_task_is_visible_on_the_ledger(ledger):
     assert declined(ledger, ledger.status("lungs")) == ()
     assert decline(ledger, "lungs") == REFUSED
     assert declined(ledger, ledger.status("lungs")) == ("Org3MSP",)
 
 
 @pytest.mark.parametrize("name", ["../people", "", "a/b", "A"])
-def test_a_question_is_no_path(desk, name):
+def test_approvals_reject_a_task_id_that_is_a_path(desk, name):
     with pytest.raises(ApprovalError, match="not a question"):
         Approvals(desk).latest_request(name)
 
@@ -314,7 +314,7 @@ def approve(desk, own, part, **options):
     )
 
 
-def test_who_approves_a_table_declares_it_for_the_tasks_purpose(desk, purposeful, part):
+def test_approval_declares_the_table_for_the_tasks_purpose(desk, purposeful, part):
     decision = approve(desk, purposeful, part)
 
     assert (
@@ -336,7 +336,7 @@ def test_who_approves_a_table_declares_it_for_the_tasks_purpose(desk, purposeful
         (lambda data: data.write_text("age\n5\n"), "it has changed since Max asked"),
     ],
 )
-def test_what_cannot_be_declared_is_not_approved(desk, purposeful, part, change, why):
+def test_approval_fails_if_the_table_cannot_be_declared(desk, purposeful, part, change, why):
     page = request_approval(desk, purposeful.ledger, "purposeful", part, "Max")
     change(part.data)
     with pytest.raises(ApprovalError, match=f"nothing is approved.*for cancer: {why}"):
@@ -347,7 +347,7 @@ def test_what_cannot_be_declared_is_not_approved(desk, purposeful, part, change,
     assert Approvals(desk).decisions("purposeful") == []
 
 
-def test_an_organisation_that_may_not_declare_reads_why_nothing_is_approved(desk, purposeful, part):
+def test_approval_fails_with_a_reason_if_the_organisation_may_not_declare(desk, purposeful, part):
     trainer = SimpleNamespace(ledger=purposeful.ledger.chain.client("Org3MSP", roles=["trainer"]), msp_id="Org3MSP")
     with pytest.raises(ApprovalError, match=r"cannot be declared for cancer: .*admin"):
         approve(desk, trainer, part)

@@ -94,7 +94,7 @@ def compare(kind, pages, ledger, chain, store):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_what_leaves_is_what_was_approved(tmp_path, worker, kind):
+def test_data_sent_for_each_kind_of_task_match_the_approval(tmp_path, worker, kind):
     study = Study(tmp_path, worker, KINDS[kind], SCHEMA, patients())
     ledgers, stores, draft = study.consortium.ledgers, study.consortium.stores, read_task_file(study.task_file)
     creator = ledgers["Org1MSP"], stores["Org1MSP"]
@@ -155,7 +155,7 @@ def require_totals_of_approved_tables(ledger, reader, task, parts):
 
 
 @pytest.mark.parametrize("kind", ["arrays", "devices"])
-def test_what_leaves_of_data_without_columns(tmp_path, consortium, kind):
+def test_data_sent_for_arrays_and_devices_match_the_approval(tmp_path, consortium, kind):
     consortium.create_task(k=3, min_updates=3, rounds=1, patience_s=60)
     ledger, everyone = consortium.ledgers[ME], [consortium.participant(msp_id) for msp_id in ORGANISATIONS]
     file = tmp_path / "examples.npz" if kind == "arrays" else None
@@ -179,7 +179,7 @@ def test_what_leaves_of_data_without_columns(tmp_path, consortium, kind):
     assert "That you take part, and with how many records." in page.known
 
 
-def test_what_leaves_of_a_log_of_decisions(tmp_path, consortium):
+def test_data_sent_for_a_log_of_decisions_match_the_approval(tmp_path, consortium):
     policy = "policy: {actions: [stay, go], state: [first, second], discount: 0.5}"
     (tmp_path / "task.yaml").write_text(f"id: rule\ntrainers: [{ME}]\n{policy}\nrounds: 1\n")
     state, log = np.eye(2)[np.arange(80) % 2], tmp_path / "log.npz"

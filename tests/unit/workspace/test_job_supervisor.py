@@ -1,4 +1,4 @@
-"""What shall run and what does: participations that an organisation's page looks after."""
+"""The supervisor of jobs that were started from the web interface: desired jobs, restarts and cleanup."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ def test_a_table_stays_as_long_as_another_question_reads_it(house):
     assert not coming.file.path.exists()
 
 
-def test_a_killed_participation_begins_again_after_five_seconds_then_later_and_later(house):
+def test_killed_job_is_restarted_with_increasing_delays(house):
     house.parts.begin("t1", [])
     waits = []
     for number in range(1, 4):
@@ -140,7 +140,7 @@ def test_a_killed_participation_begins_again_after_five_seconds_then_later_and_l
     assert len(house.starts) == 3
 
 
-def test_it_goes_on_when_the_page_has_ended_and_the_next_page_leaves_it_alone(house):
+def test_job_outlives_the_web_interface_and_is_not_started_again_by_the_next_one(house):
     house.parts.begin("t1", [])
     program = (
         "import sys, pathlib; from fabric_fl.workspace.folder import Workspace;"
@@ -161,7 +161,7 @@ def test_it_goes_on_when_the_page_has_ended_and_the_next_page_leaves_it_alone(ho
     assert len(house.parts.desired_job("t1").processes) == 1
 
 
-def test_two_pages_that_look_at_once_start_one_participation(house):
+def test_two_concurrent_supervisors_start_one_job(house):
     house.parts.begin("t1", [])
     pages = [house.page(), house.page()]
     for page in pages:
@@ -175,7 +175,7 @@ def test_two_pages_that_look_at_once_start_one_participation(house):
     house.await_(lambda: house.parts.state("t1") is None)
 
 
-def test_somebody_at_the_command_line_is_not_disturbed(house):
+def test_job_started_on_the_command_line_is_left_alone(house):
     with job_lock(house.private, "t1"):
         with pytest.raises(JobError, match="already"):
             house.parts.begin("t1", [])
@@ -186,7 +186,7 @@ def test_somebody_at_the_command_line_is_not_disturbed(house):
 
 
 @pytest.mark.parametrize("code", ["FL-DATA-HOLDOUT", "FL-PRIVACY-SPENT", "FL-MASK-SHOWN", "FL-PLAN-CHANGED"])
-def test_what_only_people_can_end_is_not_repeated(house, code):
+def test_error_that_needs_a_person_is_not_retried(house, code):
     house.parts.begin("t1", [])
     house.end(code)
     house.keeper.reconcile()
@@ -218,7 +218,7 @@ def test_other_errors_are_tried_again(house):
     house.await_(lambda: len(house.starts) == 2)
 
 
-def test_a_participation_that_is_ended_begins_no_more(house):
+def test_job_that_was_ended_is_not_restarted(house):
     house.parts.begin("t1", [])
     house.keeper.reconcile()
     house.await_(lambda: is_running(house))
@@ -232,12 +232,12 @@ def test_a_participation_that_is_ended_begins_no_more(house):
 
 
 @pytest.mark.parametrize("task", ["../t1", "", "T1", "t1/x", "t1.json"])
-def test_a_task_is_no_path(house, task):
+def test_supervisor_rejects_a_task_id_that_is_a_path(house, task):
     with pytest.raises(JobError):
         house.parts.begin(task, [])
 
 
-def test_wishes_and_what_was_said_are_for_their_owner_alone(house):
+def test_desired_job_and_exit_status_files_are_owner_only(house):
     house.parts.begin("t1", ["--data", "x"])
     with pytest.raises(FabricFLError), job_lock(house.private, "t1"), recording_exit_status(house.private, "t1"):
         raise FabricFLError("no", code="FL-DATA-X")

@@ -1,4 +1,4 @@
-"""Tables that people bring to their organisation's desk."""
+"""The store of tables that people add to their organisation's workspace."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def bring(files, *pieces, name="table.csv", person="ann"):
     return coming.file
 
 
-def test_a_table_is_kept_as_it_came_for_its_owner_alone(tmp_path):
+def test_table_is_stored_unchanged_and_owner_only(tmp_path):
     files = TableStore(Workspace(tmp_path))
 
     brought = bring(files, b"a;b\n\xe4;2\n", name="Station 3/Ärzte.csv")
@@ -40,7 +40,7 @@ def test_a_deleted_table_is_gone(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["..", "../../connection.json", "", "/etc/passwd", ".coming-0123456789abcdef"])
-def test_an_id_is_no_path(tmp_path, name):
+def test_table_store_rejects_an_id_that_is_a_path(tmp_path, name):
     (tmp_path / "connection.json").write_text("{}")
 
     with pytest.raises(FileRefused):
@@ -51,7 +51,7 @@ def test_an_id_is_no_path(tmp_path, name):
     ("given", "shown"),
     [("C:\\data\\März.xlsx", "März.xlsx"), ("../x", "x"), ("a\nb\x00.csv", "ab.csv"), ("", "table"), ("/", "table")],
 )
-def test_a_tables_name_is_what_people_call_it(given, shown):
+def test_label_strips_folders_and_control_characters_from_a_file_name(given, shown):
     assert display_name(given) == shown
 
 
@@ -67,7 +67,7 @@ def test_a_table_that_breaks_off_is_deleted(tmp_path):
     assert not list(tmp_path.rglob("table"))
 
 
-def test_what_a_killed_process_left_is_deleted_and_what_still_comes_is_not(tmp_path):
+def test_delete_broken_removes_abandoned_transfers_and_keeps_active_ones(tmp_path):
     files = TableStore(Workspace(tmp_path))
     left = Workspace(tmp_path).tables / ".coming-0123456789abcdef"
     left.mkdir()
@@ -81,7 +81,7 @@ def test_what_a_killed_process_left_is_deleted_and_what_still_comes_is_not(tmp_p
     assert coming.file.path.read_bytes() == b"a,b\n"
 
 
-def test_a_table_that_is_too_large_is_refused_while_it_comes(tmp_path):
+def test_oversized_table_is_rejected_during_the_transfer(tmp_path):
     files = TableStore(Workspace(tmp_path), max_bytes=1 << 20)
 
     with pytest.raises(FileRefused, match="more than 1 MB") as refused:

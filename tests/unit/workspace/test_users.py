@@ -1,4 +1,4 @@
-"""Who is let in at the pages of a house, and what each may do there."""
+"""The users of an organisation's web interface: invitations, passkeys and roles."""
 
 import json
 import time
@@ -16,7 +16,7 @@ def house(tmp_path):
     return UserStore(Workspace(tmp_path))
 
 
-def test_an_invited_colleague_comes_in_once_by_the_link(house):
+def test_invitation_link_can_be_accepted_once(house):
     invited, word = house.invite("  Anna \n Weber ", ["approver"], "Eve")
 
     assert (invited.name, invited.roles) == ("Anna Weber", ("reader", "approver"))
@@ -37,7 +37,7 @@ def test_a_link_is_good_for_three_days(house, monkeypatch):
     assert house.find_invited(word) is None
 
 
-def test_the_word_of_a_link_does_not_stand_in_the_file(house, tmp_path):
+def test_invitation_token_is_not_stored_in_any_file(house, tmp_path):
     _, word = house.invite("Anna", [], "Eve")
 
     for file in (tmp_path / "desk").iterdir():
@@ -45,7 +45,7 @@ def test_the_word_of_a_link_does_not_stand_in_the_file(house, tmp_path):
         assert file.stat().st_mode & 0o077 == 0
 
 
-def test_a_new_link_ends_the_passkey_that_was_lost_once_it_is_used(house):
+def test_new_invitation_replaces_the_lost_passkey_once_it_is_accepted(house):
     anna, word = house.invite("Anna", [], "Eve")
     house.accept(word, KEY)
 
@@ -56,7 +56,7 @@ def test_a_new_link_ends_the_passkey_that_was_lost_once_it_is_used(house):
     assert house.colleague(anna.id).passkeys == (passkey,)
 
 
-def test_a_passkey_that_has_signed_no_more_often_is_a_copy(house):
+def test_passkey_whose_counter_does_not_increase_is_rejected_as_cloned(house):
     anna, word = house.invite("Anna", [], "Eve")
     house.accept(word, KEY)
 
@@ -68,12 +68,12 @@ def test_a_passkey_that_has_signed_no_more_often_is_a_copy(house):
 
 
 @pytest.mark.parametrize("name", ["", "  ", "x" * 81, "a\0b"])
-def test_a_colleague_has_a_name(house, name):
+def test_invitation_rejects_an_empty_long_or_invalid_name(house, name):
     with pytest.raises(PeopleError, match="needs a name"):
         house.invite(name, [], "Eve")
 
 
-def test_two_colleagues_have_two_names(house):
+def test_colleague_names_are_unique_ignoring_case(house):
     house.invite("Anna", [], "Eve")
     with pytest.raises(PeopleError, match="already been invited"):
         house.invite("ANNA", [], "Eve")
@@ -116,11 +116,11 @@ def test_the_log_says_who_did_what(house):
         (("admin",), {"reader", "data manager", "approver", "asker", "administrator"}),
     ],
 )
-def test_a_certificate_says_what_its_owner_may_do(ledgers, may):
+def test_certificate_roles_map_to_web_roles(ledgers, may):
     assert roles_of(ledgers) == may
 
 
-def test_what_is_kept_is_json_that_people_can_read(house, tmp_path):
+def test_user_file_is_readable_unescaped_json(house, tmp_path):
     house.invite("Änne", ["approver"], "Eve")
 
     kept = json.loads((tmp_path / "desk" / "people.json").read_text())["people"][0]

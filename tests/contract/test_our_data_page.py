@@ -1,4 +1,4 @@
-"""What the page of an organisation's own data says and does."""
+"""The page "Our data": the disclosure log, privacy budgets, tables and declarations."""
 
 import re
 import urllib.parse
@@ -58,7 +58,7 @@ def said(person, path="/data") -> str:
     return re.sub(r"\s+", " ", person.read(path).said)
 
 
-def test_every_call_that_writes_is_known_to_tell_of_the_data_or_to_say_nothing_of_it():
+def test_the_disclosure_log_classifies_every_function_that_writes():
     writing = {name for name, function in FUNCTIONS.items() if isinstance(function, Write)}
     silent = {name for name in writing if name in SILENT or name.partition(":")[0] in SILENT}
 
@@ -66,7 +66,7 @@ def test_every_call_that_writes_is_known_to_tell_of_the_data_or_to_say_nothing_o
     assert writing >= {*TELLING}
 
 
-def test_all_that_has_left_is_listed_with_who_could_read_it(pages, scenario):
+def test_the_disclosure_log_lists_everything_sent_and_who_could_read_it(pages, scenario):
     with pages.service.snapshot() as reading:
         gone = departed(mirrored_ledger(reading, Caller(ORG1)), ORG1, lambda records: (len(records), 0))
 
@@ -82,7 +82,7 @@ def test_all_that_has_left_is_listed_with_who_could_read_it(pages, scenario):
     assert (gone[0].when[0], gone[1].when) == ((2, 0), ((1, 0),) * 3)
 
 
-def test_each_thing_that_has_left_has_its_time(pages, scenario):
+def test_each_disclosure_is_shown_with_its_time(pages, scenario):
     """Blocks are a second apart since 22:13:20, and the second update was revealed within the first minute after."""
     reveals = [
         call.time_ms
@@ -99,7 +99,7 @@ def test_each_thing_that_has_left_has_its_time(pages, scenario):
     assert on_days((1_700_000_000_000, 1_700_090_000_000)) == "2023-11-14 to 2023-11-15"
 
 
-def test_a_budget_reads_like_the_statement_of_a_bank(pages):
+def test_a_privacy_budget_is_shown_with_its_charges_and_balance(pages):
     text = said(Visitor(pages))
 
     # 1.626480 of epsilon 3 for two rounds, as test_contract_privacy_budgets.py has it by the formulas of the papers
@@ -107,7 +107,7 @@ def test_a_budget_reads_like_the_statement_of_a_bank(pages):
     assert "1.63 1.37" in text
 
 
-def test_a_budget_is_set_by_a_button_with_what_it_promises(pages, scenario):
+def test_setting_a_privacy_budget_explains_its_guarantee(pages, scenario):
     person = Visitor(pages)
     address, sent = next(form for form in person.decisions("/data") if form[0].endswith("set_budget"))
     told = person.press(address, sent | {"purpose": "sepsis", "epsilon": "1"})
@@ -117,7 +117,7 @@ def test_a_budget_is_set_by_a_button_with_what_it_promises(pages, scenario):
     assert scenario.read("privacy:Read", ORG1, "sepsis")["budget"]["epsilon"] == "1"
 
 
-def test_a_table_that_takes_part_stays_until_the_question_has_ended(pages, desk):
+def test_a_table_in_use_cannot_be_deleted_until_the_question_has_ended(pages, desk):
     (table,) = TableStore(desk).all()
     person = Visitor(pages)
     assert "none you delete it" in said(person)
@@ -161,7 +161,7 @@ def test_the_button_approve_declares_the_table(pages, scenario, desk):
     assert [each["num_examples"] for each in declared] == [20]
 
 
-def test_nobody_is_asked_to_approve_what_has_ended(pages, scenario, desk):
+def test_an_ended_question_has_no_approval_form(pages, scenario, desk):
     Approvals(desk).create_request(TASK, STATEMENT, ApprovalDigests("a" * 64, "b" * 64, "c" * 64), "Max")
     address = f"/tasks/{TASK}/approval"
     assert address in dict(Visitor(pages).read(address).found)

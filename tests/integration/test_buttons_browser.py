@@ -1,4 +1,4 @@
-"""Votes, declarations, budgets and leaving in a real browser, by somebody who types no command."""
+"""Votes, declarations, privacy budgets and leaving, in a real browser and without any command."""
 
 from pathlib import Path
 
@@ -79,7 +79,7 @@ def test_a_person_votes_declares_sets_a_budget_and_leaves(pages, page, scenario)
 
 
 @needs_node("whether everybody can press the buttons")
-def test_axe_finds_nothing_serious_where_somebody_is_logged_in(pages, page):
+def test_axe_finds_no_serious_accessibility_problem_after_login(pages, page):
     folder, why = Path(__file__).parent / "browser", "whether everybody can press the buttons"
     axe = (Path(node_environment(folder, why)["NODE_PATH"]) / "axe-core" / "axe.min.js").read_text()
     serious = []

@@ -47,7 +47,7 @@ def run_blocked(*arguments):
 
 
 @pytest.mark.tff
-def test_the_first_program_runs_on_the_core_alone():
+def test_the_digits_example_runs_with_only_the_core_modules():
     *_, accuracy, modules = run_blocked(ROOT / "examples" / "digits.py")
 
     assert float(accuracy.split()[-1]) > 0.7

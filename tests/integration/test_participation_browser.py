@@ -1,4 +1,4 @@
-"""Three hospitals take part in a browser. Pages and participations are killed, and nothing is lost."""
+"""Three hospitals take part in a browser. Their web servers and jobs are killed, and nothing is lost."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A browser with a device that makes passkeys, over the pages of one organisation."""
+"""Logging in and approving with passkeys, in a browser with a virtual authenticator."""
 
 import re
 
@@ -17,7 +17,7 @@ ORGANISATION = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUT
 
 
 @needs_chromium
-def test_an_officer_comes_in_by_a_link_and_approves_on_a_phone_with_keys_alone(tmp_path):
+def test_an_invited_approver_logs_in_and_approves_on_a_phone_by_keyboard(tmp_path):
     desk = Workspace(tmp_path)
     asked = ask(desk)
     with ServedPages(None, tmp_path, ORGANISATION, desk=desk) as pages, browser(tmp_path / "profile") as context:

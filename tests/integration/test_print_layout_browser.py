@@ -1,4 +1,4 @@
-"""What people print: the answer for a folder, and the approval to sign. Each fits on two pages."""
+"""Print layout: a result and an approval each fit on two pages."""
 
 import re
 

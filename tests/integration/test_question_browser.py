@@ -1,4 +1,4 @@
-"""Questions and results in Chromium, with the keys only and by the names that a screen reader speaks."""
+"""Questions and results in Chromium, operated by keyboard and by accessible names."""
 
 import os
 from pathlib import Path

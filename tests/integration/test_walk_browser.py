@@ -1,4 +1,4 @@
-"""From `network up` to two results, as new users get there: in Chromium, with keys only, and by spoken names.
+"""From `network up` to two results, as a new user: in Chromium, by keyboard and by accessible names.
 
 Three hospitals answer a question about time. Then a fourth joins, and asks about other patients. The tables have
 ordinary mistakes.

@@ -1,6 +1,6 @@
-"""Every page in a real browser: whether it fits each width, and what axe finds.
+"""Every page in a real browser: whether it fits each width, and which accessibility problems axe finds.
 
-PICTURES=folder keeps a picture of each page, at each width and in each light.
+PICTURES=folder saves a screenshot of each page, at each width and in each colour scheme.
 """
 
 import os
@@ -117,7 +117,7 @@ def test_every_page_fits_its_window(scene, window, light):
 
 
 @needs_node("whether everybody can use the pages")
-def test_axe_finds_nothing_serious(pages, window):
+def test_axe_finds_no_serious_accessibility_problem(pages, window):
     modules = node_environment(Path(__file__).parent / "browser", "whether everybody can use the pages")["NODE_PATH"]
     axe = (Path(modules) / "axe-core" / "axe.min.js").read_text()
     page = window.new_page()
@@ -134,7 +134,7 @@ def test_axe_finds_nothing_serious(pages, window):
     assert serious == []
 
 
-def test_the_keyboard_is_enough(pages, window):
+def test_a_task_can_be_opened_with_the_keyboard_only(pages, window):
     page = window.new_page()
     page.goto(f"{pages.url}/")
     page.keyboard.press("Tab")
@@ -163,7 +163,7 @@ def test_an_open_page_follows_the_ledger_though_a_script_comes_late(pages, windo
     page.close()
 
 
-def test_a_chart_tells_its_values_to_pointer_and_keyboard(pages, window):
+def test_a_chart_shows_its_values_for_pointer_and_keyboard(pages, window):
     page = window.new_page()
     page.goto(f"{pages.url}/tasks/heart")
     chart, told, newest = page.locator("svg.chart").first, page.locator("figure output").first, "Round 40"

@@ -1,4 +1,4 @@
-"""The coordinator's pages behind nginx, which runs as another user of the same machine."""
+"""The web interface behind nginx, which runs as another user of the same machine."""
 
 import grp
 import http.client
@@ -76,7 +76,7 @@ class Proxy:
                 return answer.status, answer.readline()
 
 
-def test_a_proxy_opens_the_page_to_nobody(tmp_path):
+def test_requests_through_an_unconfigured_proxy_are_forbidden(tmp_path):
     (port,) = free_ports(1)
     with ServedPages(None, tmp_path, ORG1) as pages, Proxy(tmp_path, port, pages.url) as proxy:
         assert pages.get("/tasks").status == 200

@@ -64,7 +64,9 @@ def served(network):
         yield url
 
 
-def test_a_task_from_the_form_to_the_audit_file(network, participants, first_task, served, tmp_path):
+def test_a_task_is_created_in_the_browser_and_its_downloaded_audit_file_verifies(
+    network, participants, first_task, served, tmp_path
+):
     identity = ConnectionProfile.load(network.organization("org1")).identity
     UserStore(Workspace(network.organization("org1"))).mark_set_up()
     with browser(tmp_path / "browser") as window:

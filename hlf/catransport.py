@@ -92,10 +92,10 @@ def _token(request: requests.PreparedRequest, caller: Enrollment) -> str:
 
 def _unavailable(url: str, error: Exception) -> CAUnavailable:
     """Convert a `requests` exception to a `CAUnavailable` with a readable cause."""
-    why = http_client.reason(error)
+    why = http_client.failure_reason(error)
     if isinstance(error, requests.exceptions.SSLError):
         why = why or "its TLS certificate is not accepted"
-        expiry = http_client.ended_certificate(url)
+        expiry = http_client.certificate_expired_at(url)
         if expiry is not None:
             return CAUnavailable(
                 f"{url}: its TLS certificate ended on {expiry:%Y-%m-%d}",

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from hlf.mspdir import make_private
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
-LEAST = 10
+DEFAULT_MIN_COUNT = 10
 """The initial `least` in participant.json: a new organisation joins no analysis with a smaller minimum count."""
 _CORE_YAML = """# What the peer command reads before it looks at CORE_PEER_* and its flags.
 peer:
@@ -114,11 +114,11 @@ def write_participant_file(
         "store": store,
         "stores": dict(stores),
         "keep": "horizon",
-        "least": LEAST,
+        "least": DEFAULT_MIN_COUNT,
         **({"spent": spent} if spent else {}),
     }
     # Only the owner may read the file, because store credentials may be added to it later.
-    write_whole(folder / "participant.json", json.dumps(record, indent=2, sort_keys=True) + "\n", mode=PRIVATE)
+    write_atomically(folder / "participant.json", json.dumps(record, indent=2, sort_keys=True) + "\n", mode=PRIVATE)
 
 
 def write_client_files(
@@ -130,7 +130,7 @@ def write_client_files(
     (folder / "tls" / "orderer.pem").write_bytes(orderers[0].tls_ca)
     # The profile may hold the registrar's secret, so it is private. It is replaced atomically for concurrent readers.
     profile = connection_profile(own, members, orderers, channel)
-    write_whole(folder / "connection.json", json.dumps(profile, indent=2) + "\n", mode=PRIVATE)
+    write_atomically(folder / "connection.json", json.dumps(profile, indent=2) + "\n", mode=PRIVATE)
     (folder / "core.yaml").write_text(_CORE_YAML)
     variables = dict(peer_variables(folder.resolve(), own, orderers[0], channel))
     _write_variables(folder / "env", variables)
@@ -147,7 +147,7 @@ def extend_path(folder: Path, programs: Sequence[str]) -> None:
     """Make an organisation's `env` and `admin.env` add the folders of Fabric's programs to the end of PATH."""
     for path in (folder / "env", folder / "admin.env") if programs else ():
         lines = [line for line in path.read_text().splitlines() if not line.startswith("export PATH=")]
-        write_whole(path, "\n".join([*lines, f'export PATH="$PATH":{shlex.quote(":".join(programs))}', ""]))
+        write_atomically(path, "\n".join([*lines, f'export PATH="$PATH":{shlex.quote(":".join(programs))}', ""]))
 
 
 def peer_variables(folder: Path, own: Member, orderer: Server, channel: str) -> Mapping[str, str]:

@@ -32,13 +32,13 @@ class MovedModules:
     def __init__(self, moved: Mapping[str, str]) -> None:
         self.moved = dict(moved)
 
-    def present(self, name: str) -> str | None:
+    def new_path(self, name: str) -> str | None:
         """Return the new path for an old module path, or None if the module has not moved."""
         head, rest = name, ""
         while head:
             if head in self.moved:
                 moved = self.moved[head] + rest
-                return self.present(moved) or moved  # A module of a renamed package may be renamed, too.
+                return self.new_path(moved) or moved  # A module of a renamed package may be renamed, too.
             head, _, last = head.rpartition(".")
             rest = f".{last}{rest}"
         return None
@@ -46,7 +46,7 @@ class MovedModules:
     def find_spec(
         self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        present = self.present(fullname)
+        present = self.new_path(fullname)
         spec = find_spec(present) if present is not None else None
         if spec is None:
             return None
@@ -55,7 +55,7 @@ class MovedModules:
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
         """Return the module from its new place, for `exec_module` to put under the old name as well."""
-        module = import_module(self._present(spec.name))
+        module = import_module(self._require_new_path(spec.name))
         spec.loader_state = module.__spec__  # the import system is about to replace it by the old path's
         return module
 
@@ -67,17 +67,17 @@ class MovedModules:
         # Python would otherwise set each submodule on the package again, over a function of the same name.
         for name, loaded in list(sys.modules.items()):
             old = spec.name + name.removeprefix(module.__name__)
-            if name.startswith(f"{module.__name__}.") and self.present(old) == name:
+            if name.startswith(f"{module.__name__}.") and self.new_path(old) == name:
                 sys.modules.setdefault(old, loaded)
 
     def get_code(self, fullname: str) -> CodeType | None:
         """Return what ``python -m`` runs."""
-        spec = find_spec(self._present(fullname))
+        spec = find_spec(self._require_new_path(fullname))
         assert spec is not None
         return cast("InspectLoader", spec.loader).get_code(spec.name)
 
-    def _present(self, name: str) -> str:
-        present = self.present(name)
+    def _require_new_path(self, name: str) -> str:
+        present = self.new_path(name)
         assert present is not None  # only names that `find_spec` resolved reach this point
         return present
 

@@ -252,7 +252,7 @@ class ConnectionProfile:
             ProfileError: The organisation has none, or none that can be read.
         """
         if not self.peers:
-            raise self._lacking("peers", f"the organisation {self.msp_id} has no peer")
+            raise self._why_empty("peers", f"the organisation {self.msp_id} has no peer")
         return self.peers[0]
 
     @property
@@ -263,7 +263,7 @@ class ConnectionProfile:
             ProfileError: The profile names none, or none that can be read.
         """
         if not self.authorities:
-            raise self._lacking(
+            raise self._why_empty(
                 "certificateAuthorities", f"the organisation {self.msp_id} has no certificate authority"
             )
         return self.authorities[0]
@@ -300,7 +300,7 @@ class ConnectionProfile:
             )
         return participant
 
-    def _lacking(self, group: str, otherwise: str) -> ProfileError:
+    def _why_empty(self, group: str, otherwise: str) -> ProfileError:
         """Return why a group is empty: the problem of the first entry that could not be read."""
         for name, error in self.unreadable.items():
             if name.startswith(f"own {group}."):

@@ -89,7 +89,7 @@ class Network:
         servers = {
             msp_id: ChaincodeServer(f"127.0.0.1:{next(ports)}")
             if command is not None
-            else ChaincodeServer.inside_devnet(str(inside))
+            else ChaincodeServer.in_process(str(inside))
             for msp_id in self._endorsing.values()
         }
         self.config = DevnetConfig(

@@ -111,7 +111,7 @@ class Chain:
     def _configure(self, block: common_pb2.Block) -> list[Finding]:
         self.config = ChannelConfig.from_block(block)
         self._signatures = SignatureCache(self.config.msps)
-        self._validator = TxValidator(self.config, self.ledger, self._signatures, others=True)
+        self._validator = TxValidator(self.config, self.ledger, self._signatures, trust_peers=True)
         self._last_config = block.header.number
         for msp_id, msp in self.config.msps.msps.items():
             for root in msp.root_certs:
@@ -152,7 +152,7 @@ class Chain:
     def _judged(self, block: common_pb2.Block, recorded: bytes) -> list[int]:
         """Return each transaction's validation code, keeping the recorded one if only a peer can check endorsements."""
         codes = self._validator.validate(block)
-        for index, unjudged in self._validator.unjudged.items():
+        for index, unjudged in self._validator.unchecked.items():
             if codes[index] == VALID:
                 self.unjudged[unjudged] += 1
                 if index < len(recorded) and recorded[index] not in _CODES_AFTER_ENDORSEMENT:

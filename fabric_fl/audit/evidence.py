@@ -13,8 +13,8 @@ from fabric_protos.peer.lifecycle import lifecycle_pb2
 
 from hlf import protoutil
 from hlf.gateway import EvaluateError, Network
-from hlf.gateway.peer import ask
-from hlf.gateway.retry import PersistentContract
+from hlf.gateway.peer import query_peer
+from hlf.gateway.retry import RetryingContract
 from hlf.identity import Identity
 from hlf.profile import ConnectionProfile
 
@@ -34,7 +34,7 @@ def records(network: Network, chaincode: str, profile: ConnectionProfile, task: 
     Raises:
         EvaluateError: The gateway does not answer, or there is no such task.
     """
-    contract = PersistentContract(network.contract(chaincode), patience=0)
+    contract = RetryingContract(network.contract(chaincode), timeout=0)
 
     def query(function: str, *args: str) -> Any:
         return json.loads(contract.evaluate(function, *args))
@@ -74,7 +74,7 @@ def tips(profile: ConnectionProfile, channel: str) -> dict[str, dict[str, Any]]:
     by_peer: dict[str, dict[str, Any]] = {}
     for peer in profile.channel_peers:
         try:
-            answer = ask(peer, profile.identity, channel, "qscc", "GetChainInfo", channel)
+            answer = query_peer(peer, profile.identity, channel, "qscc", "GetChainInfo", channel)
         except EvaluateError as error:
             by_peer[peer.name] = {"problem": error.message}
             continue

@@ -21,12 +21,12 @@ _MAX_UNUSED_COPIES = 4
 """Unused copies that are kept, because a round asks for the same model and state several times."""
 
 
-class LentPath(type(Path())):  # type: ignore[misc]  # whichever class this system's paths have
+class CachedPath(type(Path())):  # type: ignore[misc]  # whichever class this system's paths have
     """The path of a cached copy. The file is kept for as long as this object is referenced."""
 
 
-class LentCopies(Directory):
-    """A per-process cache folder. Copies that no `LentPath` refers to are evicted, least recently used first.
+class RefCountedCache(Directory):
+    """A per-process cache folder. Copies that no `CachedPath` refers to are evicted, least recently used first.
 
     The folder is deleted with this object. If the process is killed, the next process removes the folder.
 
@@ -47,7 +47,7 @@ class LentCopies(Directory):
             self._users[digest] += 1
             self._unused.pop(digest, None)
         try:
-            lent = LentPath(super().path(digest, size))
+            lent = CachedPath(super().path(digest, size))
         except BaseException:
             self._returned.append(digest)
             raise

@@ -26,17 +26,17 @@ class Driver:
         package: Name of the driver's package, both on PyPI and for import.
         filesystem: Name of the package's fsspec file system class.
         options: Default arguments of the file system, which the store's options override.
-        hides: Whether the store answers 403 for a missing object if the caller may not list the bucket.
-        repeats_s: Seconds for which the driver retries before it reports the store's error.
-        trusted: The environment variable from which the driver reads trusted CA certificates.
+        hides_missing: Whether the store answers 403 for a missing object if the caller may not list the bucket.
+        retry_s: Seconds for which the driver retries before it reports the store's error.
+        ca_variable: The environment variable from which the driver reads trusted CA certificates.
     """
 
     package: str
     filesystem: str
     options: dict[str, Any]
-    hides: bool = True
-    repeats_s: float = 0.0
-    trusted: str = "SSL_CERT_FILE"
+    hides_missing: bool = True
+    retry_s: float = 0.0
+    ca_variable: str = "SSL_CERT_FILE"
 
     def open(self, url: str, options: dict[str, Any]) -> tuple[Any, str]:
         """Return the file system for a URL, and the path in it.
@@ -55,9 +55,11 @@ class Driver:
 
 
 _DRIVERS = {
-    **dict.fromkeys(("s3", "s3a"), Driver("s3fs", "S3FileSystem", _S3, trusted="AWS_CA_BUNDLE")),
-    **dict.fromkeys(("gs", "gcs"), Driver("gcsfs", "GCSFileSystem", {}, repeats_s=40.0)),
-    **dict.fromkeys(("az", "abfs", "abfss"), Driver("adlfs", "AzureBlobFileSystem", {}, hides=False, repeats_s=100.0)),
+    **dict.fromkeys(("s3", "s3a"), Driver("s3fs", "S3FileSystem", _S3, ca_variable="AWS_CA_BUNDLE")),
+    **dict.fromkeys(("gs", "gcs"), Driver("gcsfs", "GCSFileSystem", {}, retry_s=40.0)),
+    **dict.fromkeys(
+        ("az", "abfs", "abfss"), Driver("adlfs", "AzureBlobFileSystem", {}, hides_missing=False, retry_s=100.0)
+    ),
 }
 
 

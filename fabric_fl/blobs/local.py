@@ -91,7 +91,7 @@ class Directory:
             StoreFullError: There is no room; nothing was kept.
         """
         hasher, size = hashlib.sha256(), 0
-        with self._new(digest) as temporary:
+        with self._temporary_path(digest) as temporary:
             with temporary.open("wb", buffering=0) as file:
                 for chunk in chunks:
                     with self._writing():
@@ -110,13 +110,13 @@ class Directory:
         """Write a blob from memory and return its size."""
         return self.receive(digest, [data])
 
-    def take(self, digest: str, path: Path) -> int | None:
+    def put_file(self, digest: str, path: Path) -> int | None:
         """Publish a local file by hard-linking it. Return its size, or None if it cannot be linked.
 
         Raises:
             BlobCorruptError: The file does not match the digest; nothing was kept.
         """
-        with self._new(digest, create=False) as temporary:
+        with self._temporary_path(digest, create=False) as temporary:
             try:
                 os.link(path, temporary, follow_symlinks=False)
             except (OSError, NotImplementedError):  # the second on Windows
@@ -140,7 +140,7 @@ class Directory:
             if durable:
                 os.fsync(file.fileno())
         try:
-            self._name(path, digest, durable=durable)
+            self._rename_to_digest(path, digest, durable=durable)
         except OSError as error:
             if error.errno == errno.EXDEV:
                 return False
@@ -181,16 +181,16 @@ class Directory:
 
     def _adopt(self, temporary: Path, digest: str, *, durable: bool = True) -> None:
         with self._writing():
-            self._name(temporary, digest, durable=durable)
+            self._rename_to_digest(temporary, digest, durable=durable)
 
-    def _name(self, path: Path, digest: str, *, durable: bool = True) -> None:
+    def _rename_to_digest(self, path: Path, digest: str, *, durable: bool = True) -> None:
         path.replace(self.root / digest)
         if durable:
             sync(self.root)
         self._verified[digest] = fingerprint((self.root / digest).lstat())
 
     @contextmanager
-    def _new(self, digest: str, *, create: bool = True) -> Iterator[Path]:
+    def _temporary_path(self, digest: str, *, create: bool = True) -> Iterator[Path]:
         """Yield a temporary path in the store. Any file left at that path afterwards is deleted."""
         with self._writing():
             self.root.mkdir(parents=True, exist_ok=True)

@@ -22,7 +22,7 @@ from fabric_fl.blobs.errors import (
     BlobUnreachableError,
     StoreWaitError,
 )
-from fabric_fl.blobs.remote import Remote, longest
+from fabric_fl.blobs.remote import Remote, transfer_timeout
 from hlf.osutil import http_client
 
 _PART = 32 << 20
@@ -65,7 +65,7 @@ _CREDENTIALS_ERROR = {
 
 
 @dataclass(frozen=True)
-class Answer:
+class ErrorResponse:
     """The error response of an object store or its driver.
 
     Attributes:
@@ -77,7 +77,7 @@ class Answer:
     code: str = ""
 
     @classmethod
-    def of(cls, error: BaseException) -> Answer:
+    def of(cls, error: BaseException) -> ErrorResponse:
         """Extract the response from a driver's exception. Each library stores it differently."""
         for cause in http_client.causes(error):
             response = getattr(cause, "response", None)
@@ -97,16 +97,16 @@ class Answer:
         return cls()
 
     @property
-    def throttled(self) -> bool:
+    def is_throttled(self) -> bool:
         return self.status == 429 or self.code in _THROTTLING_CODES
 
     @property
-    def unknown_here(self) -> bool:
+    def is_unauthenticated(self) -> bool:
         """Whether authentication failed, because credentials are missing, invalid or expired."""
         return self.status == 401 or self.code in _BAD_CREDENTIALS_CODES
 
     @property
-    def ended(self) -> bool:
+    def is_past_end(self) -> bool:
         """Whether the requested range starts beyond the end of the object."""
         return self.status == 416 or self.code == "InvalidRange"
 
@@ -120,13 +120,13 @@ class Answer:
 class Bucket(Remote):
     """A blob store in a bucket, or under a prefix in one, with one object per blob, named by its digest."""
 
-    opening_s = 300.0  # opening imports large libraries, which can be slow
+    open_timeout_s = 300.0  # opening imports large libraries, which can be slow
 
     def __init__(self, url: str, cache: Path | None, scratch: Path | None, options: dict[str, Any]) -> None:
         super().__init__(url, cache, scratch, options)
         driver = driver_of(url)
         if driver is not None:
-            self.trusted, self.repeats_s = driver.trusted, driver.repeats_s
+            self.ca_variable, self.retry_s = driver.ca_variable, driver.retry_s
 
     def _open(self) -> tuple[Any, str]:
         driver = require_driver(self._url)
@@ -156,12 +156,12 @@ class Bucket(Remote):
     def delete(self, digest: str) -> None:
         """Remove a blob, and its local copy."""
         self._copies.delete(digest)
-        self._unsent.pop(digest, None)
+        self._pending_uploads.pop(digest, None)
         try:
             self._read(lambda filesystem, path: filesystem.rm_file(path), digest)
         except (BlobMissingError, BlobRefusedError) as error:
-            answer = Answer.of(error)
-            if answer.status == 403 and not answer.unknown_here:
+            response = ErrorResponse.of(error)
+            if response.status == 403 and not response.is_unauthenticated:
                 raise BlobRefusedError(f"{self} does not allow deletion", remedy=DELETION_REFUSED) from error
             if isinstance(error, BlobRefusedError):
                 raise
@@ -171,12 +171,12 @@ class Bucket(Remote):
             try:
                 part: bytes = filesystem.cat_file(path, start=start, end=end)
             except Exception as error:
-                if Answer.of(error).ended:
+                if ErrorResponse.of(error).is_past_end:
                     return b""
                 raise
             return part
 
-        return self._read(get, digest, longest(end - start))
+        return self._read(get, digest, transfer_timeout(end - start))
 
     def _put(self, filesystem: Any, source: Path, path: str) -> None:
         filesystem.put_file(str(source), path)
@@ -184,45 +184,45 @@ class Bucket(Remote):
     def _pipe(self, filesystem: Any, path: str, data: bytes) -> None:
         filesystem.pipe_file(path, data)
 
-    def _unread(self, error: BaseException, digest: str) -> BlobStoreError:
-        answer = Answer.of(error)
-        if answer.throttled:
-            return BlobUnreachableError(f"{self} is throttling requests ({answer})", **_THROTTLED_ERROR)
-        if answer.unknown_here:
-            return BlobRefusedError(f"{self} does not accept the credentials ({answer})", **self._renewed())
-        if answer.code in _NO_BUCKET:
+    def _read_error(self, error: BaseException, digest: str) -> BlobStoreError:
+        response = ErrorResponse.of(error)
+        if response.is_throttled:
+            return BlobUnreachableError(f"{self} is throttling requests ({response})", **_THROTTLED_ERROR)
+        if response.is_unauthenticated:
+            return BlobRefusedError(f"{self} does not accept the credentials ({response})", **self._reset_credentials())
+        if response.code in _NO_BUCKET:
             return BlobUnreachableError(f"there is no bucket {self}")
-        if answer.status == 403:
+        if response.status == 403:
             driver = driver_of(self._url)
-            if driver is None or not driver.hides:
-                return BlobRefusedError(f"{self} denies read access ({answer})")
+            if driver is None or not driver.hides_missing:
+                return BlobRefusedError(f"{self} denies read access ({response})")
             return BlobMissingError(f"{self} does not have the blob {digest}, or denies read access to it")
-        if answer.status == 404 or isinstance(error, FileNotFoundError):
+        if response.status == 404 or isinstance(error, FileNotFoundError):
             return BlobMissingError(f"{self} does not have the blob {digest}")
-        if answer.status:
-            return BlobUnreachableError(f"{self} answers with {answer}")
-        return super()._unread(error, digest)
+        if response.status:
+            return BlobUnreachableError(f"{self} answers with {response}")
+        return super()._read_error(error, digest)
 
-    def _unwritten(self, error: BaseException) -> BlobStoreError:
-        answer = Answer.of(error)
-        if answer.throttled:
-            return StoreWaitError(f"{self} is throttling requests ({answer})", **_THROTTLED_ERROR)
-        if answer.unknown_here:
-            return StoreWaitError(f"{self} does not accept the credentials ({answer})", **self._renewed())
-        if answer.status == 403:
+    def _write_error(self, error: BaseException) -> BlobStoreError:
+        response = ErrorResponse.of(error)
+        if response.is_throttled:
+            return StoreWaitError(f"{self} is throttling requests ({response})", **_THROTTLED_ERROR)
+        if response.is_unauthenticated:
+            return StoreWaitError(f"{self} does not accept the credentials ({response})", **self._reset_credentials())
+        if response.status == 403:
             return StoreWaitError(
-                f"{self} does not let this organisation write ({answer})",
+                f"{self} does not let this organisation write ({response})",
                 remedy="Give it the right to put objects there: `fabric-fl docs participant` has the smallest policy.",
             )
-        if answer.code in _NO_BUCKET or answer.status == 404 or isinstance(error, FileNotFoundError):
+        if response.code in _NO_BUCKET or response.status == 404 or isinstance(error, FileNotFoundError):
             return BlobStoreError(
                 f"there is no bucket {self}", remedy="Create it, or correct its name in participant.json."
             )
-        if answer.status >= 500 or answer.status == 408:
-            return StoreWaitError(f"{self} answers with {answer}")
-        return super()._unwritten(error)
+        if response.status >= 500 or response.status == 408:
+            return StoreWaitError(f"{self} answers with {response}")
+        return super()._write_error(error)
 
-    def _renewed(self) -> dict[str, str]:
+    def _reset_credentials(self) -> dict[str, str]:
         """Drop the file system, so that the next request rereads the credentials. Return an error code and remedy."""
         self.__dict__.pop("_place", None)
         return _CREDENTIALS_ERROR

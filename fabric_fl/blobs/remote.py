@@ -21,7 +21,7 @@ import fsspec
 
 from fabric_fl.aggregation.errors import BlobError
 from fabric_fl.aggregation.files import Fingerprint, file_digest, open_blob
-from fabric_fl.blobs.cache import LentCopies, temporary_copies
+from fabric_fl.blobs.cache import RefCountedCache, temporary_copies
 from fabric_fl.blobs.errors import (
     DELETION_REFUSED,
     BlobCorruptError,
@@ -36,7 +36,7 @@ from fabric_fl.blobs.errors import (
 from fabric_fl.blobs.local import CHUNK, Directory, file_chunks
 from hlf.osutil import http_client
 
-_ANSWER_S = 10.0
+_TIMEOUT_S = 10.0
 """Timeout in seconds for a metadata request, and for the next bytes of a download."""
 _MIN_BYTES_PER_S = 100_000
 """The slowest acceptable transfer rate. A slower store would delay the round for all organisations."""
@@ -58,11 +58,11 @@ class Remote:
         options: Arguments for the fsspec driver.
     """
 
-    opening_s = _ANSWER_S
+    open_timeout_s = _TIMEOUT_S
     """Timeout in seconds for opening the driver."""
-    trusted = "SSL_CERT_FILE"
+    ca_variable = "SSL_CERT_FILE"
     """The environment variable from which the driver reads trusted CA certificates."""
-    repeats_s = 0.0
+    retry_s = 0.0
     """Seconds for which the driver retries before it reports the store's error."""
 
     def __init__(self, url: str, cache: Path | None, scratch: Path | None, options: dict[str, Any]) -> None:
@@ -70,9 +70,9 @@ class Remote:
         self._given_cache = cache
         self._scratch = scratch
         self._options = options
-        self._rests_until = 0.0
+        self._backoff_until = 0.0
         self._silence = ""  # the timeout that caused the current backoff
-        self._unsent: dict[str, Path] = {}  # local copies that are not uploaded yet
+        self._pending_uploads: dict[str, Path] = {}  # local copies that are not uploaded yet
 
     def __str__(self) -> str:
         return self._url.rpartition("@")[2]  # a URL may carry a password
@@ -80,7 +80,7 @@ class Remote:
     @cached_property
     def _place(self) -> tuple[Any, str]:
         try:
-            filesystem, root = http_client.call_with_timeout(self.opening_s, self._open)
+            filesystem, root = http_client.call_with_timeout(self.open_timeout_s, self._open)
         except ImportError as error:
             raise StoreDriverError(f"{self} cannot be used: {error}") from error
         return filesystem, root.rstrip("/")
@@ -96,7 +96,7 @@ class Remote:
     def _copies(self) -> Directory:
         if self._given_cache is not None:
             return Directory(self._given_cache)
-        return temporary_copies(self) if self._scratch is None else LentCopies(self._scratch)
+        return temporary_copies(self) if self._scratch is None else RefCountedCache(self._scratch)
 
     # ---------------------------------------------------------------- reading
 
@@ -135,7 +135,7 @@ class Remote:
 
     def chunks(self, digest: str, size: int) -> Iterator[bytes]:
         """Yield the blob's bytes, never more than `size`. The caller must verify the digest."""
-        deadline = time.monotonic() + longest(size)
+        deadline = time.monotonic() + transfer_timeout(size)
         actual = self._read(lambda filesystem, path: filesystem.info(path), digest).get("size")
         file = self._read(lambda filesystem, path: filesystem.open(path, "rb"), digest)
         with file:
@@ -165,7 +165,7 @@ class Remote:
         """
         self.sync(())
         size = self._copies.receive(digest, chunks, durable=durable)
-        self._unsent[digest] = self._copies.path(digest, size)
+        self._pending_uploads[digest] = self._copies.path(digest, size)
         self.sync(())
         return size
 
@@ -176,7 +176,7 @@ class Remote:
         self._write(lambda filesystem, path: self._pipe(filesystem, path, data), digest, len(data))
         return len(data)
 
-    def take(self, digest: str, path: Path) -> int:
+    def put_file(self, digest: str, path: Path) -> int:
         """Verify and upload a local file, without keeping a local copy, and return its size.
 
         Raises:
@@ -205,7 +205,7 @@ class Remote:
         if not self._copies.adopt(digest, path, durable=False):
             self._copies.receive(digest, file_chunks(path, size))
             path.unlink()
-        self._unsent[digest] = copy = self._copies.path(digest, size)
+        self._pending_uploads[digest] = copy = self._copies.path(digest, size)
         with suppress(StoreWaitError):
             self.sync(())
         return copy
@@ -216,16 +216,16 @@ class Remote:
         Raises:
             StoreWaitError: The store does not accept writes at the moment.
         """
-        for digest, copy in list(self._unsent.items()):
+        for digest, copy in list(self._pending_uploads.items()):
             if copy.exists():
                 self._send(digest, copy, copy.lstat().st_size)
             else:  # the local copy was deleted from outside
-                self._unsent.pop(digest, None)
+                self._pending_uploads.pop(digest, None)
 
     def delete(self, digest: str) -> None:
         """Remove a blob, and its local copy."""
         self._copies.delete(digest)
-        self._unsent.pop(digest, None)
+        self._pending_uploads.pop(digest, None)
         try:
             self._read(lambda filesystem, path: filesystem.rm_file(path), digest)
         except BlobMissingError:
@@ -242,16 +242,16 @@ class Remote:
 
     def _send(self, digest: str, source: Path, size: int) -> None:
         self._write(lambda filesystem, path: self._put(filesystem, source, path), digest, size)
-        self._unsent.pop(digest, None)
+        self._pending_uploads.pop(digest, None)
 
     def _put(self, filesystem: Any, source: Path, path: str) -> None:
         """Upload a file under a temporary name and then rename it, so that readers never see a partial blob."""
-        self._whole(filesystem, path, lambda temporary: filesystem.put_file(str(source), temporary))
+        self._write_atomically(filesystem, path, lambda temporary: filesystem.put_file(str(source), temporary))
 
     def _pipe(self, filesystem: Any, path: str, data: bytes) -> None:
-        self._whole(filesystem, path, lambda temporary: filesystem.pipe_file(temporary, data))
+        self._write_atomically(filesystem, path, lambda temporary: filesystem.pipe_file(temporary, data))
 
-    def _whole(self, filesystem: Any, path: str, write: Callable[[str], object]) -> None:
+    def _write_atomically(self, filesystem: Any, path: str, write: Callable[[str], object]) -> None:
         folder, _, digest = path.rpartition("/")
         temporary = f"{folder}/.{digest[:16]}-{secrets.token_hex(8)}.part"
         filesystem.makedirs(folder, exist_ok=True)
@@ -267,41 +267,41 @@ class Remote:
 
     def _read(self, call: Callable[[Any, str], _Result], digest: str, seconds: float | None = None) -> _Result:
         """Call the driver with a timeout, and convert its exceptions to `BlobStoreError`."""
-        if time.monotonic() < self._rests_until:
+        if time.monotonic() < self._backoff_until:
             raise BlobUnreachableError(f"{self} cannot be read: {self._silence} a moment ago")
         try:
             filesystem, root = self._place
             return http_client.call_with_timeout(
-                self.repeats_s + (_ANSWER_S if seconds is None else seconds),
+                self.retry_s + (_TIMEOUT_S if seconds is None else seconds),
                 lambda: call(filesystem, f"{root}/{digest}"),
             )
         except BlobStoreError:
             raise
         except Exception as error:  # drivers raise whatever their libraries do
-            self._rest(error)
-            raise self._unread(error, digest) from error
+            self._back_off(error)
+            raise self._read_error(error, digest) from error
 
     def _write(self, call: Callable[[Any, str], _Result], digest: str, size: int) -> _Result:
         """As `_read`, but for an upload of `size` bytes."""
-        if time.monotonic() < self._rests_until:
+        if time.monotonic() < self._backoff_until:
             raise StoreWaitError(f"the blob store {self} cannot be written: {self._silence} a moment ago")
         try:
             filesystem, root = self._place
             return http_client.call_with_timeout(
-                self.repeats_s + longest(size), lambda: call(filesystem, f"{root}/{digest}")
+                self.retry_s + transfer_timeout(size), lambda: call(filesystem, f"{root}/{digest}")
             )
         except BlobStoreError:
             raise
         except Exception as error:
-            self._rest(error)
-            raise self._unwritten(error) from error
+            self._back_off(error)
+            raise self._write_error(error) from error
 
-    def _rest(self, error: BaseException) -> None:
+    def _back_off(self, error: BaseException) -> None:
         """Back off after a timeout, so that an unreachable store delays a round once rather than for every blob."""
         if any(isinstance(cause, TimeoutError) for cause in http_client.causes(error)):
-            self._rests_until, self._silence = time.monotonic() + _BACKOFF_S, _failure_reason(error)
+            self._backoff_until, self._silence = time.monotonic() + _BACKOFF_S, _failure_reason(error)
 
-    def _unread(self, error: BaseException, digest: str) -> BlobStoreError:
+    def _read_error(self, error: BaseException, digest: str) -> BlobStoreError:
         """Convert a driver's exception during a read to the matching `BlobStoreError`."""
         if isinstance(error, FileNotFoundError):
             # The HTTP driver raises FileNotFoundError for every failure, so look at the cause.
@@ -315,28 +315,28 @@ class Remote:
         if isinstance(status, int) and status in http.HTTPStatus._value2member_map_:
             return BlobUnreachableError(f"{self} answers with status {status}, {http.HTTPStatus(status).phrase}")
         return BlobUnreachableError(
-            f"{self} cannot be read: {_failure_reason(error)}", remedy=http_client.trusting(error, self.trusted)
+            f"{self} cannot be read: {_failure_reason(error)}", remedy=http_client.trust_remedy(error, self.ca_variable)
         )
 
-    def _unwritten(self, error: BaseException) -> BlobStoreError:
+    def _write_error(self, error: BaseException) -> BlobStoreError:
         """Convert a driver's exception during a write to a `BlobStoreError`: `StoreWaitError` if a retry can help."""
         if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
             return StoreFullError(f"the blob store {self} is full")
-        if http_client.reason(error):
+        if http_client.failure_reason(error):
             return StoreWaitError(
-                f"the blob store {self} cannot be written: {http_client.reason(error)}",
-                remedy=http_client.trusting(error, self.trusted),
+                f"the blob store {self} cannot be written: {http_client.failure_reason(error)}",
+                remedy=http_client.trust_remedy(error, self.ca_variable),
             )
         return BlobStoreError(f"the blob store {self} cannot be written: {type(error).__name__}: {error}")
 
 
 def _failure_reason(error: BaseException) -> str:
-    return http_client.reason(error) or f"{type(error).__name__}: {error}"
+    return http_client.failure_reason(error) or f"{type(error).__name__}: {error}"
 
 
-def longest(size: int) -> float:
+def transfer_timeout(size: int) -> float:
     """Return the timeout in seconds for transferring `size` bytes."""
-    return 2 * _ANSWER_S + size / _MIN_BYTES_PER_S
+    return 2 * _TIMEOUT_S + size / _MIN_BYTES_PER_S
 
 
 async def _check_redirect(_session: Any, _context: Any, redirect: Any) -> None:
@@ -367,7 +367,7 @@ def _http_url_and_options(url: str) -> tuple[str, dict[str, Any]]:
 
     parts = urlsplit(url)
     credentials, at, host = parts.netloc.rpartition("@")
-    limits = aiohttp.ClientTimeout(total=None, sock_connect=_ANSWER_S, sock_read=_ANSWER_S)
+    limits = aiohttp.ClientTimeout(total=None, sock_connect=_TIMEOUT_S, sock_read=_TIMEOUT_S)
     redirects = aiohttp.TraceConfig()
     redirects.on_request_redirect.append(_check_redirect)
     client = {"timeout": limits, "trace_configs": [redirects]}

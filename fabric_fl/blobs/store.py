@@ -89,7 +89,7 @@ class BlobStore:
                     digest = file_digest(file)
         except OSError as error:
             raise BlobStoreError(f"{data} cannot be read: {error.strerror}") from error
-        stored_size = self._place.take(_require_digest(digest), data)
+        stored_size = self._place.put_file(_require_digest(digest), data)
         if stored_size is None:
             stored_size = self._place.receive(digest, file_chunks(data, size))
         return StoredBlob(digest, stored_size)

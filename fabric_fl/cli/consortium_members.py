@@ -12,7 +12,7 @@ from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
 
 if TYPE_CHECKING:
-    from fabric_fl.network.membership.members import Members, Question
+    from fabric_fl.network.membership.members import Members, MembershipProposal
     from fl_chaincode.records import Motion
 
 _PAUSE_S = 2.0
@@ -39,7 +39,7 @@ def agree(who: str, words: str | None, inside: bool, no_wait: bool, profile: Pat
     with open_session(profile) as session:
         members = _members(profile, session.ledger)
         path = Path(who)
-        question = members.asked(path.read_bytes()) if path.is_file() else members.question(who)
+        question = members.receive_request(path.read_bytes()) if path.is_file() else members.question(who)
         if not members.has_agreed(question):
             _confirm_words(question, words)
         motion = members.agree(question, inside=inside)
@@ -116,10 +116,10 @@ def follow(no_wait: bool, profile: Path, out: Output) -> None:
 def _members(profile: Path, ledger: object) -> Members:
     from fabric_fl.network.membership.members import Members
 
-    return Members(profile, ledger, tell=lambda line: click.echo(line, err=True))  # type: ignore[arg-type]
+    return Members(profile, ledger, notify=lambda line: click.echo(line, err=True))  # type: ignore[arg-type]
 
 
-def _confirm_words(question: Question, heard: str | None) -> None:
+def _confirm_words(question: MembershipProposal, heard: str | None) -> None:
     """Show the newcomer's addresses, and have the user confirm the six verification words of its request.
 
     Raises:
@@ -151,10 +151,10 @@ def _confirm_words(question: Question, heard: str | None) -> None:
 
 def _follow(members: Members, motion: Motion, name: str, *, no_wait: bool, out: Output) -> None:
     """Advance a membership motion until it is complete, and print what it is waiting for."""
-    from fabric_fl.network.membership.members import done
+    from fabric_fl.network.membership.members import outcome_sentence
 
     last_printed = ""
-    while waits := members.waiting(motion):
+    while waits := members.apply_motion(motion):
         if waits != last_printed:
             click.echo(waits, err=True)
             last_printed = waits
@@ -162,8 +162,8 @@ def _follow(members: Members, motion: Motion, name: str, *, no_wait: bool, out: 
             out.text(f"Your vote on {name} is recorded. The same command continues later.", motion.to_json())
             return
         time.sleep(_PAUSE_S)
-        motion = members.again(motion)
-    out.text(done(motion, name), motion.to_json())
+        motion = members.reload_motion(motion)
+    out.text(outcome_sentence(motion, name), motion.to_json())
 
 
 COMMANDS = (agree, decline, dismiss, leave, follow)

@@ -171,7 +171,7 @@ def service(
     Jobs that were started in the browser continue when the web interface stops, and restart after a reboot.
     """
     from fabric_fl.network.directory import shown
-    from hlf.osutil.atomic_write import write_whole
+    from hlf.osutil.atomic_write import write_atomically
     from hlf.osutil.systemd import unit, unit_name
     from hlf.profile import ConnectionProfile
 
@@ -190,7 +190,7 @@ def service(
         text = unit(f"Page of {folder.name}", folder, words, "KillMode=process", after=after)
     except ValueError as error:
         raise FabricFLError(str(error), code=_UNIT_FAILED, remedy="Rename the folder or file.") from error
-    write_whole(path, text)
+    write_atomically(path, text)
     install = [f"sudo cp {shlex.quote(shown(path))} /etc/systemd/system/", f"sudo systemctl enable --now {path.name}"]
     lines = [f"The unit is {shown(path)}. These commands start the web interface after each reboot:"]
     out.text("\n".join([*lines, *(f"  {command}" for command in install)]), {"unit": str(path), "install": install})
@@ -245,12 +245,12 @@ def _members(profile: Path, session: Session, home: Path) -> Members | None:
         return None
     from fabric_fl.network.membership.members import Members
 
-    return Members(profile, session.ledger, home, tell=logger.info)
+    return Members(profile, session.ledger, home, notify=logger.info)
 
 
 def _follow(members: Members) -> None:
     """Keep applying the consortium's admissions and dismissals to this organisation's part of the network."""
-    for _ in members.keep_following(logger.info, _FOLLOW_S, bears_errors=True):
+    for _ in members.keep_following(logger.info, _FOLLOW_S, continue_on_error=True):
         pass
 
 

@@ -48,7 +48,7 @@ def _checks(home: Path, profile: Path | None) -> Iterator[Check]:
     source = click.get_current_context().get_parameter_source
     if profile is None or source("home") is ParameterSource.COMMANDLINE:
         return examine(home)
-    around = Home.around(profile)
+    around = Home.containing(profile)
     return examine(around.root) if around else examine_channel(profile)
 
 

@@ -159,10 +159,10 @@ def join(
         lines = [validation.sentence, *notes, "Nothing has been sent."]
         out.text("\n".join(lines), {**asdict(validation), "notes": list(notes)})
         return
-    newcomer = Newcomer(invited, home, tell=lambda line: click.echo(line, err=True))
+    newcomer = Newcomer(invited, home, notify=lambda line: click.echo(line, err=True))
     request = _existing_request(target, invited)
     if request is None:
-        invited.check_good(datetime.datetime.now().astimezone().date())
+        invited.check_not_expired(datetime.datetime.now().astimezone().date())
         if newcomer.needs_address and not host:
             host = click.prompt("Host name at which the members can reach this computer", err=True)
         request = newcomer.prepare(name or invited.guest, contact, host or "localhost", blobs)

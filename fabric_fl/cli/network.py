@@ -21,7 +21,7 @@ from fabric_fl.cli.support.printed_commands import home_or_profile, is_named_by_
 from fabric_fl.network import Consortium, ExternalChaincode
 from fabric_fl.network.consortium import Versions
 from fabric_fl.network.directory import Home, shown
-from fabric_fl.network.plan import Plan, load_asked
+from fabric_fl.network.plan import Plan, load_requested
 
 _CONSORTIUM = Path("network/consortium.yaml")
 
@@ -89,7 +89,7 @@ def up(
     if consortium and orgs:
         raise click.UsageError("Use either --orgs or --consortium.")
     place = Home.at(home)
-    last = load_asked(place) if place.record.exists() else None
+    last = load_requested(place) if place.record.exists() else None
     wanted = _consortium(consortium, orgs, last)
     if last is not None and not (consortium or orgs or engine or chaincodes or memory):
         memory, chaincodes = last.memory, last.chaincodes
@@ -271,7 +271,7 @@ def renew(home: Path, out: Output) -> None:
     """Renew every certificate that expires within a month, while the network runs."""
     from fabric_fl.network.fabric import renewal
 
-    done = renewal.renew(home, tell=lambda line: click.echo(line, err=True))
+    done = renewal.renew(home, notify=lambda line: click.echo(line, err=True))
     lines = (
         [f"Renewed: {', '.join(done.certificates)}."]
         if done.certificates
@@ -353,7 +353,7 @@ def attach(test_network: Path, host: str, port: int, channel: str, target: Path,
     from fabric_fl.network.fabric import samples
 
     folders = samples.attach(
-        test_network, target, host=host, port=port, channel=channel, tell=lambda line: click.echo(line, err=True)
+        test_network, target, host=host, port=port, channel=channel, notify=lambda line: click.echo(line, err=True)
     )
     profiles = [shown(folder) for folder in folders]
     starts = [f"(. {shlex.quote(f'{profile}/contract.env')} && exec fl-chaincode) &" for profile in profiles]

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from hlf.certificates import alternative_name, certificate_pem, key_usage, private_key_pem
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 ROOT, CERTIFICATE = "root.pem", "service.pem"
 """Each file holds a certificate together with its key, so a reader always gets a matching pair."""
@@ -45,7 +45,7 @@ def vouch_for(folder: Path, host: str) -> str:
             .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(root_key.public_key()), critical=False)
             .sign(root_key, hashes.SHA256())
         )
-        write_whole(
+        write_atomically(
             folder / CERTIFICATE, certificate_pem(certificate) + private_key_pem(key), mode=PRIVATE, durable=True
         )
     return certificate_pem(root).decode()
@@ -63,7 +63,7 @@ def _root(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
             .add_extension(key_usage(key_cert_sign=True, crl_sign=True), critical=True)
             .sign(new_key, hashes.SHA256())
         )
-        write_whole(file, certificate_pem(certificate) + private_key_pem(new_key), mode=PRIVATE, durable=True)
+        write_atomically(file, certificate_pem(certificate) + private_key_pem(new_key), mode=PRIVATE, durable=True)
     content = file.read_bytes()
     key = serialization.load_pem_private_key(content, None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from fabric_fl.devices.certificate import vouch_for
 from fabric_fl.devices.errors import DeviceError
 from fabric_fl.devices.registry import Register
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 
 def add_device(folder: Path, name: str, url: str, file: Path) -> None:
@@ -29,7 +29,7 @@ def add_device(folder: Path, name: str, url: str, file: Path) -> None:
         secret = register.add(name)
         try:
             fields = {"name": name, "secret": secret, "url": url.rstrip("/"), "root": vouch_for(folder, host)}
-            write_whole(file, json.dumps(fields, indent=1), mode=PRIVATE, durable=True)
+            write_atomically(file, json.dumps(fields, indent=1), mode=PRIVATE, durable=True)
         except OSError as error:
             register.remove(name)  # The device's secret was not saved.
             raise DeviceError(

@@ -48,7 +48,7 @@ from fabric_fl.devices.errors import DeviceError
 from fabric_fl.devices.registry import Register
 from fabric_fl.devices.sums import Sums
 from hlf.osutil import webserver
-from hlf.osutil.portability import allow_most_files
+from hlf.osutil.portability import raise_open_file_limit
 
 logger = logging.getLogger(__name__)
 
@@ -140,7 +140,7 @@ class Service:
             timeout_keep_alive=20,
         )
         config.load()
-        allow_most_files()  # Each device's connection needs a file descriptor.
+        raise_open_file_limit()  # Each device's connection needs a file descriptor.
         self._tls, self._stamp = config.ssl, self._certificate.stat().st_mtime_ns
         self._server = _Server(config)
         self._thread = threading.Thread(target=self._run, name="devices", daemon=True)

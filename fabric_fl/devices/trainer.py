@@ -28,7 +28,7 @@ from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.numpy_trainer import NumpyTrainer, require_sgd, widths_of
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
 from fl_chaincode.canonical import H
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.osutil.polling import poll_until
 
 F, BOUND = 24, 1 << 30
@@ -169,8 +169,8 @@ class DeviceTrainer:
             now = {name: min(examples, then["most"]) for name, examples in ready.items()}
             if len({name for name, _ in now.items() ^ then["shares"].items()}) < self._gathering.least:
                 self._path.parent.mkdir(mode=0o700, exist_ok=True)
-                write_whole(self._path.with_suffix(".json"), terms, mode=PRIVATE, durable=True)
-                write_whole(self._path, other.read_bytes(), mode=PRIVATE, durable=True)
+                write_atomically(self._path.with_suffix(".json"), terms, mode=PRIVATE, durable=True)
+                write_atomically(self._path, other.read_bytes(), mode=PRIVATE, durable=True)
                 return True
         return False
 
@@ -183,7 +183,7 @@ class DeviceTrainer:
             room = (1 << 63) // BOUND // self._gathering.room  # so that no sum overflows
             most = min(_weight_cap(self._gathering.register.ready()), room)
             terms.parent.mkdir(mode=0o700, exist_ok=True)
-            write_whole(terms, json.dumps({"most": most}), mode=PRIVATE, durable=True)
+            write_atomically(terms, json.dumps({"most": most}), mode=PRIVATE, durable=True)
         work = self._work_for(task, model)
         self._gathering.open(
             Round(self._path.name, task.id, work, blob, digest(blob), model.tensors.size, F, BOUND, most)
@@ -195,8 +195,8 @@ class DeviceTrainer:
         mean *= 2.0**-F
         content = np.concatenate([[sum(ended.shares.values())], mean]).astype("<f8", copy=False)
         terms = json.dumps({"most": ended.most, "shares": ended.shares})
-        write_whole(self._path.with_suffix(".json"), terms, mode=PRIVATE, durable=True)
-        write_whole(self._path, content.tobytes(), mode=PRIVATE, durable=True)
+        write_atomically(self._path.with_suffix(".json"), terms, mode=PRIVATE, durable=True)
+        write_atomically(self._path, content.tobytes(), mode=PRIVATE, durable=True)
         means = [path for path in self._path.parent.iterdir() if not path.suffix and path.name[0] != "."]
         for path in sorted(means, key=lambda path: path.stat().st_mtime_ns)[:-_KEPT_ROUNDS]:
             path.unlink()

@@ -8,7 +8,7 @@ import sys
 import click
 
 from fabric_fl.extras import EXTRAS, install_command, pip_arguments
-from hlf.osutil.pip_hint import package_words
+from hlf.osutil.pip_hint import package_argv
 
 
 @click.command()
@@ -19,7 +19,7 @@ def main(extras: tuple[str, ...]) -> None:
     for extra in sorted(extras, key=lambda extra: extra == "tff"):
         click.echo(install_command(extra), err=True)
         try:
-            status = subprocess.call(package_words(*pip_arguments(extra)))
+            status = subprocess.call(package_argv(*pip_arguments(extra)))
         except FileNotFoundError:
             raise click.ClickException("there is neither pip nor uv here. Run `python -m ensurepip` first.") from None
         if status:

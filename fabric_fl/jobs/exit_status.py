@@ -13,7 +13,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from fabric_fl.errors import FabricFLError
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 _FILE = "said.json"
 _NEEDS_PERSON_PREFIXES = ("FL-APPROVAL-", "FL-DATA-", "FL-MASK-SHOWN", "FL-PLAN-", "FL-PRIVACY-")
@@ -70,4 +70,4 @@ def _write(file: Path, code: str = "", message: str = "", remedy: str = "") -> N
     now = datetime.datetime.now(datetime.UTC)
     status = ExitStatus(code, message, remedy, f"{now:%Y-%m-%d %H:%M}")
     with suppress(OSError):  # a failed write must not hide the job's own error
-        write_whole(file, json.dumps(asdict(status), ensure_ascii=False), mode=PRIVATE)
+        write_atomically(file, json.dumps(asdict(status), ensure_ascii=False), mode=PRIVATE)

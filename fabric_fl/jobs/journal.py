@@ -33,7 +33,7 @@ from typing import Any
 from fabric_fl.aggregation import MaskedBlob, MaskedUpdateBlob, UpdateBlob, write
 from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.errors import FabricFLError
-from hlf.osutil.atomic_write import PRIVATE, sync, write_whole
+from hlf.osutil.atomic_write import PRIVATE, sync, write_atomically
 from hlf.osutil.portability import lock
 
 __all__ = [
@@ -304,7 +304,7 @@ def _read(path: Path) -> dict[str, Any] | None:
 def _write(path: Path, fields: dict[str, Any]) -> None:
     """Write a JSON file atomically and durably."""
     with writing(path):
-        write_whole(path, json.dumps(fields, sort_keys=True), mode=PRIVATE, durable=True)
+        write_atomically(path, json.dumps(fields, sort_keys=True), mode=PRIVATE, durable=True)
 
 
 def make_folder(folder: Path) -> None:

@@ -23,7 +23,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.exit_status import recording_exit_status
 from fabric_fl.jobs.journal import make_folder, writing
 from hlf.osutil import portability
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 logger = logging.getLogger(__name__)
 
@@ -92,7 +92,7 @@ def job_lock(private: Path, task: str, waits: Callable[[str], None] | None = Non
         now = datetime.datetime.now(datetime.UTC)
         job = LockOwner(os.getpid(), socket.gethostname(), f"{now:%Y-%m-%d %H:%M}")
         with writing(folder / _RECORD):
-            write_whole(folder / _RECORD, json.dumps(asdict(job)), mode=PRIVATE)
+            write_atomically(folder / _RECORD, json.dumps(asdict(job)), mode=PRIVATE)
         held.add(folder)
         try:
             with recording_exit_status(private, task):

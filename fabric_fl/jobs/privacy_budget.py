@@ -26,7 +26,7 @@ from fabric_fl.ledger.budgets import as_told, spent_of
 from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Budget
 from hlf.osutil import portability
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.profile import ConnectionProfile
 
 logger = logging.getLogger(__name__)
@@ -109,7 +109,7 @@ class SpentFile:
                 kept = known | {purpose: _elementwise_max(known.get(purpose), new) for purpose, new in spent.items()}
                 if kept != known:
                     record = {"schema": _SCHEMA, "spent": kept}
-                    write_whole(self.path, json.dumps(record, sort_keys=True), mode=PRIVATE, durable=True)
+                    write_atomically(self.path, json.dumps(record, sort_keys=True), mode=PRIVATE, durable=True)
         except OSError as error:
             problem = f"{self.path} cannot be written: {error.strerror}"
             remedy = "Set `spent` in participant.json to a file that can be written."
@@ -125,7 +125,7 @@ class SpentFile:
         if text and not self._is_ephemeral() and not (begun.exists() and begun.read_text(encoding="ascii") == text):
             make_folder(self.private)
             with writing(begun):
-                write_whole(begun, text, mode=PRIVATE)
+                write_atomically(begun, text, mode=PRIVATE)
 
     @contextmanager
     def _locked(self) -> Iterator[None]:
@@ -139,8 +139,8 @@ class SpentFile:
         """Return whether the file would be lost with its container while the private folder survives."""
         return (
             not self.named
-            and portability.is_containers_own(self.path)
-            and not portability.is_containers_own(self.private)
+            and portability.is_on_container_overlay(self.path)
+            and not portability.is_on_container_overlay(self.private)
         )
 
 

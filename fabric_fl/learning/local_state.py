@@ -8,7 +8,7 @@ import numpy as np
 
 from fabric_fl.aggregation import BlobError, ModelBlob, Tensors, decode_model, encode
 from fabric_fl.learning.errors import LearningError
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 _ROUNDS_KEPT = 2  # A round may be trained again, from the state before it.
 
@@ -54,7 +54,9 @@ class LocalState:
         """
         try:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            write_whole(self._path(number), encode(ModelBlob(tensors.astype(np.float32))), mode=PRIVATE, durable=True)
+            write_atomically(
+                self._path(number), encode(ModelBlob(tensors.astype(np.float32))), mode=PRIVATE, durable=True
+            )
             for old in self.numbers()[:-_ROUNDS_KEPT]:
                 self._path(old).unlink()
         except OSError as error:

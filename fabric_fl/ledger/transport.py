@@ -20,7 +20,7 @@ from fl_chaincode.codec import Record
 from fl_chaincode.errors import HELP, FLError
 from fl_chaincode.errors import parse as parse_refusal
 from hlf.gateway.errors import GatewayError
-from hlf.gateway.retry import DISAGREEMENT, DOUBT, Backoff, is_doubtful, is_passing
+from hlf.gateway.retry import DISAGREEMENT, DOUBTFUL_RETRY_S, Backoff, is_doubtful, is_transient
 
 R = TypeVar("R", bound=Record)
 T = TypeVar("T")
@@ -109,10 +109,10 @@ class ContractCalls:
                     raise refused from None  # The errors of the transport would only repeat it.
                 backoff = backoff or Backoff(self._patience)
                 if is_doubtful(error):
-                    doubt = doubt or Backoff(min(self._patience, DOUBT))
+                    doubt = doubt or Backoff(min(self._patience, DOUBTFUL_RETRY_S))
                     if doubt.wait():
                         continue
-                if not is_passing(error) or not backoff.wait():
+                if not is_transient(error) or not backoff.wait():
                     raise (refused or error) from error
             except LedgerRefused:  # from a contract in this process
                 self._note_answer()

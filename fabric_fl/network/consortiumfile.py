@@ -20,7 +20,7 @@ from fabric_fl.network.consortium import (
     Versions,
     address_rule,
 )
-from fabric_fl.network.doctor.policy import unmeetable
+from fabric_fl.network.doctor.policy import check_policy
 from fabric_fl.network.errors import ConsortiumError
 from hlf import policydsl
 from hlf.osutil.strictyaml import Field, load, loads
@@ -180,7 +180,7 @@ def _check_endorsement(consortium: Consortium, fields: Mapping[str, Field]) -> N
         msp_id = MSPRole.FromString(principal.principal).msp_identifier
         if msp_id not in consortium.msp_ids:
             raise fields["endorsement"].error(f"{msp_id} is not an organisation of this consortium")
-    for finding in unmeetable(consortium):
+    for finding in check_policy(consortium):
         raise fields["endorsement"].error(finding.problem)
 
 

@@ -17,12 +17,14 @@ from fabric_fl.network.fabric.package import VERSION, package, rules_digest
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 DEVNET = "devnet"
 _CONFIG = "devnet.json"
 _STATE = "devnet"
-_INSIDE = "inside:fl_chaincode.server:FLChaincode"  # in place of an address: devnet executes the contract itself
+_IN_PROCESS_ADDRESS = (
+    "inside:fl_chaincode.server:FLChaincode"  # in place of an address: devnet executes the contract itself
+)
 _POLICIES_NAMING_MEMBERS = ("all", "any")  # devnet expands these to a policy that lists every member
 _NONE: Mapping[str, Definition] = MappingProxyType({})
 _ROLES = "trainer,validator,coordinator,auditor,admin"
@@ -50,12 +52,12 @@ class DevnetEngine:
         """Write devnet.json and return the devnet process."""
         config, defined = home.root / _CONFIG, _previous_definitions(plan, home)
         text = json.dumps(render(plan, home, _chaincode(plan, defined), defined), indent=2, sort_keys=True) + "\n"
-        write_whole(config, text, mode=PRIVATE)
+        write_atomically(config, text, mode=PRIVATE)
         # devnet executes the contract itself, so nobody listens where Fabric's peers would reach it
         listens = {k: v for k, v in plan.consortium.addresses().items() if not k.endswith(".chaincode")}
         # Earlier versions wrote plain "inside", which means the same. Hash that form, so that an upgrade does not
         # restart a running devnet and lose its in-memory ledger.
-        known = text.replace(_INSIDE, "inside")
+        known = text.replace(_IN_PROCESS_ADDRESS, "inside")
         program = Program(
             name=DEVNET,
             # keep the module name of earlier versions: a changed command would cause a restart
@@ -67,7 +69,7 @@ class DevnetEngine:
         return [program]
 
     def bring_up(
-        self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, tell: Callable[[str], None]
+        self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, notify: Callable[[str], None]
     ) -> None:
         """Make `wanted` run; devnet needs nothing else."""
         supervisor.run(wanted)
@@ -152,7 +154,9 @@ def render(plan: Plan, home: Home, chaincode: Definition, known: Mapping[str, De
 
 def _chaincodes(plan: Plan, own: Definition, known: Mapping[str, Definition]) -> list[dict[str, Any]]:
     consortium = plan.consortium
-    addresses = {consortium.chaincode: {organisation.msp_id: _INSIDE for organisation in consortium.organisations}}
+    addresses = {
+        consortium.chaincode: {organisation.msp_id: _IN_PROCESS_ADDRESS for organisation in consortium.organisations}
+    }
     msp_ids = {organisation.name: organisation.msp_id for organisation in consortium.organisations}
     for external in plan.chaincodes:
         addresses.setdefault(external.name, {})[msp_ids[external.organisation]] = external.address

@@ -26,7 +26,7 @@ class Home:
         return cls(Path(path).resolve())
 
     @classmethod
-    def around(cls, profile: Path) -> Home | None:
+    def containing(cls, profile: Path) -> Home | None:
         """Return the network that contains an organisation's folder; None if `up` did not create one there."""
         home = cls(profile.resolve().parent)
         return home if home.record.exists() else None

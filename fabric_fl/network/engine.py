@@ -16,7 +16,7 @@ from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
 from hlf.osutil import portability
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 
 FABRIC_PROGRAMS = ("peer", "orderer", "configtxgen", "osnadmin", "fabric-ca-server", "fabric-ca-client")
 # The command-line tools, which must be installed even with Docker: Fabric's images hold only the servers.
@@ -42,18 +42,18 @@ class Engine(Protocol):
         """Write the engine's configuration below `home` and return what must run."""
 
     def bring_up(
-        self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, tell: Callable[[str], None]
+        self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, notify: Callable[[str], None]
     ) -> None:
-        """Start the programs that `programs` returned, in the engine's order, and report progress through `tell`."""
+        """Start the programs that `programs` returned, in the engine's order, and report progress through `notify`."""
 
 
 def choose_engine(
-    asked: str | None, environ: Mapping[str, str] = os.environ, home: Home | None = None
+    requested: str | None, environ: Mapping[str, str] = os.environ, home: Home | None = None
 ) -> tuple[Engine, str]:
     """Return the engine to use, and a sentence that explains the choice to the user.
 
     Args:
-        asked: fabric or devnet; None leaves it to the variable ENGINE and then to what is installed.
+        requested: fabric or devnet; None leaves it to the variable ENGINE and then to what is installed.
         environ: Where ENGINE, FABRIC_RUNTIME, PATH and FABRIC_BIN are read.
         home: The network's directory, which may record where Fabric's programs are.
 
@@ -65,7 +65,7 @@ def choose_engine(
             "the processes of a network need Linux or macOS",
             remedy="Run it there, or in the Windows Subsystem for Linux; clients connect to it from anywhere.",
         )
-    name = asked or environ.get("ENGINE") or "auto"
+    name = requested or environ.get("ENGINE") or "auto"
     if name not in ("auto", "devnet", "fabric"):
         raise EngineError(f"there is no engine {name!r}", remedy="ENGINE is fabric or devnet.")
     runtime = environ.get("FABRIC_RUNTIME") or "native"
@@ -133,4 +133,4 @@ def remember_programs(home: Home, environ: Mapping[str, str] = os.environ) -> No
     """Record the folders of Fabric's programs in `home`, for later commands in a shell without FABRIC_BIN."""
     paths = (find_program(name, environ, home) for name in FABRIC_PROGRAMS)
     directories = dict.fromkeys(str(path.parent) for path in paths if path is not None)
-    write_whole(home.programs, os.pathsep.join(directories))
+    write_atomically(home.programs, os.pathsep.join(directories))

@@ -16,13 +16,13 @@ from fabric_fl.network.consortium import CHAINCODE_NAME, HOST_AND_PORT, Address,
 from fabric_fl.network.devnet import DEVNET
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor import jobs
-from fabric_fl.network.doctor.certificates import ending
+from fabric_fl.network.doctor.certificates import check_certificates
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.engine import choose_engine, find_program, remember_programs
 from fabric_fl.network.errors import ConsortiumError, PortTakenError
 from fabric_fl.network.membership.after_admission import welcome
 from fabric_fl.network.participantfile import write_participant_files
-from fabric_fl.network.plan import ExternalChaincode, Plan, keep, load, settle
+from fabric_fl.network.plan import ExternalChaincode, Plan, load, resolve_ports, save
 from fabric_fl.network.program import ProcessStatus
 from fabric_fl.network.runner import runner_of
 from fabric_fl.network.supervision import STOP_SECONDS
@@ -108,10 +108,10 @@ def up(
     chosen, notice = choose_engine(engine, environ, place)
     _check_chaincodes(consortium, chaincodes)
     _check_here(consortium, here)
-    asked = Plan(chosen.name, consortium, memory, tuple(chaincodes), runtime=chosen.runtime, here=tuple(here))
-    chosen.check(asked)
+    requested = Plan(chosen.name, consortium, memory, tuple(chaincodes), runtime=chosen.runtime, here=tuple(here))
+    chosen.check(requested)
     with place.locked():
-        plan = settle(place, asked)
+        plan = resolve_ports(place, requested)
         before = load(place).consortium if place.record.exists() else None
         kept = set(before.addresses().values()) if before is not None else set()
         if any_ports:
@@ -135,21 +135,21 @@ def up(
             movable=set() if any_ports else new,
         )
         # Record the plan only now, or changing a port that was in use would count as a different network.
-        keep(place, asked, plan)
+        save(place, requested, plan)
         if plan.engine == "fabric":
             remember_programs(place)
         write_participant_files(place, plan, tell)
         supervisor.prepare(programs, tell)
         chosen.bring_up(plan, place, programs, supervisor, tell)
-        readiness.wait_until_ready(place, plan, timeout_s, supervisor.what_cannot_start, tell)
-        readiness.found_consortium(place, plan)
+        readiness.wait_until_ready(place, plan, timeout_s, supervisor.startup_error, tell)
+        readiness.init_consortium(place, plan)
         if plan.engine == DEVNET and (peer := find_program("peer", environ)):  # devnet writes `env` without it
             for organisation in plan.organisations:
                 extend_path(place.organisation(organisation.name), [str(peer.parent)])
         newcomers = [each for each in plan.organisations if before and each.msp_id not in before.msp_ids]
         if newcomers:
             tell(welcome(place, plan, newcomers))
-        if ends := ending(place.root, datetime.datetime.now(datetime.UTC)):
+        if ends := check_certificates(place.root, datetime.datetime.now(datetime.UTC)):
             tell(f"{len(ends)} certificates expire within a month: {place.command('network', 'renew')} renews them.")
     return RunningNetwork(place.root, plan)
 

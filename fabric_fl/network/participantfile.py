@@ -12,14 +12,14 @@ from fabric_fl.blobs.drivers import driver_of
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.plan import Plan
 from hlf.clientfiles import write_participant_file
-from hlf.osutil.atomic_write import write_whole
-from hlf.osutil.textfile import changed
+from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.textfile import edit_text
 from hlf.profile import ParticipantFile, ProfileError
 
 _SEPARATORS = re.compile(r"[\s:,]*")
 
 
-def write_participant_files(home: Home, plan: Plan, tell: Callable[[str], None] = lambda _: None) -> None:
+def write_participant_files(home: Home, plan: Plan, notify: Callable[[str], None] = lambda _: None) -> None:
     """Write each organisation's participant.json where it has none; in the others, add the stores of new members.
 
     Each organisation writes to its own blob store and knows, by operator's configuration, where the others' are. A
@@ -29,7 +29,7 @@ def write_participant_files(home: Home, plan: Plan, tell: Callable[[str], None] 
     Args:
         home: The network's directory.
         plan: The network, and which organisations run on this machine.
-        tell: Receives a message if an existing file was changed or could not be read.
+        notify: Receives a message if an existing file was changed or could not be read.
     """
     consortium = plan.consortium
     for organisation in plan.organisations:
@@ -40,7 +40,7 @@ def write_participant_files(home: Home, plan: Plan, tell: Callable[[str], None] 
             if other is not organisation and (other.blobs or other in plan.organisations)
         }
         if path.exists():
-            _add_stores(path, stores, tell)
+            _add_stores(path, stores, notify)
             continue
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         bucket = organisation.blobs if driver_of(organisation.blobs or "") else None  # a web server is read-only
@@ -51,20 +51,20 @@ def write_participant_files(home: Home, plan: Plan, tell: Callable[[str], None] 
         )
 
 
-def _add_stores(path: Path, stores: Mapping[str, str], tell: Callable[[str], None]) -> None:
+def _add_stores(path: Path, stores: Mapping[str, str], notify: Callable[[str], None]) -> None:
     """Add those of the stores that a file lacks."""
     try:
         known = ParticipantFile.load(path).stores
     except ProfileError as error:
-        tell(f"{error.message}. It stays as it is, and gets no new members. {error.remedy}")
+        notify(f"{error.message}. It stays as it is, and gets no new members. {error.remedy}")
         return
     missing = {msp_id: store for msp_id, store in stores.items() if msp_id not in known}
     if not missing:
         return
     target = path.resolve()  # preserve a symbolic link
     mode = stat.S_IMODE(target.stat().st_mode)
-    write_whole(target, changed(target.read_bytes(), lambda text: with_stores(text, missing)), mode=mode)
-    tell(f"{shown(path)} names the blob stores of {', '.join(missing)} now.")
+    write_atomically(target, edit_text(target.read_bytes(), lambda text: with_stores(text, missing)), mode=mode)
+    notify(f"{shown(path)} names the blob stores of {', '.join(missing)} now.")
 
 
 def with_stores(text: str, missing: Mapping[str, str]) -> str:

@@ -11,7 +11,7 @@ from typing import Any, Self
 from fabric_fl.network.consortium import Address, Consortium, Organisation
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.errors import NetworkChangedError, NetworkError, NoNetworkError
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 
 _SCHEMA = 1
 
@@ -69,55 +69,55 @@ class Plan:
         )
 
 
-def settle(home: Home, asked: Plan) -> Plan:
-    """Return `asked` with every port decided, as earlier calls of `up` on this network decided them.
+def resolve_ports(home: Home, requested: Plan) -> Plan:
+    """Return `requested` with every port decided, as earlier calls of `up` on this network decided them.
 
     A network may change in three ways and stay the same network: its version of Fabric, more peers of an organisation,
     and its members. Members come and go where each organisation runs its own part; devnet takes new ones in.
 
     Raises:
-        NetworkChangedError: `home` holds a network that cannot be changed into `asked`.
+        NetworkChangedError: `home` holds a network that cannot be changed into `requested`.
     """
     if not home.record.exists():
-        return dataclasses.replace(asked, consortium=asked.consortium.resolved())
+        return dataclasses.replace(requested, consortium=requested.consortium.resolved())
     known, plan = _read(home)
-    if not _can_become(known, asked):
-        difference = "; ".join(_differences(known, asked))
+    if not _can_become(known, requested):
+        difference = "; ".join(_differences(known, requested))
         raise NetworkChangedError(
-            f"{shown(home.root)} holds another network: {difference}", remedy=_remedy(home, known, asked)
+            f"{shown(home.root)} holds another network: {difference}", remedy=_remedy(home, known, requested)
         )
     decided = {organisation.name: organisation for organisation in plan.consortium.organisations}
     consortium = dataclasses.replace(
-        asked.consortium,
+        requested.consortium,
         orderers=plan.consortium.orderers,
-        fabric=asked.consortium.fabric or plan.consortium.fabric,
+        fabric=requested.consortium.fabric or plan.consortium.fabric,
         organisations=tuple(
             _extended(decided[organisation.name], organisation.peers) if organisation.name in decided else organisation
-            for organisation in asked.consortium.organisations
+            for organisation in requested.consortium.organisations
         ),
     )
-    return dataclasses.replace(asked, consortium=consortium.resolved())
+    return dataclasses.replace(requested, consortium=consortium.resolved())
 
 
-def _can_become(known: Plan, asked: Plan) -> bool:
+def _can_become(known: Plan, requested: Plan) -> bool:
     """Return whether the differences between two plans are changes that an existing network allows."""
     before = {organisation.name: organisation for organisation in known.consortium.organisations}
-    now = {organisation.name: organisation for organisation in asked.consortium.organisations}
+    now = {organisation.name: organisation for organisation in requested.consortium.organisations}
     can_add = known.here or (known.engine == "devnet" and not known.memory)  # a restart would lose an in-memory ledger
     added, removed = now.keys() - before.keys(), before.keys() - now.keys()
     if (added and not can_add) or (removed and not known.here) or removed & set(known.here):
         return False
     grown = dataclasses.replace(
         known.consortium,
-        fabric=asked.consortium.fabric,
+        fabric=requested.consortium.fabric,
         organisations=tuple(_extended(before[name], now[name].peers) for name in before if name in now),
     )
     common = dataclasses.replace(
-        asked.consortium, organisations=tuple(organisation for name, organisation in now.items() if name in before)
+        requested.consortium, organisations=tuple(organisation for name, organisation in now.items() if name in before)
     )
-    chaincodes = tuple(chaincode for chaincode in asked.chaincodes if chaincode.organisation in before)
+    chaincodes = tuple(chaincode for chaincode in requested.chaincodes if chaincode.organisation in before)
     return dataclasses.replace(known, consortium=grown) == dataclasses.replace(
-        asked, consortium=common, chaincodes=chaincodes
+        requested, consortium=common, chaincodes=chaincodes
     )
 
 
@@ -126,12 +126,12 @@ def _extended(organisation: Organisation, peers: tuple[Address, ...]) -> Organis
     return dataclasses.replace(organisation, peers=organisation.peers + peers[len(organisation.peers) :])
 
 
-def keep(home: Home, asked: Plan, plan: Plan) -> None:
+def save(home: Home, requested: Plan, plan: Plan) -> None:
     """Store the requested and the resolved plan in network.json, unless they are unchanged."""
-    if home.record.exists() and _read(home) == (asked, plan):
+    if home.record.exists() and _read(home) == (requested, plan):
         return
-    record = {"schema": _SCHEMA, "asked": asked.to_json(), "plan": plan.to_json()}
-    write_whole(home.record, json.dumps(record, indent=2, sort_keys=True) + "\n")
+    record = {"schema": _SCHEMA, "asked": requested.to_json(), "plan": plan.to_json()}
+    write_atomically(home.record, json.dumps(record, indent=2, sort_keys=True) + "\n")
 
 
 def load(home: Home) -> Plan:
@@ -148,7 +148,7 @@ def load(home: Home) -> Plan:
     return _read(home)[1]
 
 
-def load_asked(home: Home) -> Plan:
+def load_requested(home: Home) -> Plan:
     """Return what the last `up` of the network in `home` was asked for, before ports were decided.
 
     Raises:
@@ -171,9 +171,9 @@ def _read(home: Home) -> tuple[Plan, Plan]:
         ) from error
 
 
-def _differences(known: Plan, asked: Plan) -> Iterator[str]:
+def _differences(known: Plan, requested: Plan) -> Iterator[str]:
     """Yield a phrase for each difference between the existing and the requested plan."""
-    before, now = known.consortium, asked.consortium
+    before, now = known.consortium, requested.consortium
     members = {organisation.name: organisation for organisation in before.organisations}
     wanted = {organisation.name: organisation for organisation in now.organisations}
     for name, member in wanted.items():
@@ -185,7 +185,7 @@ def _differences(known: Plan, asked: Plan) -> Iterator[str]:
         else:
             yield from _changed(f"{name}.", vars(member), vars(wanted[name]))
     yield from _changed("", vars(before), vars(now) | {"organisations": before.organisations, "fabric": before.fabric})
-    yield from _changed("", vars(known), vars(asked) | {"consortium": before})
+    yield from _changed("", vars(known), vars(requested) | {"consortium": before})
 
 
 def _changed(of: str, before: Mapping[str, object], now: Mapping[str, object]) -> Iterator[str]:
@@ -202,13 +202,13 @@ def _format_value(value: object) -> str:
     return str(value)
 
 
-def _remedy(home: Home, known: Plan, asked: Plan) -> str:
+def _remedy(home: Home, known: Plan, requested: Plan) -> str:
     undo = "A network keeps the members and settings of its first `up`. Undo the change"
     if known.here:  # The directory holds a company's CA and keys, which the channel's other members rely on.
         return f"{undo}, then run {home.command('network', 'up')}."
-    beside = Home(home.root.with_name(f"{home.root.name}-2"))
-    engine = () if asked.engine == known.engine else ("--engine", asked.engine)
-    remedy = f"{undo}, or start a second network with {beside.command('network', 'up', *engine)}."
+    second = Home(home.root.with_name(f"{home.root.name}-2"))
+    engine = () if requested.engine == known.engine else ("--engine", requested.engine)
+    remedy = f"{undo}, or start a second network with {second.command('network', 'up', *engine)}."
     if known.engine == "devnet":
         wipe = home.command("network", "down", "--wipe")
         remedy += f" If the old one was only a trial, {wipe} permanently deletes its ledger, keys and models."

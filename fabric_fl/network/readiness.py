@@ -84,7 +84,11 @@ def _not_upgraded(home: Home, plan: Plan) -> list[Organisation]:
 
 
 def wait_until_ready(
-    home: Home, plan: Plan, timeout_s: float, died: Callable[[], str], tell: Callable[[str], None] = lambda _: None
+    home: Home,
+    plan: Plan,
+    timeout_s: float,
+    startup_error: Callable[[], str],
+    notify: Callable[[str], None] = lambda _: None,
 ) -> None:
     """Return when every gateway here had a transaction endorsed by all, except those that have yet to upgrade.
 
@@ -92,8 +96,8 @@ def wait_until_ready(
         home: The network's directory.
         plan: The network, with all ports assigned.
         timeout_s: How long to wait.
-        died: Returns a message about a program that cannot start, which ends the wait, or "" if there is none.
-        tell: Receives a line for each organisation that has yet to upgrade.
+        startup_error: Returns a message about a program that cannot start, which ends the wait, or "" if there is none.
+        notify: Receives a line for each organisation that has yet to upgrade.
 
     Raises:
         NotReadyError: It names the organisations whose gateway does not endorse, and why.
@@ -105,7 +109,7 @@ def wait_until_ready(
     def wait(organisation: Organisation) -> str:
         nonlocal dead
         while problem := endorse_with_all(home, plan.consortium, organisation, [each.msp_id for each in late]):
-            dead = dead or died()
+            dead = dead or startup_error()
             if dead or time.monotonic() > deadline:
                 return f"{organisation.name}: {problem}"
             time.sleep(_PAUSE_SECONDS)
@@ -121,13 +125,13 @@ def wait_until_ready(
             remedy=f"{home.command('network', 'logs')} shows the processes' messages. Run `up` again to wait longer.",
         )
     for organisation in late:
-        tell(
+        notify(
             f"{organisation.name} has yet to upgrade the contract. Its peers do not endorse until it has installed "
             "this version of fabric-fl and run `fabric-fl network up`."
         )
 
 
-def found_consortium(home: Home, plan: Plan) -> None:
+def init_consortium(home: Home, plan: Plan) -> None:
     """Submit `consortium:Init` unless the ledger has a consortium. All endorsers must list the same members."""
     from hlf.gateway import CommitError, EvaluateError, connect
 

@@ -20,11 +20,11 @@ class Runner(Protocol):
     def processes(self) -> list[ProcessStatus]:
         """Return the state of every program; none when the network is down."""
 
-    def what_cannot_start(self) -> str:
+    def startup_error(self) -> str:
         """Return a sentence about a program that ends as soon as it is started, "" while there is none."""
 
-    def prepare(self, programs: Sequence[Program], tell: Callable[[str], None]) -> None:
-        """Fetch what the programs need, such as images, and report progress through `tell`."""
+    def prepare(self, programs: Sequence[Program], notify: Callable[[str], None]) -> None:
+        """Fetch what the programs need, such as images, and report progress through `notify`."""
 
     def run(self, programs: Sequence[Program]) -> None:
         """Make exactly `programs` run."""

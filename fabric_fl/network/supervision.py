@@ -65,7 +65,7 @@ class Supervisor:
             for info in infos
         ]
 
-    def what_cannot_start(self) -> str:
+    def startup_error(self) -> str:
         """Return a sentence about a program that ends as soon as it is started, "" while there is none."""
         for process in self.processes():
             if process.pid:
@@ -74,7 +74,7 @@ class Supervisor:
                 return f"{process.name} ended as soon as it was started: {self._last_line(process.name)}"
         return ""
 
-    def prepare(self, programs: Sequence[Program], tell: Callable[[str], None]) -> None:
+    def prepare(self, programs: Sequence[Program], notify: Callable[[str], None]) -> None:
         """Do nothing: native programs need no preparation."""
 
     def run(self, programs: Sequence[Program]) -> None:

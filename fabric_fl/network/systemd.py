@@ -14,7 +14,7 @@ from fabric_fl.network.errors import NetworkError, NoNetworkError
 from fabric_fl.network.lifecycle import down
 from fabric_fl.network.plan import load
 from fabric_fl.network.supervision import STOP_SECONDS, supervisord
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.systemd import quoted, unit
 
 UNIT = "fabric-fl.service"
@@ -46,7 +46,7 @@ def write_unit(home: str | Path = ".network") -> Path:
             remedy=f"Start it with {place.command('network', 'up')}.",
         )
     path = place.root / UNIT
-    write_whole(path, render(place))
+    write_atomically(path, render(place))
     return path
 
 

@@ -16,7 +16,7 @@ from fabric_fl.ledger.mirror.cached_ledger import followed_ledger
 from fl_chaincode.caller import Caller
 from hlf.gateway import connect as connect_gateway
 from hlf.gateway.membership import is_dismissed
-from hlf.gateway.peer import ask
+from hlf.gateway.peer import query_peer
 from hlf.gateway.roots import ChannelRoots
 from hlf.profile import ConnectionProfile
 
@@ -25,7 +25,7 @@ def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStac
     """Return the arguments of `Participant` that come from an organisation's folder; `resources` gets the gateway."""
     settings = profile.participant
     gateway = resources.enter_context(connect_gateway(profile))
-    query = partial(ask, profile.peer, profile.identity, settings.channel, "qscc")
+    query = partial(query_peer, profile.peer, profile.identity, settings.channel, "qscc")
     roots = ChannelRoots(profile, settings.channel)
     network, caller = gateway.network(settings.channel), Caller.from_creator(profile.identity.serialize())
 

@@ -29,7 +29,7 @@ from fabric_fl.learning.tff.clients import is_client_data
 from fabric_fl.ledger.display_names import listed
 from fabric_fl.network import Consortium, NetworkError
 from fabric_fl.network.directory import Home
-from fabric_fl.network.plan import load_asked
+from fabric_fl.network.plan import load_requested
 from fabric_fl.notebook import TaskBar, is_interactive
 from fabric_fl.participant import Participant
 from fabric_fl.sdk.errors import UnknownNameError
@@ -344,7 +344,7 @@ def _continued(home: Home, count: int) -> Consortium:
             f"the network in {home.root} is running",
             remedy=f"Connect to it with `fabric_fl.connect`, or end it with {home.command('network', 'down')}.",
         )
-    consortium = load_asked(home).consortium
+    consortium = load_requested(home).consortium
     if len(consortium.organisations) != count:
         raise NetworkError(
             f"{home.root} holds a network of {len(consortium.organisations)} organisations, not {count}",

@@ -27,7 +27,7 @@ from fabric_fl.learning.registry import KINDS
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
 from fabric_fl.tabular.local_table import OwnTable, learns_from_logs
 from fabric_fl.tasks.taskgroup import COUNTS, counted_task, counts_id
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 
 __all__ = [
     "KIND",
@@ -163,7 +163,9 @@ class CountsTrainer:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
         if not sent_before:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            write_whole(_counts_file(self._folder, schema, version), json.dumps(join(counts, schema)), durable=True)
+            write_atomically(
+                _counts_file(self._folder, schema, version), json.dumps(join(counts, schema)), durable=True
+            )
         return join(counts, schema)
 
 

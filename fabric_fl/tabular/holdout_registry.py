@@ -14,7 +14,7 @@ from pathlib import Path
 from fabric_fl.data import SchemaError
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.spec import DataSpec
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 logger = logging.getLogger(__name__)
 
@@ -42,7 +42,7 @@ class FirstSchemas:
         texts = [*self._texts(), DataSpec(schema).to_text()]
         try:
             self._file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            write_whole(self._file, json.dumps(texts, ensure_ascii=False), mode=PRIVATE, durable=True)
+            write_atomically(self._file, json.dumps(texts, ensure_ascii=False), mode=PRIVATE, durable=True)
         except OSError as error:
             logger.warning("a task with other columns may hold out other records: %s: %s", self._file, error.strerror)
 

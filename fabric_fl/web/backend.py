@@ -103,7 +103,7 @@ class Members(Protocol):
         """Return an invitation, with a model to try, and the page to which the newcomer's program answers."""
         ...
 
-    def asked(self, content: str | bytes, *, by_stranger: bool = False) -> MembershipProposal:
+    def receive_request(self, content: str | bytes, *, by_stranger: bool = False) -> MembershipProposal:
         """Return the proposal for a newcomer's request file."""
         ...
 

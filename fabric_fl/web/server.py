@@ -20,7 +20,7 @@ from starlette.types import ASGIApp
 from fabric_fl.errors import FabricFLError
 from fabric_fl.web.auth.middleware import LOOPBACK, AccessRules, host_name
 from hlf.osutil import webserver
-from hlf.osutil.portability import allow_most_files
+from hlf.osutil.portability import raise_open_file_limit
 
 logger = logging.getLogger(__name__)
 
@@ -135,7 +135,7 @@ def serve(app: ASGIApp, listening: Listener) -> None:
     """Serve until SIGINT or SIGTERM, at a lower priority than training jobs on the same machine."""
     if hasattr(os, "nice"):  # not on Windows
         os.nice(_NICE)
-    allow_most_files()  # each open page holds a file descriptor
+    raise_open_file_limit()  # each open page holds a file descriptor
     server(app, listening).run([listening.socket])
 
 

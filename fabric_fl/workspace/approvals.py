@@ -30,7 +30,7 @@ from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import CERTIFICATE, Actor, UserStore, open_private
 from fl_chaincode.records import Task
 from hlf.osutil import portability
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 APPROVED, REFUSED, WITHDRAWN = "approved", "refused", "taken back"
 ON_PAPER = "on paper, stated by the data manager"
@@ -455,7 +455,9 @@ def set_approval_required(profile: Path, *, required: bool) -> None:
         fields = json.loads(file.read_text(encoding="utf-8"))
         before = fields.pop("approval", None)
         fields |= {"approval": "always" if before == "always" else "needed"} if required else {}
-        write_whole(file, json.dumps(fields, indent=2, ensure_ascii=False) + "\n", mode=file.stat().st_mode & 0o777)
+        write_atomically(
+            file, json.dumps(fields, indent=2, ensure_ascii=False) + "\n", mode=file.stat().st_mode & 0o777
+        )
     except (OSError, ValueError) as error:
         raise ApprovalError(
             f"{file} cannot be changed: {error}", remedy="Add the line to that file yourself."
@@ -475,7 +477,7 @@ def _reason(why: str) -> str:
 
 def _write(file: Path, fields: dict[str, Any]) -> None:
     file.parent.mkdir(mode=0o700, exist_ok=True)
-    write_whole(file, json.dumps(fields, indent=1, ensure_ascii=False) + "\n", mode=PRIVATE, durable=True)
+    write_atomically(file, json.dumps(fields, indent=1, ensure_ascii=False) + "\n", mode=PRIVATE, durable=True)
 
 
 def _read(file: Path) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.tasks.declarations import plain_digest
 from fabric_fl.tasks.taskgroup import counted_task
 from fabric_fl.workspace.folder import Workspace
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 
 class ConfirmedMatch:
@@ -41,7 +41,7 @@ class ConfirmedMatch:
             "same": reading.to_json(),
             "other": reading.for_another_table(schema).to_json(),
         }
-        write_whole(self._file, json.dumps(fields, ensure_ascii=False), mode=PRIVATE)
+        write_atomically(self._file, json.dumps(fields, ensure_ascii=False), mode=PRIVATE)
 
     def forget(self) -> None:
         """Delete the stored options."""

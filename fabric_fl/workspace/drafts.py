@@ -18,7 +18,7 @@ from fabric_fl.analyses.questions.form import QuestionForm
 from fabric_fl.errors import FabricFLError
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Actor
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 _DRAFT, TASK, SCHEMA = "draft.json", "task.yaml", "schema.yaml"
 
@@ -113,13 +113,13 @@ class Drafts:
     def save(self, draft: Draft) -> None:
         """Save a draft."""
         text = json.dumps(asdict(draft), ensure_ascii=False, indent=1)
-        write_whole(self.folder(draft.id) / _DRAFT, text, mode=PRIVATE)
+        write_atomically(self.folder(draft.id) / _DRAFT, text, mode=PRIVATE)
 
     def write_task(self, draft: Draft, task: str, schema: str) -> Path:
         """Write a draft's task file and schema file, and return the path of the task file."""
         folder = self.folder(draft.id)
-        write_whole(folder / SCHEMA, schema, mode=PRIVATE)
-        write_whole(folder / TASK, task, mode=PRIVATE)
+        write_atomically(folder / SCHEMA, schema, mode=PRIVATE)
+        write_atomically(folder / TASK, task, mode=PRIVATE)
         return folder / TASK
 
     def delete(self, draft_id: str) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 class Workspace:
     """An organisation's workspace, in which pages and commands store tables, drafts, jobs and approvals.
 
-    Each folder is made when it is first asked for. Files in it are written with `write_whole(…, mode=PRIVATE)`.
+    Each folder is made when it is first asked for. Files in it are written with `write_atomically(…, mode=PRIVATE)`.
 
     Attributes:
         profile: The organisation's folder, which also holds `connection.json` and `participant.json`.

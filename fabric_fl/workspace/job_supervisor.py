@@ -30,7 +30,7 @@ from fabric_fl.jobs.lock import LockOwner, is_job_running, running_job
 from fabric_fl.workspace.approvals import Approvals
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.table_store import TableStore
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 logger = logging.getLogger(__name__)
 
@@ -133,7 +133,7 @@ class JobStore:
         clear_exit_status(self._private, task)  # The exit status belongs to an earlier job.
         if reading is not None:
             options = self._file(task).with_suffix(".reading").absolute()
-            write_whole(options, json.dumps(asdict(reading), ensure_ascii=False), mode=PRIVATE, durable=True)
+            write_atomically(options, json.dumps(asdict(reading), ensure_ascii=False), mode=PRIVATE, durable=True)
             words = [*words, "--reading", str(options)]
         now = datetime.datetime.now(datetime.UTC)
         desired = DesiredJob(task, tuple(words), person, f"{now:%Y-%m-%d %H:%M}", file)
@@ -208,7 +208,7 @@ class JobStore:
 
     def _write(self, desired: DesiredJob) -> None:
         text = json.dumps(asdict(desired), ensure_ascii=False)
-        write_whole(self._file(desired.task), text, mode=PRIVATE, durable=True)
+        write_atomically(self._file(desired.task), text, mode=PRIVATE, durable=True)
 
     def _file(self, task: str) -> Path:
         if not _TASK.fullmatch(task):

@@ -14,7 +14,7 @@ from fabric_fl.data.mapping.build_preview import Known
 from fabric_fl.data.options import column_of, meanings, reading_of
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Actor
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 _MAPPINGS_FILE, _MISSING_WORDS_FILE = "match.json", "nothing.json"
 
@@ -107,4 +107,4 @@ def _words(given: Mapping[str, str | Sequence[str]], name: str) -> list[str]:
 
 
 def _write(file: Path, fields: object) -> None:
-    write_whole(file, json.dumps(fields, ensure_ascii=False), mode=PRIVATE)
+    write_atomically(file, json.dumps(fields, ensure_ascii=False), mode=PRIVATE)

@@ -23,7 +23,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Actor
 from hlf.osutil import portability
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 MAX_BYTES = 2 << 30
 """The size limit of one table, in bytes."""
@@ -154,7 +154,7 @@ class TableStore:
                 now = datetime.datetime.now(datetime.UTC)
                 about = {"name": display_name(name), "size": writer.size, "since": f"{now:%Y-%m-%d %H:%M}"}
                 about |= {"person": owner.name, "person_id": owner.id}
-                write_whole(folder / _ABOUT, json.dumps(about, ensure_ascii=False), mode=PRIVATE)
+                write_atomically(folder / _ABOUT, json.dumps(about, ensure_ascii=False), mode=PRIVATE)
                 folder.rename(self._workspace.tables / table_id)
                 writer.file = self.find(table_id)
             finally:

@@ -22,7 +22,7 @@ from typing import IO, Any
 from fabric_fl.errors import FabricFLError
 from fabric_fl.workspace.folder import Workspace
 from hlf.osutil import portability
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 READER, DATA_MANAGER, APPROVER, ANALYST, ADMINISTRATOR = ROLES = (
     "reader",
@@ -359,7 +359,7 @@ class UserStore:
                 self._approver_mark.touch(PRIVATE)
             yield people
             text = json.dumps({"people": [asdict(person) for person in people.values()]}, indent=1, ensure_ascii=False)
-            write_whole(self._path, text + "\n", mode=PRIVATE, durable=True)
+            write_atomically(self._path, text + "\n", mode=PRIVATE, durable=True)
 
 
 def open_private(path: Path) -> IO[str]:

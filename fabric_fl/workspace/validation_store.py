@@ -10,7 +10,7 @@ from pathlib import Path
 
 from fabric_fl.analyses.stats.discrimination import Checked
 from fabric_fl.workspace.folder import Workspace
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 
 @dataclass(frozen=True)
@@ -52,7 +52,7 @@ class ValidationStore:
 
     def save(self, task: str, check: StoredValidation) -> None:
         """Save a task's result, in place of an earlier one."""
-        write_whole(self._file(task), json.dumps(asdict(check), ensure_ascii=False), mode=PRIVATE)
+        write_atomically(self._file(task), json.dumps(asdict(check), ensure_ascii=False), mode=PRIVATE)
 
     def _file(self, task: str) -> Path:
         return self._workspace.validations / f"{re.sub('[^a-z0-9-]', '_', task)}.json"

@@ -40,8 +40,8 @@ def execute(chaincode: Chaincode, transaction: Transaction, message: Message, fe
         serialized = _serialize(response)
     except BaseException as error:  # noqa: BLE001 - SystemExit in a rule must be answered too
         event = None
-        given = (*stub.args, *stub.transient.values()) if stub is not None else ()
-        serialized = _failure(error, transaction, message, given).serialize()
+        client_inputs = (*stub.args, *stub.transient.values()) if stub is not None else ()
+        serialized = _failure(error, transaction, message, client_inputs).serialize()
     transaction.complete(serialized, event)
 
 
@@ -52,32 +52,36 @@ def _serialize(response: Response) -> bytes:
     return serialized
 
 
-def _failure(error: BaseException, transaction: Transaction, message: Message, given: tuple[bytes, ...]) -> Response:
+def _failure(
+    error: BaseException, transaction: Transaction, message: Message, client_inputs: tuple[bytes, ...]
+) -> Response:
     """Log an exception with its origin, and return the error response for the client.
 
     The client gets the message of this package's errors, including `RefusedError`. The message of any other exception
-    may be confidential, so it goes only to the operator's log, with the client's inputs (`given`) redacted. A peer's
-    error message goes only to the client.
+    may be confidential, so it goes only to the operator's log, with `client_inputs` redacted. A peer's error
+    message goes only to the client.
     """
     if isinstance(error, PeerError):
         why = f"the peer refused {error.request}"
     else:
-        why = str(error) if isinstance(error, CcaasError) else _without(given, f"{type(error).__name__}: {error}")
-    logger.warning("%s %s failed: %s (%s)", type_name(message.type), transaction.tx_id, why, _trail(error))
+        why = (
+            str(error) if isinstance(error, CcaasError) else _redact(client_inputs, f"{type(error).__name__}: {error}")
+        )
+    logger.warning("%s %s failed: %s (%s)", type_name(message.type), transaction.tx_id, why, _exception_chain(error))
     if isinstance(error, CcaasError):
         return Response.refusal(str(error), error.status)
     return Response.refusal(f"the chaincode failed on transaction {transaction.tx_id}: see its log", 500)
 
 
-def _without(given: tuple[bytes, ...], text: str) -> str:
+def _redact(client_inputs: tuple[bytes, ...], text: str) -> str:
     """Redact the client's arguments and transient data from an exception's text, in plain or `repr` form."""
-    values = [value.decode(errors="replace") for value in given if len(value) >= _SECRET_BYTES]
+    values = [value.decode(errors="replace") for value in client_inputs if len(value) >= _SECRET_BYTES]
     for value in sorted({*values, *(repr(value)[1:-1] for value in values)}, key=len, reverse=True):
         text = text.replace(value, "…")
     return text
 
 
-def _trail(error: BaseException) -> str:
+def _exception_chain(error: BaseException) -> str:
     """Name an exception and what led to it by type and line, without their messages."""
     trails = []
     cause: BaseException | None = error

@@ -21,7 +21,7 @@ class ServerConfig:
         tls: The TLS settings; None to serve without TLS.
         workers: The number of threads that run transactions.
         max_in_flight: How many transactions may run or wait for a worker; the next is refused with status 503.
-        reply_timeout: How long a rule waits for one answer of its peer, in seconds. A peer's own time limit for a
+        reply_timeout: How long a call waits for one answer of its peer, in seconds. A peer's own time limit for a
             transaction is 30 s by default and it answers much sooner, so this only frees what a dead peer holds.
         drain_timeout: How long running transactions may take after SIGTERM, in seconds: less than the 10 s after
             which Docker kills.

@@ -3,7 +3,7 @@
 ::
 
     CcaasError
-    ├── RefusedError           raised by a rule itself: its message is for the client
+    ├── RefusedError           raised by the chaincode: its message is for the client
     ├── ConfigError            a setting is missing or contradicts another; one sentence for the operator
     ├── PeerError              the peer answered a request with ERROR
     ├── StreamClosedError      the peer's stream is gone, or the peer does not answer any more
@@ -11,7 +11,7 @@
     ├── InvalidArgumentError   an argument that is not UTF-8, a value that Fabric would read as a deletion
     └── NotSupportedError      a part of Fabric's chaincode interface that this adapter leaves out
 
-A rule may catch any of them. What it does not catch ends its transaction: `RefusedError`, `InvalidKeyError` and
+Chaincode may catch any of them. What it does not catch ends its transaction: `RefusedError`, `InvalidKeyError` and
 `InvalidArgumentError` with status 400, the others with status 500. None of our own messages quotes a key, an
 argument or a value, save that a `PeerError` repeats to the client, and not to the log, what the peer said. The text
 of any exception that is not of this package goes to the chaincode's log, and never to the client.
@@ -25,7 +25,7 @@ class CcaasError(Exception):
 
 
 class RefusedError(CcaasError):
-    """Raised by a rule to refuse a transaction: the client gets the message.
+    """Raised by a chaincode to reject a transaction: the client gets the message.
 
     Args:
         message: What the client reads.

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from fabric_protos.peer import chaincode_pb2
 from google.protobuf.message import DecodeError
 
-UNSTATED = 100  # records a batch, when a peer offers batches and names no size
-ASKS = "asks"  # the decoration by which devnet marks a call whose result only is wanted
+DEFAULT_BATCH_SIZE = 100  # records per batch, if a peer offers batches without a size
+QUERY_ONLY_DECORATION = "asks"  # set by devnet on a call whose read/write set is discarded
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +29,6 @@ class PeerFeatures:
         except DecodeError:
             return cls()
         return cls(
-            write_batch=(offer.max_size_write_batch or UNSTATED) if offer.use_write_batch else 0,
-            get_multiple=(offer.max_size_get_multiple_keys or UNSTATED) if offer.use_get_multiple_keys else 0,
+            write_batch=(offer.max_size_write_batch or DEFAULT_BATCH_SIZE) if offer.use_write_batch else 0,
+            get_multiple=(offer.max_size_get_multiple_keys or DEFAULT_BATCH_SIZE) if offer.use_get_multiple_keys else 0,
         )

@@ -76,18 +76,18 @@ class Results(Iterator[T], Generic[T]):
     def __init__(self, transaction: Transaction, payload: bytes, parse: Callable[[bytes], T]) -> None:
         self._transaction = transaction
         self._parse = parse
-        self._ahead: Callable[[], bytes] | None = None
+        self._prefetched: Callable[[], bytes] | None = None
         self._load(payload)
 
     def __next__(self) -> T:
         while (result := next(self._batch, None)) is None:
             if not self._has_more:
                 raise StopIteration
-            answer, self._ahead = self._ahead or self._ask(), None
+            answer, self._prefetched = self._prefetched or self._request_next(), None
             self._has_more = False  # if this request fails, the peer has dropped the query
             self._load(answer())
             if self._has_more:
-                self._ahead = self._ask()
+                self._prefetched = self._request_next()
         return self._parse(result.resultBytes)
 
     def __enter__(self) -> "Results[T]":
@@ -100,8 +100,8 @@ class Results(Iterator[T], Generic[T]):
 
     def close(self) -> None:
         """Close the query on the peer, discarding unread results. The end of the transaction does the same."""
-        if self._ahead is not None and not self._transaction.is_over:
-            answer, self._ahead = self._ahead, None
+        if self._prefetched is not None and not self._transaction.is_over:
+            answer, self._prefetched = self._prefetched, None
             self._load(answer())
         self._batch = iter(())
         if self._has_more and not self._transaction.is_over:
@@ -109,7 +109,7 @@ class Results(Iterator[T], Generic[T]):
             request = chaincode_shim_pb2.QueryStateClose(id=self._id).SerializeToString()
             self._transaction.request(ChaincodeMessage.QUERY_STATE_CLOSE, request)
 
-    def _ask(self) -> Callable[[], bytes]:
+    def _request_next(self) -> Callable[[], bytes]:
         request = chaincode_shim_pb2.QueryStateNext(id=self._id).SerializeToString()
         return self._transaction.begin(ChaincodeMessage.QUERY_STATE_NEXT, request)
 

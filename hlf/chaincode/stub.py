@@ -7,7 +7,7 @@ from fabric_protos.peer import chaincode_event_pb2, chaincode_pb2, chaincode_shi
 
 from hlf.chaincode import keys
 from hlf.chaincode.errors import InvalidArgumentError, PeerError
-from hlf.chaincode.features import ASKS, PeerFeatures
+from hlf.chaincode.features import QUERY_ONLY_DECORATION, PeerFeatures
 from hlf.chaincode.identity import ClientIdentity
 from hlf.chaincode.message import ChaincodeMessage, Message
 from hlf.chaincode.proposal import Proposal
@@ -22,7 +22,7 @@ class Stub(Unsupported):
     """A transaction's view of the ledger.
 
     Every read asks the peer and blocks until it answers; it sees what was committed, never what this
-    transaction wrote. Writes are sent when the rule has returned success. All reads may raise `PeerError` and
+    transaction wrote. Writes are sent when the chaincode returns success. All reads may raise `PeerError` and
     `StreamClosedError`; leave both uncaught.
 
     Attributes:
@@ -39,7 +39,7 @@ class Stub(Unsupported):
         self.tx_id = transaction.tx_id
         given = chaincode_pb2.ChaincodeInput.FromString(message.payload)
         self.args: tuple[bytes, ...] = tuple(given.args)
-        self.asks: bool = ASKS in given.decorations
+        self.asks: bool = QUERY_ONLY_DECORATION in given.decorations
         self.is_init: bool = message.type == ChaincodeMessage.INIT
         self._transaction = transaction
         self._features = features
@@ -93,7 +93,7 @@ class Stub(Unsupported):
     def get_state(self, key: str) -> bytes | None:
         """Read a key; None if nothing is committed under it."""
         request = chaincode_shim_pb2.GetState(key=keys.check_key(key))
-        return self._ask(ChaincodeMessage.GET_STATE, request) or None
+        return self._request(ChaincodeMessage.GET_STATE, request) or None
 
     @property
     def reads_at_once(self) -> bool:
@@ -116,7 +116,7 @@ class Stub(Unsupported):
         return values
 
     def put_state(self, key: str, value: bytes) -> None:
-        """Write a key when the rule succeeds.
+        """Write a key when the chaincode succeeds.
 
         Raises:
             InvalidKeyError: The key could be taken for another.
@@ -129,7 +129,7 @@ class Stub(Unsupported):
         self._writes.put(keys.check_key(key), value)
 
     def del_state(self, key: str) -> None:
-        """Delete a key when the rule succeeds."""
+        """Delete a key when the chaincode succeeds."""
         self._writes.delete(keys.check_key(key))
 
     def get_state_by_range(self, start: str = "", end: str = "") -> Results[KV]:
@@ -162,17 +162,17 @@ class Stub(Unsupported):
     def get_query_result(self, query: str) -> Results[KV]:
         """Run a rich query. Peers with LevelDB refuse it, and no peer protects it against phantoms."""
         request = chaincode_shim_pb2.GetQueryResult(query=query)
-        return Results(self._transaction, self._ask(ChaincodeMessage.GET_QUERY_RESULT, request), KV.parse)
+        return Results(self._transaction, self._request(ChaincodeMessage.GET_QUERY_RESULT, request), KV.parse)
 
     def get_query_result_with_pagination(self, query: str, page_size: int, bookmark: str = "") -> Page:
         """Read a page of a rich query. Peers with LevelDB refuse it, and all do in a transaction that writes."""
         request = chaincode_shim_pb2.GetQueryResult(query=query, metadata=_paging(page_size, bookmark))
-        return parse_page(self._ask(ChaincodeMessage.GET_QUERY_RESULT, request))
+        return parse_page(self._request(ChaincodeMessage.GET_QUERY_RESULT, request))
 
     def get_history_for_key(self, key: str) -> Results[KeyModification]:
         """Read every committed write to a key, newest first."""
         request = chaincode_shim_pb2.GetHistoryForKey(key=keys.check_key(key))
-        payload = self._ask(ChaincodeMessage.GET_HISTORY_FOR_KEY, request)
+        payload = self._request(ChaincodeMessage.GET_HISTORY_FOR_KEY, request)
         return Results(self._transaction, payload, KeyModification.parse)
 
     def invoke_chaincode(self, name: str, args: Sequence[bytes], channel: str = "") -> Response:
@@ -193,7 +193,7 @@ class Stub(Unsupported):
             chaincode_id=chaincode_pb2.ChaincodeID(name=f"{name}/{channel}" if channel else name),
             input=chaincode_pb2.ChaincodeInput(args=args),
         )
-        answer = ChaincodeMessage.FromString(self._ask(ChaincodeMessage.INVOKE_CHAINCODE, request))
+        answer = ChaincodeMessage.FromString(self._request(ChaincodeMessage.INVOKE_CHAINCODE, request))
         if answer.type != ChaincodeMessage.COMPLETED:
             raise PeerError("INVOKE_CHAINCODE", answer.payload.decode(errors="replace"))
         return Response.parse(answer.payload)
@@ -205,7 +205,7 @@ class Stub(Unsupported):
         self._event = chaincode_event_pb2.ChaincodeEvent(event_name=name, payload=payload)
 
     def finish(self) -> Message | None:
-        """Send the writes. Called once, by the adapter, after the rule has returned success.
+        """Send the writes. Called once, by the adapter, after the chaincode has returned success.
 
         Returns:
             The event, if one was set.
@@ -213,11 +213,11 @@ class Stub(Unsupported):
         self._writes.flush(self._transaction, self._features)
         return self._event
 
-    def _ask(self, message_type: int, request: Message) -> bytes:
+    def _request(self, message_type: int, request: Message) -> bytes:
         return self._transaction.request(message_type, request.SerializeToString())
 
     def _get_multiple(self, names: Sequence[str]) -> list[bytes | None]:
-        payload = self._ask(ChaincodeMessage.GET_STATE_MULTIPLE, chaincode_shim_pb2.GetStateMultiple(keys=names))
+        payload = self._request(ChaincodeMessage.GET_STATE_MULTIPLE, chaincode_shim_pb2.GetStateMultiple(keys=names))
         values = chaincode_shim_pb2.GetStateMultipleResult.FromString(payload).values
         if len(values) != len(names):
             raise PeerError("GET_STATE_MULTIPLE", f"{len(values)} values for {len(names)} keys")
@@ -225,14 +225,14 @@ class Stub(Unsupported):
 
     def _range(self, start: str, end: str) -> Results[KV]:
         request = chaincode_shim_pb2.GetStateByRange(startKey=start, endKey=end)
-        return Results(self._transaction, self._ask(ChaincodeMessage.GET_STATE_BY_RANGE, request), KV.parse)
+        return Results(self._transaction, self._request(ChaincodeMessage.GET_STATE_BY_RANGE, request), KV.parse)
 
     def _page(self, start: str, end: str, page_size: int, bookmark: str) -> Page:
         metadata = _paging(page_size, bookmark)
         if bookmark:
             keys.check_bookmark(bookmark, start, end)
         request = chaincode_shim_pb2.GetStateByRange(startKey=start, endKey=end, metadata=metadata)
-        return parse_page(self._ask(ChaincodeMessage.GET_STATE_BY_RANGE, request))
+        return parse_page(self._request(ChaincodeMessage.GET_STATE_BY_RANGE, request))
 
 
 def _paging(page_size: int, bookmark: str) -> bytes:

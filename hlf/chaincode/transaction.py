@@ -18,7 +18,7 @@ class _Answer:
 
 
 class Transaction:
-    """The rule's end of a transaction. `request` blocks the rule's thread; the stream's reader calls `deliver`.
+    """The chaincode's end of a transaction. `request` blocks its thread; the stream's reader calls `deliver`.
 
     Args:
         send: Takes a message to the peer, from any thread.

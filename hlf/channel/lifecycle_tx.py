@@ -196,7 +196,7 @@ def read_definition(get_state: GetState, name: str) -> ChaincodeDefinition | Non
     return ChaincodeDefinition.of_parameters(name, fields["Sequence"], fields)
 
 
-def reader(snapshot: Snapshot) -> GetState:
+def state_reader(snapshot: Snapshot) -> GetState:
     """Return a function that reads ``_lifecycle`` keys from a snapshot."""
 
     def get_state(key: str) -> bytes | None:
@@ -253,7 +253,7 @@ def definition_transaction(
     for key in (sequence_key(definition.name), metadata_key(NAMESPACES, definition.name)):
         entry = snapshot.get(NAMESPACE, key) if snapshot is not None else None
         rwset.add_read(NAMESPACE, key, entry.version if entry is not None else None)
-    for key, value in definition.public_writes(reader(snapshot) if snapshot is not None else None):
+    for key, value in definition.public_writes(state_reader(snapshot) if snapshot is not None else None):
         rwset.add_write(NAMESPACE, key, value)
     response = proposal_response_pb2.Response(status=200)
     payload = proposal_response_payload(

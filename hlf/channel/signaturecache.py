@@ -27,7 +27,7 @@ class SignatureCache:
 
     def __init__(self, msps: MSPManager) -> None:
         self._msps = msps
-        self._good: OrderedDict[bytes, None] = OrderedDict()
+        self._valid: OrderedDict[bytes, None] = OrderedDict()
         self._lock = threading.Lock()
 
     def deserialize(self, identity: bytes) -> Identity:
@@ -45,15 +45,15 @@ class SignatureCache:
             b"".join(len(each).to_bytes(8, "big") + each for each in (serialized, signature, message))
         ).digest()
         with self._lock:
-            if key in self._good:
-                self._good.move_to_end(key)
+            if key in self._valid:
+                self._valid.move_to_end(key)
                 return True
         if not identity.verify(message, signature):
             return False
         with self._lock:
-            self._good[key] = None
-            if len(self._good) > _CAPACITY:
-                self._good.popitem(last=False)
+            self._valid[key] = None
+            if len(self._valid) > _CAPACITY:
+                self._valid.popitem(last=False)
         return True
 
     def valid_identities(self, signed: Iterable[SignedData]) -> list[Identity]:

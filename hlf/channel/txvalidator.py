@@ -58,11 +58,11 @@ class TxValidator:
         config: The channel's configuration.
         ledger: The ledger that holds the chaincode definitions and earlier transactions.
         signatures: A signature cache shared with other components that verify the same transactions.
-        others: Whether the blocks were already validated by Fabric peers. Endorsements that only those can check
-            (legacy lifecycle, custom validation plugins) are then accepted and listed in `unjudged`.
+        trust_peers: Whether the blocks were already validated by Fabric peers. Endorsements that only those can check
+            (legacy lifecycle, custom validation plugins) are then accepted and listed in `unchecked`.
 
     Attributes:
-        unjudged: The unchecked endorsements of the last block, as (chaincode, reason) by transaction index.
+        unchecked: The unchecked endorsements of the last block, as (chaincode, reason) by transaction index.
     """
 
     def __init__(
@@ -71,10 +71,10 @@ class TxValidator:
         ledger: KVLedger,
         signatures: SignatureCache | None = None,
         *,
-        others: bool = False,
+        trust_peers: bool = False,
     ) -> None:
-        self.unjudged: dict[int, tuple[str, str]] = {}
-        self._others = others
+        self.unchecked: dict[int, tuple[str, str]] = {}
+        self._trust_peers = trust_peers
         self._index = 0
         self._config = config
         self._ledger = ledger
@@ -86,7 +86,7 @@ class TxValidator:
         codes: list[int] = []
         seen = set()
         changed: set[_Key] = set()
-        self.unjudged = {}
+        self.unchecked = {}
         with self._ledger.snapshot() as snapshot:
             for envelope in block.data.data:
                 self._index = len(codes)
@@ -167,8 +167,8 @@ class TxValidator:
                 definition = self._definition(namespace, snapshot)
             except MalformedMessage:
                 definition = None
-            if self._others and (why := _unsupported_reason(namespace, definition, snapshot)):
-                self.unjudged[self._index] = (namespace, why)
+            if self._trust_peers and (why := _unsupported_reason(namespace, definition, snapshot)):
+                self.unchecked[self._index] = (namespace, why)
                 continue
             if definition is None or not definition.validation_plugin or not definition.validation_parameter:
                 raise _Invalid(transaction_pb2.INVALID_CHAINCODE)
@@ -187,7 +187,7 @@ class TxValidator:
         if namespace == lifecycle_tx.NAMESPACE:
             policy = lifecycle_tx.policy_reference(lifecycle_tx.LIFECYCLE_ENDORSEMENT_POLICY)
             return lifecycle_tx.ChaincodeDefinition(namespace, lifecycle_tx.VERSION, validation_parameter=policy)
-        return lifecycle_tx.read_definition(lifecycle_tx.reader(snapshot), namespace)
+        return lifecycle_tx.read_definition(lifecycle_tx.state_reader(snapshot), namespace)
 
     def _policies(
         self, definition: lifecycle_tx.ChaincodeDefinition, part: NsRWSet, snapshot: Snapshot, changed: set[_Key]

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from hlf.devnet.chaincode import ChaincodeServer
-from hlf.devnet.config import ChaincodeConfig, DevnetConfig, InvalidConfig, own_server
+from hlf.devnet.config import ChaincodeConfig, DevnetConfig, InvalidConfig, resolve_server
 from hlf.devnet.node import Devnet, PortTaken
 from hlf.devnet.storage import Storage
 from hlf.ledger.kvledger import KVLedger, LedgerCorrupt, LedgerInUse
@@ -149,7 +149,7 @@ def _chaincodes(texts: list[str]) -> tuple[ChaincodeConfig, ...]:
         organization, _, address = rest.partition("=")
         if not (name and organization.startswith("org") and organization[3:].isdecimal() and address):
             raise InvalidConfig(f"--chaincode {text}: NAME@ORG=ADDRESS is needed, such as fl@org1=127.0.0.1:7052")
-        servers.setdefault(name, {})[f"Org{organization[3:]}MSP"] = own_server(ChaincodeServer(address))
+        servers.setdefault(name, {})[f"Org{organization[3:]}MSP"] = resolve_server(ChaincodeServer(address))
     return tuple(ChaincodeConfig(name, addresses) for name, addresses in servers.items())
 
 

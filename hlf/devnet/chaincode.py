@@ -25,7 +25,7 @@ from fabric_protos.peer import (
 
 from hlf.chaincode import Chaincode
 from hlf.devnet.handler import ChaincodeError, Handler, Message, TransactionContext
-from hlf.devnet.inprocess_chaincode import BATCH, ChaincodeInside
+from hlf.devnet.inprocess_chaincode import BATCH, InProcessChaincode
 from hlf.devnet.transport import CHAINCODE_OPTIONS
 from hlf.ledger.simulator import TxSimulator
 from hlf.protoutil import MalformedMessage, unmarshal
@@ -55,9 +55,9 @@ class ChaincodeServer:
     inside: str | None = None
 
     @classmethod
-    def inside_devnet(cls, maker: str, package_id: str | None = None) -> ChaincodeServer:
-        """Describe an in-process chaincode. `maker` (``module:name``) is its factory, called with all MSP ids."""
-        return cls(f"inside:{maker}", package_id, inside=maker)
+    def in_process(cls, factory: str, package_id: str | None = None) -> ChaincodeServer:
+        """Describe an in-process chaincode. `factory` (``module:name``) is its factory, called with all MSP ids."""
+        return cls(f"inside:{factory}", package_id, inside=factory)
 
     def __repr__(self) -> str:
         return f"ChaincodeServer({self.address!r}, package_id={self.package_id!r}, tls={self.root_cert is not None})"
@@ -224,7 +224,7 @@ class ChaincodeSupport:
         self._execute_timeout = execute_timeout
         self._startup_timeout = startup_timeout
         # By chaincode id, as in Fabric, and by server, which changes with the package.
-        self._streams: dict[tuple[str, ChaincodeServer], asyncio.Task[ChaincodeStream | ChaincodeInside]] = {}
+        self._streams: dict[tuple[str, ChaincodeServer], asyncio.Task[ChaincodeStream | InProcessChaincode]] = {}
 
     def is_system_chaincode(self, name: str) -> bool:
         return name in self._builtins
@@ -315,7 +315,7 @@ class ChaincodeSupport:
             )
         return Message.TRANSACTION, info.server
 
-    async def _launch(self, name: str, server: ChaincodeServer) -> ChaincodeStream | ChaincodeInside:
+    async def _launch(self, name: str, server: ChaincodeServer) -> ChaincodeStream | InProcessChaincode:
         """Return the stream that is open, or open one; callers that come meanwhile wait for the same."""
         key = (server.package_id or name, server)
         task = self._streams.get(key)
@@ -327,9 +327,9 @@ class ChaincodeSupport:
         except ChaincodeError as error:
             raise ChaincodeError(f"could not launch chaincode {server.package_id or name}: {error}") from error
 
-    async def _open(self, name: str, server: ChaincodeServer) -> ChaincodeStream | ChaincodeInside:
+    async def _open(self, name: str, server: ChaincodeServer) -> ChaincodeStream | InProcessChaincode:
         if server.inside is not None:
-            return ChaincodeInside(self._inside(server.inside), self._invoke_from_chaincode)
+            return InProcessChaincode(self._inside(server.inside), self._invoke_from_chaincode)
         stream = ChaincodeStream(server.package_id or name, server, self._invoke_from_chaincode)
         await stream.open(self._startup_timeout)
         return stream

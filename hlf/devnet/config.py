@@ -217,10 +217,10 @@ class DevnetConfig:
         )
 
 
-def own_server(server: ChaincodeServer) -> ChaincodeServer:
+def resolve_server(server: ChaincodeServer) -> ChaincodeServer:
     """Return `server`, or an in-process chaincode if its address is ``inside``. Only for devnet's configuration."""
     inside = _INSIDE.fullmatch(server.address)
-    return ChaincodeServer.inside_devnet(inside[1] or _DEFAULT_INSIDE_FACTORY, server.package_id) if inside else server
+    return ChaincodeServer.in_process(inside[1] or _DEFAULT_INSIDE_FACTORY, server.package_id) if inside else server
 
 
 def _text(field: Field) -> str:
@@ -258,13 +258,13 @@ def _chaincode(field: Field) -> ChaincodeConfig:
 
 def _server(msp_id: str, field: Field, package_id: str | None) -> ChaincodeServer:
     if not field.is_mapping:
-        return own_server(ChaincodeServer(field.string("(?s).*", "'host:port' or an object"), package_id))
+        return resolve_server(ChaincodeServer(field.string("(?s).*", "'host:port' or an object"), package_id))
     words = {
         name: value.boolean() if name.endswith("_required") else _text(value)
         for name, value in field.named(".*", "a name")
     }
     try:
-        return own_server(server_of(words, package_id))
+        return resolve_server(server_of(words, package_id))
     except InvalidPackage as error:
         raise InvalidConfig(f"chaincodes: {msp_id}: {error}") from error
 

@@ -11,8 +11,8 @@ from hlf.channel.lifecycle_tx import (
     GetState,
     defined_names,
     read_definition,
-    reader,
     sequence_key,
+    state_reader,
 )
 from hlf.devnet.handler import ChaincodeError
 from hlf.ledger.kvledger import KVLedger
@@ -55,7 +55,7 @@ class Definitions:
 
     def _newest(self, name: str) -> ChaincodeDefinition | None:
         with self._ledger.snapshot() as snapshot:
-            get_state = reader(snapshot)
+            get_state = state_reader(snapshot)
             sequence = read_sequence(get_state, name)
             return self._read(get_state, name, sequence) if sequence else None
 

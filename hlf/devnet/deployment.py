@@ -85,7 +85,7 @@ class Deployment:
             version=definition.version, enforce_init=definition.init_required, server=self._server(definition)
         )
 
-    def runs(self, definition: ChaincodeDefinition) -> bool:
+    def can_run(self, definition: ChaincodeDefinition) -> bool:
         """Return whether this peer can run a chaincode of the channel."""
         try:
             self._server(definition)
@@ -98,7 +98,7 @@ class Deployment:
         configured = self.configured.get(definition.name)
         return configured is not None and configured.definition == definition and msp_id in configured.servers
 
-    def is_inside(self, definition: ChaincodeDefinition, msp_ids: Iterable[str]) -> bool:
+    def is_in_process(self, definition: ChaincodeDefinition, msp_ids: Iterable[str]) -> bool:
         """Return whether devnet runs the chaincode in-process for all these organisations."""
         servers = self.configured[definition.name].servers if definition.name in self.configured else {}
         return all(self.is_configured(definition, each) and servers[each].inside is not None for each in msp_ids)

@@ -15,7 +15,7 @@ import grpc.aio
 from fabric_protos.common import common_pb2
 from fabric_protos.peer import chaincode_pb2, peer_pb2_grpc, proposal_pb2, proposal_response_pb2
 
-from hlf.chaincode.features import ASKS
+from hlf.chaincode.features import QUERY_ONLY_DECORATION
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.channel.policies import SignedData
 from hlf.channel.signaturecache import SignatureCache
@@ -254,7 +254,7 @@ class Endorser:
         params = TransactionParams(proposal.channel_id, proposal.tx_id, signed, simulator, info)
         proposal.input.decorations.clear()  # as in Fabric: they are the peer's, not the client's
         if evaluate:
-            proposal.input.decorations[ASKS] = b""
+            proposal.input.decorations[QUERY_ONLY_DECORATION] = b""
         try:
             response, event = await self._support.execute(params, name, proposal.input)
             if evaluate and response.status < 400:

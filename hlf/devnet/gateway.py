@@ -39,9 +39,10 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         channel: The channel.
         endorsers: Every organisation's endorser, by MSP id.
         acl: The organisation's access control.
-        runs: Function that returns whether an organisation's peer can run a chaincode.
-        is_inside: Function that returns whether devnet runs a chaincode in-process for these organisations. The same
-            code on the same state gives the same result, so one execution is then enough, unless faults are active.
+        can_run: Function that returns whether an organisation's peer can run a chaincode.
+        is_in_process: Function that returns whether devnet runs a chaincode in-process for these organisations. One
+            execution is then enough, because the same code on the same state gives the same result, unless faults are
+            active.
         once: Whether to run a chaincode once and have the other endorsers sign that result.
         faults: The injected faults.
     """
@@ -53,8 +54,8 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         channel: Channel,
         endorsers: Mapping[str, Endorser],
         acl: ACL,
-        runs: Callable[[str, ChaincodeDefinition], bool],
-        is_inside: Callable[[ChaincodeDefinition, Iterable[str]], bool],
+        can_run: Callable[[str, ChaincodeDefinition], bool],
+        is_in_process: Callable[[ChaincodeDefinition, Iterable[str]], bool],
         once: bool,
         faults: Faults,
     ) -> None:
@@ -62,8 +63,8 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         self._channel = channel
         self._endorsers = endorsers
         self._acl = acl
-        self._runs = runs
-        self._is_inside = is_inside
+        self._can_run = can_run
+        self._is_in_process = is_in_process
         self._once = once
         self._faults = faults
 
@@ -173,7 +174,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
             )
         endorsers = self._with_chaincode(name) if here else {}
         definition = self._channel.definitions.current(name) if endorsers and not self._faults.active else None
-        once = self._once or (definition is not None and self._is_inside(definition, endorsers))
+        once = self._once or (definition is not None and self._is_in_process(definition, endorsers))
         endorsement = Endorsement(endorsers, signed, self._msp_id, self._policy, once=once)
         if request.endorsing_organizations:
             await endorsement.collect_from(request.endorsing_organizations)
@@ -263,7 +264,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         definition = self._channel.definitions.current(name)
         if definition is None:
             return {}
-        return {msp_id: each for msp_id, each in self._endorsers.items() if self._runs(msp_id, definition)}
+        return {msp_id: each for msp_id, each in self._endorsers.items() if self._can_run(msp_id, definition)}
 
     def _is_defined(self, name: str) -> bool:
         return name in SYSTEM_CHAINCODES or self._channel.definitions.current(name) is not None

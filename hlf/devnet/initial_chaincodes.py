@@ -24,7 +24,7 @@ from hlf.devnet.channel import Channel
 from hlf.devnet.config import ChaincodeConfig, DevnetConfig, InvalidConfig
 from hlf.devnet.definitions import Definitions
 from hlf.devnet.identity import Organization
-from hlf.devnet.inprocess_chaincode import maker
+from hlf.devnet.inprocess_chaincode import import_factory
 from hlf.protoutil import Signer, new_block, sign_block
 
 
@@ -54,7 +54,7 @@ def configured_chaincodes(config: DevnetConfig) -> dict[str, ConfiguredChaincode
     }
 
 
-def inside_makers(configured: Mapping[str, ConfiguredChaincode]) -> dict[str, Callable[[Sequence[str]], Chaincode]]:
+def import_factories(configured: Mapping[str, ConfiguredChaincode]) -> dict[str, Callable[[Sequence[str]], Chaincode]]:
     """Import the factories of the in-process chaincodes, and return them by ``module:name``.
 
     Raises:
@@ -64,7 +64,7 @@ def inside_makers(configured: Mapping[str, ConfiguredChaincode]) -> dict[str, Ca
     for name, chaincode in configured.items():
         for path in {server.inside: None for server in chaincode.servers.values() if server.inside is not None}:
             try:
-                makers[path] = maker(path)
+                makers[path] = import_factory(path)
             except ImportError as error:
                 raise InvalidConfig(
                     f"chaincodes: {name} is to be executed by devnet, and {path} cannot be imported: {error}: install "
@@ -96,7 +96,7 @@ def _validation_parameter(endorsement: str, msp_ids: Sequence[str]) -> bytes:
     return parameter
 
 
-async def define(
+async def commit_definitions(
     channel: Channel,
     configured: Mapping[str, ConfiguredChaincode],
     orderer: Signer,
@@ -108,13 +108,13 @@ async def define(
     signs with them what its configuration says.
 
     Raises:
-        InvalidConfig: As `undefined`.
+        InvalidConfig: As `missing_definitions`.
     """
-    for batch in undefined(configured, channel.definitions):
+    for batch in missing_definitions(configured, channel.definitions):
         await _commit(channel, batch, orderer, members)
 
 
-def undefined(
+def missing_definitions(
     configured: Mapping[str, ConfiguredChaincode], definitions: Definitions
 ) -> list[list[ChaincodeDefinition]]:
     """Return the definitions that the channel lacks, grouped by block. All first definitions share one block.

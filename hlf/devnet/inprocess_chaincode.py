@@ -22,7 +22,7 @@ _REPLY_SECONDS = 1.0
 """Timeout for a response. Responses arrive synchronously, so only a call to another chaincode would reach it."""
 
 
-def maker(path: str) -> Callable[[Sequence[str]], Chaincode]:
+def import_factory(path: str) -> Callable[[Sequence[str]], Chaincode]:
     """Import a chaincode factory from ``module:name``. The factory takes all MSP ids and returns a chaincode.
 
     Raises:
@@ -36,7 +36,7 @@ def maker(path: str) -> Callable[[Sequence[str]], Chaincode]:
     return made
 
 
-class ChaincodeInside:
+class InProcessChaincode:
     """A chaincode in devnet's own process, as a peer sees it.
 
     It may not call other chaincodes: while it runs, nothing else does.
@@ -47,9 +47,9 @@ class ChaincodeInside:
     def __init__(self, chaincode: Chaincode, invoke: Invoke) -> None:
         self._chaincode = chaincode
         self._transactions: dict[tuple[str, str], Transaction] = {}
-        self.handler = Handler(self._take, invoke)
+        self.handler = Handler(self._receive, invoke)
 
-    def _take(self, message: Message) -> None:
+    def _receive(self, message: Message) -> None:
         key = (message.channel_id, message.txid)
         if message.type not in (Message.TRANSACTION, Message.INIT):
             self._transactions[key].deliver(message)

@@ -36,7 +36,12 @@ from hlf.devnet.deliver import orderer_deliver
 from hlf.devnet.faults import Faults
 from hlf.devnet.genesis import AnchorPeers, genesis_block
 from hlf.devnet.identity import Organization
-from hlf.devnet.initial_chaincodes import configured_chaincodes, define, inside_makers, undefined
+from hlf.devnet.initial_chaincodes import (
+    commit_definitions,
+    configured_chaincodes,
+    import_factories,
+    missing_definitions,
+)
 from hlf.devnet.orderer import AtomicBroadcastService, Orderer
 from hlf.devnet.peer import Peer
 from hlf.devnet.storage import Storage
@@ -46,7 +51,7 @@ from hlf.ledger.kvledger import KVLedger
 
 _log = logging.getLogger(__name__)
 
-WHAT_IT_IS_NOT = (
+DEVELOPMENT_WARNING = (
     "devnet is a ledger for development: one process that holds every key, "
     "with no fault tolerance and no decentralisation."
 )
@@ -123,7 +128,7 @@ class Devnet:
             InvalidConfig: The configuration does not fit what is stored.
             LedgerInUse: Another devnet runs on the same files.
         """
-        _log.warning(WHAT_IT_IS_NOT)
+        _log.warning(DEVELOPMENT_WARNING)
         try:
             await self._start()
         except BaseException:
@@ -230,7 +235,9 @@ class Devnet:
                 "configure these and any new ones, or another state folder"
             )
         if new:
-            undefined(configured_chaincodes(self.config), Definitions(ledger))  # check first: admission is irreversible
+            missing_definitions(
+                configured_chaincodes(self.config), Definitions(ledger)
+            )  # check first: admission is irreversible
             block = admission_block(config, ledger, orderer.node, known, new, self._anchor_peers(nodes))
             ledger.commit(block, [transaction_pb2.VALID])
             _log.info("new on the channel: %s", ", ".join(each.msp_id for each in new))
@@ -265,9 +272,9 @@ class Devnet:
         signatures: SignatureCache,
     ) -> None:
         configured = configured_chaincodes(self.config)
-        makers = inside_makers(configured)
+        factories = import_factories(configured)
         msp_ids = [each.msp_id for each in self.config.organizations]
-        await define(channel, configured, orderer.node, [each.organization for each in nodes])
+        await commit_definitions(channel, configured, orderer.node, [each.organization for each in nodes])
         peers = {}
         for node in nodes:
             peer = Peer(
@@ -278,7 +285,7 @@ class Devnet:
                 storage.packages(node.config.name),
                 signatures,
                 self.config.execute_timeout,
-                lambda path: makers[path](msp_ids),
+                lambda path: factories[path](msp_ids),
             )
             peers[peer.msp_id] = peer
             self._stack.push_async_callback(peer.support.close)

@@ -72,7 +72,7 @@ class Orderer:
         self._running = asyncio.Event()
         self._running.set()
         self._task: asyncio.Task[None] | None = None
-        self._trouble: str | None = None
+        self._write_error: str | None = None
         self.reorder: Callable[[list[bytes]], list[bytes]] | None = None
         """A fault injection hook that reorders the transactions of the next blocks."""
 
@@ -105,8 +105,8 @@ class Orderer:
         self._running.set()
 
     def _enqueue(self, envelope: common_pb2.Envelope) -> None:
-        if self._task is None or self._trouble is not None:
-            raise Rejected(common_pb2.SERVICE_UNAVAILABLE, self._trouble or "the orderer is not running")
+        if self._task is None or self._write_error is not None:
+            raise Rejected(common_pb2.SERVICE_UNAVAILABLE, self._write_error or "the orderer is not running")
         data: bytes = envelope.SerializeToString()
         if self._queued_bytes + len(data) > _MAX_QUEUED_BYTES:
             raise Rejected(common_pb2.SERVICE_UNAVAILABLE, "too many transactions wait for a block: try again")
@@ -123,7 +123,7 @@ class Orderer:
                 await self._write(self.reorder(batch) if self.reorder else batch)
                 self._queued_bytes -= sum(len(each) for each in batch)
         except Exception as error:
-            self._trouble = f"the orderer has stopped: {error}"
+            self._write_error = f"the orderer has stopped: {error}"
             _log.exception("the orderer has stopped")
             raise
 
@@ -151,12 +151,12 @@ class Orderer:
                 await self._committer.commit(block)
             except sqlite3.Error as error:
                 # A full disk, most likely. Nothing has been written: the same block is tried again.
-                self._trouble = f"block {block.header.number} cannot be written: {error}"
-                _log.error("%s", self._trouble)
+                self._write_error = f"block {block.header.number} cannot be written: {error}"
+                _log.error("%s", self._write_error)
                 await asyncio.sleep(delay)
                 delay = min(2 * delay, _MAX_RETRY_S)
             else:
-                self._trouble = None
+                self._write_error = None
                 return
 
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hlf.devnet.chaincode import ChaincodeServer
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 
 _LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+-]*")
 _INSIDE = re.compile(r"inside(:(?![0-9]+$).*)?")
@@ -128,7 +128,7 @@ class ChaincodeStore:
         if self._directory is not None:
             self._directory.mkdir(parents=True, exist_ok=True)
             path = self._directory / f"{package.package_id.replace(':', '.')}.tar.gz"
-            write_whole(path, data, durable=True)
+            write_atomically(path, data, durable=True)
         self._packages[package.package_id] = (package, data)
         return package
 

@@ -94,8 +94,8 @@ class Peer:
             channel=self._channel,
             endorsers={msp_id: peer.endorser for msp_id, peer in peers.items()},
             acl=self._acl,
-            runs=lambda msp_id, definition: peers[msp_id].deployment.runs(definition),
-            is_inside=self.deployment.is_inside,
+            can_run=lambda msp_id, definition: peers[msp_id].deployment.can_run(definition),
+            is_in_process=self.deployment.is_in_process,
             once=once,
             faults=self._channel.faults,
         )

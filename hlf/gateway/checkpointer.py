@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from hlf.errors import FabricError
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 
 if TYPE_CHECKING:
     from hlf.gateway.chaincode_events import ChaincodeEvent
@@ -84,7 +84,7 @@ class FileCheckpointer(InMemoryCheckpointer):
     def _record(self, block_number: int, transaction_id: str | None) -> None:
         # The same two fields as the official clients write, so that one may take over from the other.
         state = {"blockNumber": str(block_number)} | ({"transactionId": transaction_id} if transaction_id else {})
-        write_whole(self._path, json.dumps(state), durable=True)
+        write_atomically(self._path, json.dumps(state), durable=True)
         super()._record(block_number, transaction_id)
 
 

@@ -23,7 +23,7 @@ logger = logging.getLogger(__name__)
 TRANSIENT = frozenset({grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.ABORTED, grpc.StatusCode.CANCELLED})
 FIRST_DELAY, LONGEST_DELAY = 0.1, 2.0  # seconds
 # A stream that stayed open this long counts as working, even without events, so its failure restarts the backoff.
-WORKED_AFTER = 60.0  # seconds
+BACKOFF_RESET_S = 60.0  # seconds
 
 
 class EventStream(Generic[T]):
@@ -50,7 +50,7 @@ class EventStream(Generic[T]):
         resume: bool,
     ) -> None:
         self._start, self._read, self._advance = start, read, advance
-        self._patience = client.timeouts.resume if resume else 0.0
+        self._resume_timeout = client.timeouts.resume if resume else 0.0
         self._closed = threading.Event()
         self._lock = threading.Lock()
         self._pending: deque[T] = deque()
@@ -103,9 +103,9 @@ class EventStream(Generic[T]):
         if self._closed.is_set():
             return
         now = time.monotonic()
-        if self._failing_since is None or now - self._opened_at > WORKED_AFTER:
+        if self._failing_since is None or now - self._opened_at > BACKOFF_RESET_S:
             self._failing_since, self._delay = now, FIRST_DELAY
-        if error.grpc_code not in TRANSIENT or now - self._failing_since >= self._patience:
+        if error.grpc_code not in TRANSIENT or now - self._failing_since >= self._resume_timeout:
             self.close()
             raise error
         logger.info("stream of events broken, opening it again in %.1f s: %s", self._delay, error)

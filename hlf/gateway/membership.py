@@ -9,7 +9,7 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 
 from hlf.gateway.errors import GatewayError
-from hlf.gateway.peer import ask
+from hlf.gateway.peer import query_peer
 from hlf.profile import ConnectionProfile, Endpoint
 
 _MAX_PARALLEL_QUERIES = 16
@@ -20,7 +20,7 @@ def is_dismissed(profile: ConnectionProfile, channel: str) -> bool:
 
     def refuses(peer: Endpoint) -> bool:
         try:
-            ask(peer, profile.identity, channel, "cscc", "GetChannelConfig", channel)
+            query_peer(peer, profile.identity, channel, "cscc", "GetChannelConfig", channel)
         except GatewayError as error:
             return error.refuses_organisation
         return False

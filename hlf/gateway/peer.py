@@ -15,7 +15,7 @@ from hlf.profile import Endpoint
 _SUCCEEDED = range(200, 400)
 
 
-def ask(
+def query_peer(
     peer: Endpoint, identity: SigningIdentity, channel: str, chaincode: str, *args: str | bytes, timeout: float = 5.0
 ) -> bytes:
     """Have one peer execute a chaincode function, as `peer chaincode query` does, and return its answer.

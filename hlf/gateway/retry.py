@@ -34,7 +34,7 @@ CONFLICTS = frozenset({"MVCC_READ_CONFLICT", "PHANTOM_READ_CONFLICT"})
 # block is validated under the new rule. Only a persistent failure means that the network is misconfigured.
 _POLICY_FAILURE = "ENDORSEMENT_POLICY_FAILURE"
 # A commit takes a second or two. After this long, an orderer may have lost the transaction, so it is resubmitted.
-ASK_AGAIN = 5.0  # seconds
+RESUBMIT_AFTER_S = 5.0  # seconds
 _UNAVAILABLE_CODES = frozenset({grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED})
 # gRPC's message when this process closed the connection. Any other cancellation comes from a peer that is stopping.
 _CLOSED_HERE = "Channel closed"
@@ -76,7 +76,7 @@ _TRANSIENT_MESSAGES = (
     "not yet been approved by this org",
     "changed during invoke",
 )
-DOUBT = 15.0
+DOUBTFUL_RETRY_S = 15.0
 """Seconds for which to retry an error that may or may not be transient; see `is_doubtful`."""
 # The gateway reports this when its own peer endorsed but others did not, because they see a different state.
 DISAGREEMENT = "failed to collect enough transaction endorsements"
@@ -86,14 +86,14 @@ class Backoff:
     """Exponential backoff with jitter, up to a total time limit.
 
     Args:
-        patience: Total time limit, in seconds.
+        timeout: Total time limit, in seconds.
         first: Upper bound of the first wait, in seconds; doubled each time.
         longest: Upper bound of every wait, in seconds.
     """
 
     def __init__(
         self,
-        patience: float,
+        timeout: float,
         *,
         first: float = 0.05,
         longest: float = 2.0,
@@ -101,7 +101,7 @@ class Backoff:
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
         self._clock, self._sleep = clock, sleep
-        self._deadline = clock() + patience
+        self._deadline = clock() + timeout
         self._bound, self._longest = first, longest
 
     def wait(self) -> bool:
@@ -114,21 +114,21 @@ class Backoff:
         return True
 
 
-class PersistentContract:
+class RetryingContract:
     """A wrapper of `Contract` that retries each transaction until its outcome is known, and queries local peers.
 
     Args:
         contract: The contract to call.
-        patience: Seconds for which a transaction is retried after it was endorsed.
+        timeout: Seconds for which a transaction is retried after it was endorsed.
 
     Attributes:
         height: The ledger's height just after the last valid transaction that this object submitted; 0 before the
             first.
     """
 
-    def __init__(self, contract: Contract, patience: float) -> None:
+    def __init__(self, contract: Contract, timeout: float) -> None:
         self._contract = contract
-        self._patience = patience
+        self._timeout = timeout
         self._runs_locally = self._has_warned = False
         self.height = 0
 
@@ -177,7 +177,7 @@ class PersistentContract:
             CommitError: The transaction was committed as invalid.
         """
         transaction = self._contract.new_proposal(name, *args).endorse()
-        self.height = submit_until_committed(transaction, Backoff(self._patience)).block_number + 1
+        self.height = submit_until_committed(transaction, Backoff(self._timeout)).block_number + 1
         return transaction.result
 
 
@@ -193,7 +193,7 @@ def submit_until_committed(transaction: Transaction, backoff: Backoff) -> Status
     while True:
         try:
             submitted = submitted or transaction.submit()
-            status = submitted.status(timeout=ASK_AGAIN)
+            status = submitted.status(timeout=RESUBMIT_AFTER_S)
         except (SubmitError, CommitStatusError) as error:
             if error.misconfigured or not (_is_unavailable(error) and backoff.wait()):
                 raise
@@ -206,7 +206,7 @@ def submit_until_committed(transaction: Transaction, backoff: Backoff) -> Status
         return status
 
 
-def is_passing(error: GatewayError) -> bool:
+def is_transient(error: GatewayError) -> bool:
     """Return whether the error is transient: the call certainly changed nothing, and a retry may succeed."""
     if isinstance(error, CommitError):
         return error.status.name in CONFLICTS
@@ -223,13 +223,13 @@ def is_doubtful(error: GatewayError) -> bool:
     """
     if isinstance(error, CommitError):
         return error.status.name == _POLICY_FAILURE
-    return not _is_final(error) and not is_passing(error)
+    return not _is_final(error) and not is_transient(error)
 
 
 def is_outage(error: GatewayError) -> bool:
     """Return whether the network was unavailable, so that waiting helps.
 
-    Unlike `is_passing`, this includes transactions whose outcome is unknown. Do not repeat such a call: read the
+    Unlike `is_transient`, this includes transactions whose outcome is unknown. Do not repeat such a call: read the
     ledger again, and decide from what it holds.
     """
     if error.refuses_caller or error.misconfigured or _CLOSED_HERE in error.message:
@@ -238,7 +238,7 @@ def is_outage(error: GatewayError) -> bool:
         return error.grpc_code not in _PERMANENT_CODES
     if error.lacks_local_chaincode:  # The organisation has yet to install an upgrade, for example.
         return True
-    return _is_unavailable(error) if isinstance(error, SubmitError) else is_passing(error)
+    return _is_unavailable(error) if isinstance(error, SubmitError) else is_transient(error)
 
 
 def _is_final(error: GatewayError) -> bool:

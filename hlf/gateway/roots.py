@@ -12,7 +12,7 @@ from hlf import protoutil
 from hlf.channel.channelconfig import ChannelConfig, InvalidChannelConfig
 from hlf.errors import FabricError
 from hlf.gateway.errors import GatewayError
-from hlf.gateway.peer import ask
+from hlf.gateway.peer import query_peer
 from hlf.identity import Identity, InvalidIdentity
 from hlf.msp import MSP
 from hlf.profile import ConnectionProfile, Endpoint
@@ -63,7 +63,9 @@ class ChannelRoots:
         """Return the channel configuration from the first of these peers that supplies one, or None."""
         for peer in peers:
             try:
-                answer = ask(peer, self._profile.identity, self._channel, "cscc", "GetChannelConfig", self._channel)
+                answer = query_peer(
+                    peer, self._profile.identity, self._channel, "cscc", "GetChannelConfig", self._channel
+                )
                 return ChannelConfig.from_config(self._channel, protoutil.unmarshal(configtx_pb2.Config, answer))
             except GatewayError as error:
                 self._silent = error

@@ -60,13 +60,13 @@ def apply_writes(rwset: TxRWSet, height: Height, updates: UpdateBatch, state: St
         written = {}
         for write in part.kv.writes:
             written[PUBLIC, write.key.encode()] = None if is_delete(write) else write.value
-        policies = {(PUBLIC, write.key.encode()): own_policy(write.entries) for write in part.kv.metadata_writes}
+        policies = {(PUBLIC, write.key.encode()): key_level_policy(write.entries) for write in part.kv.metadata_writes}
         for collection in part.collections:
             for hashed in collection.hashed.hashed_writes:
                 gone = hashed.is_delete or hashed.value_hash in (b"", _HASH_OF_NOTHING)
                 written[collection.name, hashed.key_hash] = None if gone else hashed.value_hash
             for metadata in collection.hashed.metadata_writes:
-                policies[collection.name, metadata.key_hash] = own_policy(metadata.entries)
+                policies[collection.name, metadata.key_hash] = key_level_policy(metadata.entries)
         for (name, key), policy in policies.items():
             if (name, key) not in written:  # keep the value under a new version; a missing key gets no policy
                 latest = updates.get(part.namespace, name, key) or state.get(part.namespace, key, name)
@@ -80,7 +80,7 @@ def apply_writes(rwset: TxRWSet, height: Height, updates: UpdateBatch, state: St
                 updates.put_policy(part.namespace, name, key, None)
 
 
-def own_policy(entries: Iterable[kv_rwset_pb2.KVMetadataEntry]) -> bytes | None:
+def key_level_policy(entries: Iterable[kv_rwset_pb2.KVMetadataEntry]) -> bytes | None:
     """Return the endorsement policy among a key's metadata."""
     return next((entry.value for entry in entries if entry.name == _VALIDATION_PARAMETER and entry.value), None)
 

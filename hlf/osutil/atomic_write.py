@@ -12,7 +12,7 @@ PRIVATE = 0o600
 """The mode of a file that only its owner can read."""
 
 
-def write_whole(path: Path, content: str | bytes, *, mode: int = 0o644, durable: bool = False) -> None:
+def write_atomically(path: Path, content: str | bytes, *, mode: int = 0o644, durable: bool = False) -> None:
     """Write a file atomically, by writing a temporary file beside `path` and renaming it.
 
     Args:

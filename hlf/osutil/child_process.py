@@ -10,7 +10,7 @@ from typing import IO
 
 # The shell execs the program, after starting a watchdog that reads the parent's pipe. A line means that the program has
 # exited. End of file means that the parent has died, so the watchdog kills the program.
-_WITH_US = """exec 3<&0
+_WATCHDOG_SCRIPT = """exec 3<&0
 (trap '' HUP INT TERM; read -r _ <&3 || kill -9 $$) >/dev/null 2>&1 &
 exec "$@" 3<&- </dev/null"""
 
@@ -30,7 +30,7 @@ def start(
         env: The environment. By default, that of this process.
         output: The file for standard output and standard error. By default, those of this process.
     """
-    shell = ["/bin/sh", "-c", _WITH_US, "sh", *command]
+    shell = ["/bin/sh", "-c", _WATCHDOG_SCRIPT, "sh", *command]
     return subprocess.Popen(shell, cwd=cwd, env=env, stdin=subprocess.PIPE, stdout=output, stderr=output)
 
 

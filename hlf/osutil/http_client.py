@@ -34,7 +34,7 @@ _VERIFICATION = {  # OpenSSL's X509_V_ERR_*
 }
 
 
-def is_here(host: str) -> bool:
+def is_loopback(host: str) -> bool:
     """Return whether a host name or address is this machine's loopback interface."""
     name = host.strip("[]").lower()
     if name == "localhost" or name.endswith(".localhost"):
@@ -51,7 +51,7 @@ def proxies(url: str) -> dict[str, str]:
 
     parts = urlsplit(url)
     host = parts.hostname or ""
-    if is_here(host) or urllib.request.proxy_bypass(host):
+    if is_loopback(host) or urllib.request.proxy_bypass(host):
         return {}
     known = urllib.request.getproxies()
     proxy = known.get(parts.scheme) or known.get("all")
@@ -74,7 +74,7 @@ def open_url(request: urllib.request.Request, seconds: float, context: ssl.SSLCo
 
 def grpc_options(address: str, environ: Mapping[str, str]) -> tuple[tuple[str, int], ...]:
     """Return the gRPC options that apply the module's proxy rule to a connection to ``host:port``."""
-    use_proxy = bool(environ.get("grpc_proxy")) and not is_here(address.rpartition(":")[0])
+    use_proxy = bool(environ.get("grpc_proxy")) and not is_loopback(address.rpartition(":")[0])
     return (("grpc.enable_http_proxy", int(use_proxy)),)
 
 
@@ -104,7 +104,7 @@ def call_with_timeout(seconds: float, call: Callable[[], _Result]) -> _Result:
     return result  # type: ignore[return-value]  # None only where the call returns it
 
 
-def reason(error: BaseException) -> str:
+def failure_reason(error: BaseException) -> str:
     """Return a plain explanation of a connection or TLS error, or "" if the error is not recognised."""
     for cause in causes(error):
         if isinstance(cause, ssl.SSLCertVerificationError) and hasattr(cause, "verify_code"):
@@ -121,14 +121,14 @@ def reason(error: BaseException) -> str:
     return ""
 
 
-def trusting(error: BaseException, variable: str = "SSL_CERT_FILE") -> str | None:
+def trust_remedy(error: BaseException, variable: str = "SSL_CERT_FILE") -> str | None:
     """Return advice on trusting a server's CA if the error is an untrusted certificate, else None.
 
     Args:
         error: The exception that a client library raised.
         variable: The environment variable from which that library reads trusted CA certificates.
     """
-    if reason(error) not in (_UNKNOWN_AUTHORITY, _VERIFICATION[18]):
+    if failure_reason(error) not in (_UNKNOWN_AUTHORITY, _VERIFICATION[18]):
         return None
     return (
         "If it is your organisation's own authority, or that of its proxy: ask for its certificate in PEM, and start "
@@ -154,7 +154,7 @@ def causes(error: BaseException) -> Iterator[BaseException]:
         waiting += [*cause.args, cause.__cause__, cause.__context__]
 
 
-def ended_certificate(url: str) -> datetime.datetime | None:
+def certificate_expired_at(url: str) -> datetime.datetime | None:
     """Return the expiry time of an HTTPS server's certificate if it has expired; None if not, or if unreachable."""
     parts = urlsplit(url)
     try:

@@ -14,11 +14,11 @@ def package_command(*packages: str) -> str:
     Args:
         packages: Package names, or pip options such as `-r FILE`.
     """
-    command = package_words(*packages)
+    command = package_argv(*packages)
     return subprocess.list2cmdline(command) if sys.platform == "win32" else shlex.join(command)
 
 
-def package_words(*packages: str) -> tuple[str, ...]:
+def package_argv(*packages: str) -> tuple[str, ...]:
     """Return the command of `package_command` as a program and its arguments."""
     if importlib.machinery.PathFinder.find_spec("pip") is None:  # as in an environment that uv made
         return ("uv", "pip", "install", *packages, "--python", sys.executable)

@@ -45,7 +45,7 @@ def memory() -> int:
     return min(limits)
 
 
-def is_containers_own(path: Path) -> bool:
+def is_on_container_overlay(path: Path) -> bool:
     """Return whether a path is on a container's own overlay file system, which is deleted with the container."""
     with suppress(OSError):
         root = [line for line in Path("/proc/self/mountinfo").read_text().splitlines() if line.split()[4] == "/"]
@@ -82,19 +82,19 @@ def lock(file: IO[Any], *, wait: bool) -> None:
         fcntl.flock(file, fcntl.LOCK_EX if wait else fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
-def allow_most_files() -> None:
+def raise_open_file_limit() -> None:
     """Raise this process's limit on open files to the hard limit."""
     if resource is not None:
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
-def limit_memory(most: int) -> None:
-    """Limit this process's data memory to `most` bytes, if the system supports it."""
+def limit_memory(max_bytes: int) -> None:
+    """Limit this process's data memory to `max_bytes` bytes, if the system supports it."""
     if resource is not None:
         least, highest = resource.getrlimit(resource.RLIMIT_DATA)
         known = [limit for limit in (least, highest) if limit != resource.RLIM_INFINITY]
-        resource.setrlimit(resource.RLIMIT_DATA, (min([most, *known]), highest))
+        resource.setrlimit(resource.RLIMIT_DATA, (min([max_bytes, *known]), highest))
 
 
 def set_mode(descriptor: int, mode: int) -> None:

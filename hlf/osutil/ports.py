@@ -21,7 +21,7 @@ from hlf.osutil import portability
 _RANGE = range(15_000, 32_000)
 
 # Minimum lifetime of a reservation, long enough for the servers of a command that has exited to start listening.
-_PROMISED_S = 60.0
+_RESERVED_S = 60.0
 
 
 def is_free(host: str, port: int) -> bool:
@@ -124,7 +124,7 @@ def _reservations() -> Iterator[dict[int, tuple[int, float]]]:
         except ValueError:  # the file is new, or its writer was killed
             records = []
         reservations = {
-            port: (pid, at) for port, pid, at in records if time.time() - at < _PROMISED_S or _is_alive(pid)
+            port: (pid, at) for port, pid, at in records if time.time() - at < _RESERVED_S or _is_alive(pid)
         }
         yield reservations
         file.truncate(0)

@@ -20,7 +20,7 @@ def decode(content: bytes) -> str:
     return content[len(mark) :].decode(encoding)
 
 
-def changed(content: bytes, change: Callable[[str], str]) -> bytes:
+def edit_text(content: bytes, change: Callable[[str], str]) -> bytes:
     """Apply `change` to a file's text and return the new bytes, keeping byte order mark, encoding and line endings.
 
     Raises:

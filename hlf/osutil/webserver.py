@@ -9,9 +9,9 @@ import uvicorn
 from starlette.types import ASGIApp
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
-_PATIENCE_S = 30.0
+_CHECK_INTERVAL_S = 30.0
 """Interval in seconds at which a connection is checked for an idle client or a slow, unfinished request."""
-_SLOWEST = 10_000
+_MIN_BYTES_PER_S = 10_000
 """Minimum upload rate in bytes per second. A request that stays slower for a whole interval is aborted."""
 _SHUTDOWN_GRACE_S = 1
 """Seconds for which responses may continue after shutdown begins. Event streams would otherwise never end."""
@@ -42,8 +42,8 @@ class _TimeoutProtocol(H11Protocol):
         super().connection_made(transport)
         self._received = 0
         self._seen: tuple[object, bool] = (None, True)
-        self._heard = self.loop.time()
-        self._check = self.loop.call_later(_PATIENCE_S, self._look)
+        self._last_received_at = self.loop.time()
+        self._check = self.loop.call_later(_CHECK_INTERVAL_S, self._check_progress)
         if self.limit_concurrency is not None and len(self.connections) >= self.limit_concurrency:
             self._make_room()
 
@@ -53,7 +53,7 @@ class _TimeoutProtocol(H11Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._received += len(data)
-        self._heard = self.loop.time()
+        self._last_received_at = self.loop.time()
         super().data_received(data)
 
     def shutdown(self) -> None:
@@ -61,25 +61,25 @@ class _TimeoutProtocol(H11Protocol):
         self.loop.call_later(_SHUTDOWN_GRACE_S, self.transport.abort)
 
     @property
-    def _is_silent(self) -> bool:
+    def _is_idle(self) -> bool:
         return self.cycle is None or self.cycle.response_complete
 
     def _make_room(self) -> None:
         """Abort the connection that has waited longest for its client, so that idle ones cannot fill all slots."""
         others = (other for other in self.connections if isinstance(other, _TimeoutProtocol) and other is not self)
-        waiting = [other for other in others if other._is_silent or other.cycle.more_body]
+        waiting = [other for other in others if other._is_idle or other.cycle.more_body]
         if waiting:
-            oldest = min(waiting, key=lambda other: other._heard)
+            oldest = min(waiting, key=lambda other: other._last_received_at)
             self.connections.discard(oldest)
             oldest.transport.abort()
 
-    def _look(self) -> None:
+    def _check_progress(self) -> None:
         """Abort the connection if its client has made too little progress since the last check."""
-        silent = self._is_silent
+        silent = self._is_idle
         unfinished = silent or self.cycle.more_body
-        slow = silent or (self._received < _PATIENCE_S * _SLOWEST and not self.flow.read_paused)
+        slow = silent or (self._received < _CHECK_INTERVAL_S * _MIN_BYTES_PER_S and not self.flow.read_paused)
         if unfinished and slow and self._seen == (self.cycle, silent):
             self.transport.abort()
             return
         self._seen, self._received = (self.cycle, silent), 0
-        self._check = self.loop.call_later(_PATIENCE_S, self._look)
+        self._check = self.loop.call_later(_CHECK_INTERVAL_S, self._check_progress)

@@ -16,7 +16,7 @@ from served_pages import ATTRIBUTES, ServedPages
 from fabric_fl.network import Address, NetworkError, Organisation
 from fabric_fl.network.membership.invitation import Invitation, Request
 from fabric_fl.network.membership.joining import Newcomer
-from fabric_fl.network.plan import Plan, keep
+from fabric_fl.network.plan import Plan, save
 from fabric_fl.reporting.motions import orderers_first
 from hlf.devnet.identity import Organization
 
@@ -99,7 +99,7 @@ def test_a_newcomer_can_answer_an_invitation_only_once(pages):
 
     told = []
     other = dataclasses.replace(request, name="Somebody else")
-    assert not Newcomer(invitation, tell=told.append).send(other)
+    assert not Newcomer(invitation, notify=told.append).send(other)
     assert "Org1MSP's web interface did not accept the request" in told[0]
     refused = pages.post("/join/answers", other.text)
     assert (refused.status, "St. Lukas has already answered this invitation" in refused.text) == (422, True)
@@ -113,7 +113,7 @@ def test_page_and_command_explain_why_a_member_with_orderers_cannot_leave(scenar
     ordering = dataclasses.replace(first, orderers=(Address("localhost", 7050),))
     consortium = dataclasses.replace(pilot.plan.consortium, orderers=(), organisations=(ordering, *others))
     plan = Plan("fabric", consortium)
-    keep(pilot.home, plan, plan)
+    save(pilot.home, plan, plan)
     why, steps = orderers_first(ORG1)
     with ServedPages(
         scenario.ledger, tmp_path, INVITING, signs=True, members=lambda ledger: pilot.members(INVITING, ledger)

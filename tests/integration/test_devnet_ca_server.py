@@ -90,7 +90,7 @@ def test_the_end_waits_neither_for_idle_nor_for_half_open_connections(tmp_path):
 
 
 def test_who_takes_too_long_over_a_request_loses_the_connection_and_nobody_else_does(tmp_path, monkeypatch):
-    monkeypatch.setattr("hlf.osutil.webserver._PATIENCE_S", 0.3)
+    monkeypatch.setattr("hlf.osutil.webserver._CHECK_INTERVAL_S", 0.3)
     with devnet_ca(ORG, tmp_path) as (_, where), contextlib.ExitStack() as clients:
         slow = [clients.enter_context(connect(where.url)) for _ in range(4)]
         for connection, said in zip(

@@ -57,7 +57,7 @@ def on_devnet(home: Path) -> Iterator[tuple[dict[str, Channel], Order]]:
     network = Network(4, directory=home, settings={"endorsement": "all"})
     (chaincode,) = network.config.chaincodes
     # two processes and devnet itself execute each call, and must write the same bytes
-    servers = {**chaincode.servers, "Org1MSP": ChaincodeServer.inside_devnet("fl_chaincode.server:FLChaincode")}
+    servers = {**chaincode.servers, "Org1MSP": ChaincodeServer.in_process("fl_chaincode.server:FLChaincode")}
     network.config = replace(network.config, chaincodes=(replace(chaincode, servers=servers),))
     with network, ExitStack() as stack:
         channels = {

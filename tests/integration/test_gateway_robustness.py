@@ -39,7 +39,7 @@ def ledgers(network):
 
 @pytest.fixture
 def ledger(ledgers, monkeypatch):
-    monkeypatch.setattr(retry, "ASK_AGAIN", 0.3)
+    monkeypatch.setattr(retry, "RESUBMIT_AFTER_S", 0.3)
     return ledgers[0]
 
 

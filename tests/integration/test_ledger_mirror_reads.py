@@ -15,7 +15,7 @@ from waiting import wait_for
 from fabric_fl.ledger.mirror import Mirror
 from fabric_fl.ledger.mirror.cached_ledger import followed_ledger
 from fl_chaincode.caller import Caller
-from hlf.gateway.retry import PersistentContract
+from hlf.gateway.retry import RetryingContract
 
 FIRST, SECOND = "Org1MSP", "Org2MSP"
 NUMBERS = count()
@@ -35,13 +35,13 @@ def task(tasks):
 @pytest.fixture
 def asked(monkeypatch):
     """The questions for a status that reach a peer."""
-    questions, evaluate = [], PersistentContract.evaluate
+    questions, evaluate = [], RetryingContract.evaluate
 
     def counted(contract, name, /, *args):
         questions.extend([args] if name == "tasks:Status" else [])
         return evaluate(contract, name, *args)
 
-    monkeypatch.setattr(PersistentContract, "evaluate", counted)
+    monkeypatch.setattr(RetryingContract, "evaluate", counted)
     return questions
 
 

@@ -15,7 +15,7 @@ from fabric_fl import network
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.network import Consortium, orphans
 from fabric_fl.network.directory import Home
-from fabric_fl.network.doctor.certificates import ending
+from fabric_fl.network.doctor.certificates import check_certificates
 from fabric_fl.network.fabric import caconfig
 from fabric_fl.network.fabric.channelchange import ChannelChange
 from fabric_fl.network.fabric.renewal import renew
@@ -45,14 +45,14 @@ def test_expiring_certificates_are_renewed_and_no_transaction_is_lost(
 
     writer = threading.Thread(target=write)
     try:
-        before = {finding.problem for finding in ending(home, now)}
+        before = {finding.problem for finding in check_certificates(home, now)}
         assert len(before) > 10
         writer.start()
 
         done = renew(home)
 
         written = len(names)
-        assert ending(home, datetime.datetime.now(datetime.UTC)) == []
+        assert check_certificates(home, datetime.datetime.now(datetime.UTC)) == []
         assert {"ca-org1", "orderer-ca", "orderer1", "peer0-org1", "peer0-org2", "fl-org2"} <= set(done.restarted)
         assert done.clients == ("org1", "org2")
         assert renew(home).certificates == ()

@@ -12,7 +12,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.network import Consortium, lifecycle
 from fabric_fl.network.directory import Home
 from fabric_fl.network.membership.members import Members
-from fabric_fl.network.plan import Plan, keep
+from fabric_fl.network.plan import Plan, save
 from hlf.devnet.identity import Organization
 
 
@@ -28,12 +28,12 @@ class Pilot:
         self.home = Home.at(folder / ".network")
         self.home.root.mkdir(parents=True)
         self.plan = Plan("devnet", Consortium.default(3))
-        keep(self.home, self.plan, self.plan)
+        save(self.home, self.plan, self.plan)
         monkeypatch.setattr(lifecycle, "up", self._up)
 
     def _up(self, consortium: Consortium, **_: object) -> None:
         self.plan = dataclasses.replace(self.plan, consortium=consortium)
-        keep(self.home, self.plan, self.plan)
+        save(self.home, self.plan, self.plan)
 
     def members(self, organization: Organization, ledger: FLLedger) -> Members:
         """Return what an organisation does about who belongs to the network."""

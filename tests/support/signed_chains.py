@@ -89,7 +89,7 @@ class SignedChain:
             submitter: Who signed the transaction.
         """
         before = self.config.config
-        envelope = common_pb2.Envelope.FromString(update(channel, before, configupdate.changed(before, change)))
+        envelope = common_pb2.Envelope.FromString(update(channel, before, configupdate.with_change(before, change)))
         payload = common_pb2.Payload.FromString(envelope.payload)
         signed = configtx_pb2.ConfigUpdateEnvelope.FromString(payload.data)
         org1, org2, _, orderer = organizations()

@@ -36,7 +36,7 @@ from hlf import clientfiles, profile
 from hlf.ca import CAClient
 from hlf.chaincode import TLSConfig
 from hlf.devnet.ca.fabricca import FabricCA
-from hlf.devnet.ca.registry import Registered, Registry
+from hlf.devnet.ca.registry import RegisteredIdentity, Registry
 from hlf.devnet.ca.token import verify_token
 from hlf.devnet.chaincode import ChaincodeServer
 from hlf.devnet.identity import Organization, TLSCertificate
@@ -76,7 +76,7 @@ def ca(secret):
     try:
         authority = FabricCA("ca", ORG.ca, ORG.tls_ca, registry)
         authority.add_registrar("admin", secret)
-        registry.put_identity(Registered("user", "client", "", (), max_enrollments=1), secret)
+        registry.put_identity(RegisteredIdentity("user", "client", "", (), max_enrollments=1), secret)
         assert registry.secret_matches("user", secret)
         return repr(authority), repr(registry.identity("admin"))
     finally:

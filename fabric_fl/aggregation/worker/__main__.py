@@ -65,7 +65,7 @@ def main() -> None:
     # Ctrl-C reaches the whole process group. The worker ignores it and exits when standard input closes.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     # All updates of a round are open at once, and their number can reach the default limit on open files.
-    portability.allow_most_files()
+    portability.raise_open_file_limit()
     # Responses use a duplicate of stdout, so that output from libraries cannot corrupt them.
     with os.fdopen(os.dup(sys.stdout.fileno()), "w") as answers:
         os.dup2(sys.stderr.fileno(), sys.stdout.fileno())

@@ -28,7 +28,7 @@ from fabric_fl.learning.models.description import ModelDescription, ModelRequest
 from fabric_fl.learning.no_data import NoData as NoData  # noqa: PLC0414 -- Released versions had it here.
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
 from fabric_fl.tabular.local_table import OwnTable
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 
 logger = logging.getLogger(__name__)
 
@@ -146,7 +146,7 @@ class CrossingTrainer:
         file = self._folder / f"{about}.json"
         if not file.exists():
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            write_whole(file, json.dumps({"records": digest}), durable=True)
+            write_atomically(file, json.dumps({"records": digest}), durable=True)
         elif json.loads(file.read_text(encoding="utf-8"))["records"] != digest:
             raise changed_since()
 

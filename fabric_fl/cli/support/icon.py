@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from fabric_fl.errors import FabricFLError
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 _ADDRESS = "address"
 
@@ -26,7 +26,7 @@ def remember_address(profile: Path, public: str, local: str) -> None:
     if public or local:
         # Passkeys work for the host name localhost, but not for an IP address.
         address = public or f"http://localhost:{urlsplit(local).port}"
-        write_whole(profile / "coordinator" / _ADDRESS, address, mode=PRIVATE)
+        write_atomically(profile / "coordinator" / _ADDRESS, address, mode=PRIVATE)
 
 
 def started(profile: Path) -> str:
@@ -46,7 +46,7 @@ def forwarding_file(profile: Path, link: str) -> str:
     """
     file = profile.absolute() / "coordinator" / "login.html"
     file.parent.mkdir(mode=0o700, exist_ok=True)
-    write_whole(file, f'<meta http-equiv="refresh" content="0;url={html.escape(link)}">\n', mode=PRIVATE)
+    write_atomically(file, f'<meta http-equiv="refresh" content="0;url={html.escape(link)}">\n', mode=PRIVATE)
     return file.as_uri()
 
 
@@ -74,5 +74,5 @@ def write_icon(msp_id: str, profile: Path, url: str | None, ca: Path | None) -> 
     lines = ["[Desktop Entry]", "Type=Application", f"Name=fabric-fl, {msp_id}", f"Exec={quoted}", "Terminal=false"]
     folder.mkdir(parents=True, exist_ok=True)
     file = folder / f"fabric-fl-{msp_id}.desktop"
-    write_whole(file, "\n".join([*lines, "Categories=Science;", ""]))
+    write_atomically(file, "\n".join([*lines, "Categories=Science;", ""]))
     return file

@@ -15,7 +15,7 @@ from fabric_fl.network.directory import shown
 from fabric_fl.network.membership.invitation import Invitation, Request
 from fabric_fl.network.membership.joining import Newcomer
 from fabric_fl.workspace.isolated import run_in_subprocess, seconds_for
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 
 logger = logging.getLogger(__name__)
 
@@ -74,8 +74,8 @@ class FolderJoining:
     def take(self, content: str) -> None:
         """Save an invitation, after checking that it has not expired."""
         invitation = Invitation.from_bytes(content.encode())
-        invitation.check_good(datetime.datetime.now().astimezone().date())
-        write_whole(self._invitation_file, invitation.to_bytes())
+        invitation.check_not_expired(datetime.datetime.now().astimezone().date())
+        write_atomically(self._invitation_file, invitation.to_bytes())
         self.invitation = invitation
 
     def tried(self, table: Path) -> str:
@@ -94,7 +94,7 @@ class FolderJoining:
 
         def prepare() -> None:
             request = self._newcomer().prepare(name, contact, host or "localhost", blobs or None)
-            write_whole(self._request_file, request.text)
+            write_atomically(self._request_file, request.text)
             self.sent = self._newcomer().send(request)
             self._request = request
             self._finish()
@@ -113,7 +113,7 @@ class FolderJoining:
         return self.invitation
 
     def _newcomer(self) -> Newcomer:
-        return Newcomer(self._invited(), self._home, tell=logger.info)
+        return Newcomer(self._invited(), self._home, notify=logger.info)
 
     def _finish(self) -> None:
         assert self._request is not None

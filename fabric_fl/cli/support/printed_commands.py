@@ -72,7 +72,7 @@ def _home_of_profile(context: click.Context, parameter: click.Parameter, home: P
 
     if context.get_parameter_source("home") == ParameterSource.COMMANDLINE:
         raise click.UsageError("--home and --profile both name the network: give one of them.")
-    if (found := Home.around(profile)) is None:
+    if (found := Home.containing(profile)) is None:
         raise click.UsageError(
             f"{profile} is not an organisation's folder in a network that fabric-fl started. "
             "Name the network's folder with --home; `fabric-fl doctor --profile FOLDER` checks any other network."

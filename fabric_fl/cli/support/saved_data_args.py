@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Self
 import click
 
 from fabric_fl.errors import FabricFLError
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
@@ -51,7 +51,7 @@ class OwnData:
         file = private / task / _FILE
         make_folder(file.parent)
         with writing(file):
-            write_whole(file, json.dumps(record, ensure_ascii=False), mode=PRIVATE)
+            write_atomically(file, json.dumps(record, ensure_ascii=False), mode=PRIVATE)
 
     def options(self) -> list[str]:
         """Return the options with which `participant run` and others read the same records again."""

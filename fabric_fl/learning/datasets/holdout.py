@@ -15,7 +15,7 @@ import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 logger = logging.getLogger(__name__)
 
@@ -82,7 +82,7 @@ class HoldoutMemory:
 
     def _write(self, file: Path, content: bytes) -> None:
         self._private.mkdir(parents=True, exist_ok=True, mode=0o700)
-        write_whole(file, content, mode=PRIVATE, durable=True)
+        write_atomically(file, content, mode=PRIVATE, durable=True)
 
 
 @dataclass

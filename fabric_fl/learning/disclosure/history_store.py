@@ -23,7 +23,7 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.disclosure.cohort_match import PatientNumbers
 from fabric_fl.learning.disclosure.record_hashes import Keyed, RecordHashes
 from fabric_fl.learning.errors import DataError
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.osutil.portability import lock
 
 _ABOUT, _HASHES, _PEOPLE, _NUMBERS, _COPY = "about", "hashes", "people", "numbers", ".table"
@@ -251,7 +251,7 @@ def _save(file: Path, about: Mapping[str, Any], arrays: Mapping[str, Array]) -> 
     content = io.BytesIO()
     everything: dict[str, Any] = {_ABOUT: np.array(json.dumps(about)), **arrays}
     np.savez(content, **everything)
-    write_whole(file, content.getvalue(), mode=PRIVATE, durable=True)
+    write_atomically(file, content.getvalue(), mode=PRIVATE, durable=True)
 
 
 def _read(file: Path) -> tuple[dict[str, Any], dict[str, Array]]:

@@ -24,7 +24,7 @@ from fabric_fl.learning.disclosure.cohort_match import PatientNumbers, Verdict, 
 from fabric_fl.learning.disclosure.history_store import Earlier, Notes
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 if TYPE_CHECKING:
     from fabric_fl.tabular.local_table import OwnTable
@@ -103,7 +103,7 @@ class Patients:
         for other, given in changed.items():
             stored.setdefault(own, {})[other] = stored.setdefault(other, {})[own] = given
         if changed:
-            write_whole(_file(private), json.dumps(stored, ensure_ascii=False), mode=PRIVATE, durable=True)
+            write_atomically(_file(private), json.dumps(stored, ensure_ascii=False), mode=PRIVATE, durable=True)
 
     def is_other_population(self, earlier: Earlier) -> bool:
         """Return whether both analyses name populations that are kept apart."""

@@ -10,7 +10,7 @@ import numpy as np
 import numpy.typing as npt
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 
 _BYTES = 32
 
@@ -41,6 +41,6 @@ def declaring_key(private: Path) -> bytes:
 def _key(file: Path) -> bytes:
     if not file.exists():
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_whole(file, secrets.token_hex(_BYTES), durable=True)
+        write_atomically(file, secrets.token_hex(_BYTES), durable=True)
         file.chmod(0o600)
     return bytes.fromhex(file.read_text(encoding="utf-8"))

@@ -22,7 +22,7 @@ from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
 from hlf.gateway import GatewayError, Network
-from hlf.gateway.retry import PersistentContract
+from hlf.gateway.retry import RetryingContract
 
 _STATUS = "tasks:Status"
 _CATCH_UP_S = 0.2
@@ -55,7 +55,7 @@ def followed_ledger(
 class _FollowedContract:
     def __init__(self, network: Network, chaincode: str, caller: Caller, mirror: Mirror) -> None:
         self._network, self._caller, self._mirror = network, caller, mirror
-        self._peer = PersistentContract(network.contract(chaincode), PATIENCE)
+        self._peer = RetryingContract(network.contract(chaincode), PATIENCE)
         self._changed = threading.Condition()
         self._following = Following()
         self._is_live = False  # Only a new block shows that the copy is of this ledger, and not from before a restore.

@@ -16,7 +16,7 @@ from fabric_fl.network.errors import DockerError, NoNetworkError
 from fabric_fl.network.program import ProcessStatus, Program
 from fabric_fl.network.supervision import STOP_SECONDS
 from hlf.mspdir import make_private
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 _IMAGE_SECONDS = 900.0  # an image comes over the network
 _UP_SECONDS = 120.0
@@ -56,15 +56,15 @@ class Compose:
         containers: list[dict[str, Any]] = json.loads(self._docker.run("inspect", *ids)) if ids else []
         return sorted(map(_status, containers), key=lambda program: program.name)
 
-    def what_cannot_start(self) -> str:
+    def startup_error(self) -> str:
         """Return a sentence about a program that ends as soon as it is started, "" while there is none."""
         for process in self.processes():
             if process.state in ("BACKOFF", "EXITED"):
                 return f"{process.name} ended as soon as it was started: {self._last_line(process.name)}"
         return ""
 
-    def prepare(self, programs: Sequence[Program], tell: Callable[[str], None]) -> None:
-        """Build or pull all missing images, and report each through `tell`.
+    def prepare(self, programs: Sequence[Program], notify: Callable[[str], None]) -> None:
+        """Build or pull all missing images, and report each through `notify`.
 
         Raises:
             DockerError: An image can be neither built nor pulled.
@@ -76,7 +76,7 @@ class Compose:
             if self._docker.has_image(image):
                 continue
             if source is not None:
-                tell(f"Building the image {image} from {source}.")
+                notify(f"Building the image {image} from {source}.")
                 folder = str(source.parents[1])
                 self._docker.run("build", "--file", str(source), "--tag", image, folder, seconds=_IMAGE_SECONDS)
             elif "/" not in image:
@@ -85,7 +85,7 @@ class Compose:
                     remedy=f"In a checkout of this version: docker build --file chaincode/Dockerfile --tag {image} .",
                 )
             else:
-                tell(f"Pulling the image {image}.")
+                notify(f"Pulling the image {image}.")
                 self._docker.run("pull", "--quiet", image, seconds=_IMAGE_SECONDS)
 
     def run(self, programs: Sequence[Program]) -> None:
@@ -98,7 +98,7 @@ class Compose:
             for path in program.container.writes if program.container is not None else ():
                 # if Docker created it, root would own it
                 make_private(self._home.root / path)
-        write_whole(self.file(self._home), render(self._home, list(programs)), mode=PRIVATE)
+        write_atomically(self.file(self._home), render(self._home, list(programs)), mode=PRIVATE)
         self._compose("up", "--detach", "--no-build", "--remove-orphans", seconds=_UP_SECONDS)
 
     def restart(self, name: str) -> None:
@@ -126,7 +126,7 @@ class Compose:
         if name is not None and name not in [process.name for process in self.processes()]:
             raise NoNetworkError(f"there is no log of {name}")
         arguments = ["logs", "--no-color", "--tail", str(lines), *(["--follow"] if follow else [])]
-        return [str(self._docker.program), *self._words(), *arguments, *([name] if name else [])]
+        return [str(self._docker.program), *self._compose_arguments(), *arguments, *([name] if name else [])]
 
     @property
     def _docker(self) -> Docker:
@@ -134,11 +134,11 @@ class Compose:
             self._found = Docker.find(os.environ)
         return self._found
 
-    def _words(self) -> list[str]:
+    def _compose_arguments(self) -> list[str]:
         return ["compose", "--project-name", project(self._home), "--file", str(self.file(self._home))]
 
     def _compose(self, *arguments: str, seconds: float) -> str:
-        return self._docker.run(*self._words(), *arguments, seconds=seconds)
+        return self._docker.run(*self._compose_arguments(), *arguments, seconds=seconds)
 
     def _ids(self) -> list[str]:
         return self._docker.run(

@@ -12,7 +12,7 @@ from fabric_fl.network.doctor.finding import Finding
 _SOON = datetime.timedelta(days=30)
 
 
-def ending(root: Path, now: datetime.datetime, renew: str = "`fabric-fl network renew`") -> list[Finding]:
+def check_certificates(root: Path, now: datetime.datetime, renew: str = "`fabric-fl network renew`") -> list[Finding]:
     """Find certificates below `root` that have expired or expire within 30 days.
 
     Args:

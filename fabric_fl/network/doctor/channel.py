@@ -13,7 +13,7 @@ from fabric_fl.network.doctor.run_checks import Check
 from hlf import protoutil
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.gateway import EndorseError, EvaluateError, connect
-from hlf.gateway.peer import ask
+from hlf.gateway.peer import query_peer
 from hlf.profile import ConnectionProfile
 
 _STEPS = "`fabric-fl docs existing-channel`"
@@ -28,7 +28,7 @@ def examine_channel(folder: str | Path) -> Iterator[Check]:
     profile = ConnectionProfile.load(folder)
     channel = profile.participant.channel
     try:
-        answer = _ask(profile, "cscc", "GetChannelConfig", channel)
+        answer = _query_own_peer(profile, "cscc", "GetChannelConfig", channel)
     except EvaluateError as error:
         problem = f"{profile.peer.name} does not return the configuration of the channel {channel}: {error.message}"
         remedy = f"Check that it runs at {profile.peer.address}, and has joined the channel of participant.json."
@@ -36,9 +36,9 @@ def examine_channel(folder: str | Path) -> Iterator[Check]:
         return
     yield Check("your peer", ())
     config = ChannelConfig.from_config(channel, protoutil.unmarshal(configtx_pb2.Config, answer))
-    anchors = Check("anchor peers", without_anchor_peers(config))
+    anchors = Check("anchor peers", check_anchor_peers(config))
     yield anchors
-    for name, find in (("contract's definition", _check_definition), ("contract's process", _silent)):
+    for name, find in (("contract's definition", _check_definition), ("contract's process", _check_contract_answers)):
         check = Check(name, find(profile))
         yield check
         if check.findings:
@@ -47,7 +47,7 @@ def examine_channel(folder: str | Path) -> Iterator[Check]:
         yield Check("endorsement", _check_endorsement(profile))
 
 
-def without_anchor_peers(config: ChannelConfig) -> tuple[Finding, ...]:
+def check_anchor_peers(config: ChannelConfig) -> tuple[Finding, ...]:
     """Find a channel of several organisations that has no anchor peer. One is enough for all to find each other."""
     if len(config.organizations) == 1 or any(config.anchor_peers.values()):
         return ()
@@ -65,7 +65,7 @@ def _check_definition(profile: ConnectionProfile) -> tuple[Finding, ...]:
     remedy = f"Install, approve and commit it, as step 4 of {_STEPS} shows."
     arguments = lifecycle_pb2.QueryChaincodeDefinitionArgs(name=name).SerializeToString()
     try:
-        answer = _ask(profile, "_lifecycle", "QueryChaincodeDefinition", arguments)
+        answer = _query_own_peer(profile, "_lifecycle", "QueryChaincodeDefinition", arguments)
     except EvaluateError as error:
         if "is not defined" not in error.message:
             raise
@@ -75,9 +75,9 @@ def _check_definition(profile: ConnectionProfile) -> tuple[Finding, ...]:
     return ()
 
 
-def _silent(profile: ConnectionProfile) -> tuple[Finding, ...]:
+def _check_contract_answers(profile: ConnectionProfile) -> tuple[Finding, ...]:
     try:
-        _ask(profile, profile.participant.chaincode, "consortium:Read")
+        _query_own_peer(profile, profile.participant.chaincode, "consortium:Read")
     except EvaluateError as error:
         if "FL-CONSORTIUM-UNKNOWN" in error.message:
             return (Finding("it answers, but the consortium is not set up yet", "Run `fabric-fl consortium init`."),)
@@ -102,5 +102,5 @@ def _check_endorsement(profile: ConnectionProfile) -> tuple[Finding, ...]:
     return ()
 
 
-def _ask(profile: ConnectionProfile, chaincode: str, *arguments: str | bytes) -> bytes:
-    return ask(profile.peer, profile.identity, profile.participant.channel, chaincode, *arguments)
+def _query_own_peer(profile: ConnectionProfile, chaincode: str, *arguments: str | bytes) -> bytes:
+    return query_peer(profile.peer, profile.identity, profile.participant.channel, chaincode, *arguments)

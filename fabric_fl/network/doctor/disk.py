@@ -9,13 +9,13 @@ from pathlib import Path
 from fabric_fl.network.directory import shown
 from fabric_fl.network.doctor.finding import Finding
 
-_FULL = 90
+_FULL_PERCENT = 90
 """Disk usage from which a warning is given."""
 _FILLING_PERCENT = 80
 """Disk usage from which a warning is given if old blobs are never deleted."""
 
 
-def never_cleared(
+def check_retention(
     stores: Mapping[Path, Path], usage: Callable[[Path], tuple[int, int, int]] = shutil.disk_usage
 ) -> list[Finding]:
     """Find blob stores that keep everything although their disk is filling.
@@ -40,7 +40,9 @@ def never_cleared(
     return findings
 
 
-def filling(places: Iterable[Path], usage: Callable[[Path], tuple[int, int, int]] = shutil.disk_usage) -> list[Finding]:
+def check_disk_space(
+    places: Iterable[Path], usage: Callable[[Path], tuple[int, int, int]] = shutil.disk_usage
+) -> list[Finding]:
     """Find disks that are at least 90% full.
 
     Args:
@@ -53,7 +55,7 @@ def filling(places: Iterable[Path], usage: Callable[[Path], tuple[int, int, int]
             continue
         total, _, free = usage(place)
         percent = 100 * (total - free) // total if total else 0
-        if percent >= _FULL:
+        if percent >= _FULL_PERCENT:
             finding = Finding(
                 f"the disk of {shown(place)} is {percent}% full: {free / 1e6:,.0f} MB are left",
                 "Free some space: a full disk stops the ledger, and every job that writes there.",

@@ -22,10 +22,10 @@ from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.doctor.stores import NO_BLOB
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.metrics import channel_metrics
-from fabric_fl.network.fabric.topology import settled
+from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.readiness import committed_definition
-from hlf.gateway.peer import ask
+from hlf.gateway.peer import query_peer
 from hlf.osutil import http_client
 from hlf.profile import ConnectionProfile
 
@@ -33,7 +33,7 @@ _SKEW_SECONDS = 60.0  # Fabric itself refuses proposals from 15 minutes on
 _MAX_LAG_BLOCKS = 10
 
 
-def behind(heights: Mapping[str, int]) -> list[Finding]:
+def check_heights(heights: Mapping[str, int]) -> list[Finding]:
     """Find peers that lag more than 10 blocks behind the longest chain.
 
     Args:
@@ -50,7 +50,7 @@ def behind(heights: Mapping[str, int]) -> list[Finding]:
     ]
 
 
-def unapproved(approvals: Mapping[str, bool], chaincode: str) -> list[Finding]:
+def check_approvals(approvals: Mapping[str, bool], chaincode: str) -> list[Finding]:
     """Find organisations that have not approved the committed definition."""
     return [
         Finding(
@@ -63,7 +63,7 @@ def unapproved(approvals: Mapping[str, bool], chaincode: str) -> list[Finding]:
     ]
 
 
-def silent(
+def check_endorsement(
     problems: Mapping[str, str],
     home: Home | None = None,
     others: Sequence[Organisation] = (),
@@ -106,7 +106,7 @@ def _remedy_for(other: Organisation, answering: Collection[str]) -> str:
     )
 
 
-def without_quorum(metrics: Mapping[str, Mapping[str, float]], home: Home) -> list[Finding]:
+def check_raft_quorum(metrics: Mapping[str, Mapping[str, float]], home: Home) -> list[Finding]:
     """Find orderers that have no leader, or know that other orderers are missing.
 
     Args:
@@ -128,7 +128,7 @@ def without_quorum(metrics: Mapping[str, Mapping[str, float]], home: Home) -> li
     return findings
 
 
-def skewed(clocks: Mapping[str, datetime.datetime], now: datetime.datetime) -> list[Finding]:
+def check_clocks(clocks: Mapping[str, datetime.datetime], now: datetime.datetime) -> list[Finding]:
     """Find servers whose clock differs from this machine's by more than a minute."""
     return [
         Finding(
@@ -154,7 +154,7 @@ def heights(home: Home, plan: Plan) -> dict[str, int]:
             continue  # other checks find a missing profile, and a peer that does not answer
         for peer in missing:
             with suppress(FabricFLError, OSError):
-                answer = ask(peer, identity, channel, "qscc", "GetChainInfo", channel)
+                answer = query_peer(peer, identity, channel, "qscc", "GetChainInfo", channel)
                 known[peer.name] = ledger_pb2.BlockchainInfo.FromString(answer).height
     return known
 
@@ -166,7 +166,7 @@ def approvals(home: Home, plan: Plan) -> dict[str, bool]:
 
 def orderers(home: Home, plan: Plan) -> dict[str, dict[str, float]]:
     """Return the metrics of each of Fabric's orderers on this machine."""
-    topology = settled(plan.consortium, Layout.of(home))
+    topology = load_topology(plan.consortium, Layout.of(home))
     own = topology.part(plan.here) if plan.here else topology
     return {orderer.name: channel_metrics(orderer.operations, plan.consortium.channel) for orderer in own.orderers}
 

@@ -12,7 +12,7 @@ from hlf.policydsl import PolicySyntaxError, parse
 _REMEDY = "Correct endorsement in network/consortium.yaml; only peers of its organisations endorse."
 
 
-def unmeetable(consortium: Consortium) -> list[Finding]:
+def check_policy(consortium: Consortium) -> list[Finding]:
     """Return a finding unless all peers of all organisations together satisfy the endorsement policy.
 
     An identity counts once, as in Fabric: a policy that names one organisation twice needs two of its peers.
@@ -24,12 +24,12 @@ def unmeetable(consortium: Consortium) -> list[Finding]:
     except PolicySyntaxError as error:
         return [Finding(f"the endorsement policy cannot be read: {error}", _REMEDY)]
     peers = [organisation.msp_id for organisation in consortium.organisations for _ in organisation.peers]
-    if _satisfied(envelope.rule, list(envelope.identities), peers):
+    if _is_satisfied(envelope.rule, list(envelope.identities), peers):
         return []
     return [Finding(f"no set of peers can meet the endorsement policy {consortium.endorsement}", _REMEDY)]
 
 
-def _satisfied(
+def _is_satisfied(
     rule: policies_pb2.SignaturePolicy, principals: list[msp_principal_pb2.MSPPrincipal], peers: list[str]
 ) -> bool:
     """Evaluate as Fabric's cauthdsl does; use up the `peers` that were counted."""
@@ -43,7 +43,7 @@ def _satisfied(
     met = 0
     for inner in rule.n_out_of.rules:
         left = list(peers)
-        if _satisfied(inner, principals, left):
+        if _is_satisfied(inner, principals, left):
             peers[:] = left
             met += 1
     return met >= int(rule.n_out_of.n)

@@ -17,7 +17,7 @@ _VERSION_ARGUMENT = {"configtxgen": "-version", "osnadmin": None}
 _SECONDS = 10.0
 
 
-def missing(
+def check_installed(
     environ: Mapping[str, str], needed: Sequence[str] = FABRIC_PROGRAMS, home: Home | None = None
 ) -> list[Finding]:
     """Find programs that are neither on PATH nor in FABRIC_BIN, nor where `home` remembers them."""
@@ -29,7 +29,7 @@ def missing(
     ]
 
 
-def silent_docker(environ: Mapping[str, str]) -> list[Finding]:
+def check_docker(environ: Mapping[str, str]) -> list[Finding]:
     """Return a finding if Docker does not respond or lacks Compose."""
     try:
         Docker.find(environ)
@@ -38,7 +38,7 @@ def silent_docker(environ: Mapping[str, str]) -> list[Finding]:
     return []
 
 
-def versions_apart(environ: Mapping[str, str], home: Home | None = None) -> list[Finding]:
+def check_versions(environ: Mapping[str, str], home: Home | None = None) -> list[Finding]:
     """Find Fabric programs that are too old, or whose minor version differs from the peer's."""
     versions = {
         name: version(path) for name in FABRIC_PROGRAMS if (path := find_program(name, environ, home)) is not None

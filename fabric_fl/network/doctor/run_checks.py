@@ -17,7 +17,7 @@ from fabric_fl.network.doctor import certificates, disk, jobs, ledger, policy, p
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.engine import CLIENT_PROGRAMS, FABRIC_PROGRAMS
 from fabric_fl.network.fabric.layout import Layout
-from fabric_fl.network.fabric.topology import settle_ports
+from fabric_fl.network.fabric.topology import assign_ports
 from fabric_fl.network.plan import Plan, load
 from fabric_fl.network.runner import Runner, runner_of
 from hlf.osutil.ports import is_free
@@ -43,52 +43,57 @@ def examine(home: str | Path = ".network") -> Iterator[Check]:
     consortium = plan.consortium
     if plan.engine == "fabric":
         needed = CLIENT_PROGRAMS if plan.runtime == "docker" else FABRIC_PROGRAMS
-        yield _check("Fabric's programs", lambda: programs.missing(os.environ, needed, place))
-        yield _check("one version of Fabric", lambda: programs.versions_apart(os.environ, place))
-    yield _check("disk", lambda: _disks(place, plan))
+        yield _check("Fabric's programs", lambda: programs.check_installed(os.environ, needed, place))
+        yield _check("one version of Fabric", lambda: programs.check_versions(os.environ, place))
+    yield _check("disk", lambda: _check_disks(place, plan))
     now = datetime.datetime.now(datetime.UTC)
-    yield _check("certificates", lambda: certificates.ending(place.root, now, place.command("network", "renew")))
-    yield _check("endorsement policy", lambda: policy.unmeetable(consortium))
+    yield _check(
+        "certificates", lambda: certificates.check_certificates(place.root, now, place.command("network", "renew"))
+    )
+    yield _check("endorsement policy", lambda: policy.check_policy(consortium))
     if plan.runtime == "docker":
-        docker = _check("Docker", lambda: programs.silent_docker(os.environ))
+        docker = _check("Docker", lambda: programs.check_docker(os.environ))
         yield docker
         if docker.findings:
             return
     supervisor = runner_of(place)
     if not supervisor.is_running():
-        yield _check("ports", lambda: taken(place, plan))
+        yield _check("ports", lambda: check_ports(place, plan))
         yield Check("processes", (Finding("the network is down", f"{place.command('network', 'up')} starts it."),))
         return
-    yield _check("processes", lambda: stopped(place, supervisor))
-    yield _check("clocks", lambda: ledger.skewed(ledger.clocks(place, plan), datetime.datetime.now(datetime.UTC)))
+    yield _check("processes", lambda: check_processes(place, supervisor))
+    yield _check("clocks", lambda: ledger.check_clocks(ledger.clocks(place, plan), datetime.datetime.now(datetime.UTC)))
     if plan.engine == "fabric":
-        yield _check("orderers", lambda: ledger.without_quorum(ledger.orderers(place, plan), place))
+        yield _check("orderers", lambda: ledger.check_raft_quorum(ledger.orderers(place, plan), place))
     heights = ledger.heights(place, plan)
-    yield _check("heights", lambda: ledger.behind(heights))
+    yield _check("heights", lambda: ledger.check_heights(heights))
     approvals = ledger.approvals(place, plan)
-    yield _check("approvals", lambda: ledger.unapproved(approvals, consortium.chaincode))
+    yield _check("approvals", lambda: ledger.check_approvals(approvals, consortium.chaincode))
     others = [
         each for each in consortium.organisations if each not in plan.organisations and approvals.get(each.msp_id)
     ]
-    yield _check("endorsement", lambda: ledger.silent(readiness.probe(place, plan), place, others, heights))
-    yield _check("blob stores", lambda: _stores(place, plan))
+    yield _check("endorsement", lambda: ledger.check_endorsement(readiness.probe(place, plan), place, others, heights))
+    yield _check("blob stores", lambda: _check_stores(place, plan))
     yield _check("jobs", lambda: jobs.problems(place, plan))
 
 
-def _disks(place: Home, plan: Plan) -> list[Finding]:
+def _check_disks(place: Home, plan: Plan) -> list[Finding]:
     """Find disks that are full, or will be because nobody deletes blobs there."""
     participants = _participants(place, plan)
     folders = {file: Path(settings.store) for file, settings in participants.items() if "://" not in settings.store}
     written = [place.root, *(settings.private for settings in participants.values()), *folders.values()]
     kept = {file: folder for file, folder in folders.items() if participants[file].keep == "all"}
-    return [*disk.filling(written), *disk.never_cleared(kept)]
+    return [*disk.check_disk_space(written), *disk.check_retention(kept)]
 
 
-def _stores(place: Home, plan: Plan) -> list[Finding]:
+def _check_stores(place: Home, plan: Plan) -> list[Finding]:
     """Find members whose blobs cannot be read from here."""
     participants = _participants(place, plan)
     members = [organisation.msp_id for organisation in plan.consortium.organisations]
-    return [*stores.unnamed(participants, members, place), *stores.silent(participants, members, place)]
+    return [
+        *stores.check_store_list(participants, members, place),
+        *stores.check_stores_respond(participants, members, place),
+    ]
 
 
 def _participants(place: Home, plan: Plan) -> dict[Path, ParticipantFile]:
@@ -101,7 +106,7 @@ def _participants(place: Home, plan: Plan) -> dict[Path, ParticipantFile]:
     return participants
 
 
-def taken(place: Home, plan: Plan) -> list[Finding]:
+def check_ports(place: Home, plan: Plan) -> list[Finding]:
     """Find ports of a stopped network that another process uses now."""
     here = {organisation.name for organisation in plan.organisations}
     addresses = {
@@ -111,7 +116,7 @@ def taken(place: Home, plan: Plan) -> list[Finding]:
     }
     layout = Layout.of(place)
     if plan.engine == "fabric" and layout.ports.exists():
-        ports = settle_ports(layout, plan.consortium).items()
+        ports = assign_ports(layout, plan.consortium).items()
         addresses |= {name: Address("127.0.0.1", port) for name, port in ports}
     return [
         Finding(
@@ -123,7 +128,7 @@ def taken(place: Home, plan: Plan) -> list[Finding]:
     ]
 
 
-def stopped(place: Home, supervisor: Runner) -> list[Finding]:
+def check_processes(place: Home, supervisor: Runner) -> list[Finding]:
     """Find programs that do not run although the network is up."""
     return [
         Finding(

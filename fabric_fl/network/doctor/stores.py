@@ -17,7 +17,7 @@ NO_BLOB = "0" * 64
 _MAX_THREADS = 16
 
 
-def unnamed(participants: Mapping[Path, ParticipantFile], members: Sequence[str], home: Home) -> list[Finding]:
+def check_store_list(participants: Mapping[Path, ParticipantFile], members: Sequence[str], home: Home) -> list[Finding]:
     """Find members whose blob store is missing from a local organisation's participant.json.
 
     Args:
@@ -37,7 +37,9 @@ def unnamed(participants: Mapping[Path, ParticipantFile], members: Sequence[str]
     ]
 
 
-def silent(participants: Mapping[Path, ParticipantFile], members: Sequence[str], home: Home) -> list[Finding]:
+def check_stores_respond(
+    participants: Mapping[Path, ParticipantFile], members: Sequence[str], home: Home
+) -> list[Finding]:
     """Find blob stores that fail when asked for a blob that does not exist.
 
     Args:
@@ -51,7 +53,7 @@ def silent(participants: Mapping[Path, ParticipantFile], members: Sequence[str],
         if place.is_relative_to(home.root) and not place.exists():
             return None
         try:
-            _ask(store_of(settings, member))
+            _probe(store_of(settings, member))
         except BlobStoreError as error:
             return Finding(f"{shown(file)}, the blob store of {member}: {error.message}", error.remedy)
         return None
@@ -66,7 +68,7 @@ def silent(participants: Mapping[Path, ParticipantFile], members: Sequence[str],
         return [finding for finding in pool.map(lambda question: ask(*question), questions) if finding is not None]
 
 
-def _ask(store: BlobStore) -> None:
+def _probe(store: BlobStore) -> None:
     if not store.is_directory:
         store.has(NO_BLOB)
         return

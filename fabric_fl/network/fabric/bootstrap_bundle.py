@@ -30,17 +30,17 @@ from fabric_fl.network.fabric.topology import Authority, Topology
 from fabric_fl.network.plan import Plan
 from hlf.channel.channelconfig import ChannelConfig, InvalidChannelConfig
 from hlf.mspdir import make_private, write_msp_dir
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 
 SCHEMA = 1
 
 
-def lacking(topology: Topology, layout: Layout) -> list[str]:
+def missing_organisations(topology: Topology, layout: Layout) -> list[str]:
     """Return the organisations whose certificates have been neither created nor imported on this machine."""
     return [authority.organisation for authority in topology.authorities if not _is_known(authority, topology, layout)]
 
 
-def founds(plan: Plan) -> bool:
+def creates_genesis(plan: Plan) -> bool:
     """Return whether this machine creates the genesis block, as that of the first organisation in consortium.yaml."""
     return not plan.here or plan.consortium.organisations[0].name in plan.here
 
@@ -68,7 +68,7 @@ def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
         "schema": SCHEMA,
         "consortium": _digest(plan),
         "parts": [part_of(authority, topology, layout) for authority in own],
-        "genesis": genesis if founds(plan) else None,
+        "genesis": genesis if creates_genesis(plan) else None,
     }
     return (json.dumps(document, indent=2, sort_keys=True) + "\n").encode()
 
@@ -90,9 +90,9 @@ def unpack(content: bytes, plan: Plan, topology: Topology, layout: Layout, tools
             raise ExchangeError(f"it holds {name}, which is not in consortium.yaml")
     for part in document["parts"]:
         if part["organisation"] not in plan.here:
-            keep(part, topology, layout)
+            store_certificates(part, topology, layout)
     if document["genesis"] is not None:
-        keep_genesis(document["genesis"], plan, topology, layout, tools)
+        store_genesis(document["genesis"], plan, topology, layout, tools)
     return names
 
 
@@ -150,7 +150,7 @@ def _read(content: bytes) -> dict[str, Any]:
     return dict(document)
 
 
-def keep(part: Mapping[str, Any], topology: Topology, layout: Layout, *, is_current: bool = True) -> None:
+def store_certificates(part: Mapping[str, Any], topology: Topology, layout: Layout, *, is_current: bool = True) -> None:
     """Validate and store another organisation's certificates.
 
     Args:
@@ -198,26 +198,26 @@ def keep(part: Mapping[str, Any], topology: Topology, layout: Layout, *, is_curr
     )
 
 
-def _certificate(text: str, whose: str) -> x509.Certificate:
+def _certificate(text: str, description: str) -> x509.Certificate:
     try:
         return x509.load_pem_x509_certificate(text.encode())
     except ValueError as error:
-        raise ExchangeError(f"{whose} is not a certificate") from error
+        raise ExchangeError(f"{description} is not a certificate") from error
 
 
-def _check_current(certificate: x509.Certificate, whose: str) -> None:
+def _check_current(certificate: x509.Certificate, description: str) -> None:
     if certificate.not_valid_after_utc < datetime.datetime.now(datetime.UTC):
-        raise ExchangeError(f"{whose} expired on {certificate.not_valid_after_utc:%Y-%m-%d}")
+        raise ExchangeError(f"{description} expired on {certificate.not_valid_after_utc:%Y-%m-%d}")
 
 
-def _check_issued(certificate: x509.Certificate, root: x509.Certificate, whose: str) -> None:
+def _check_issued(certificate: x509.Certificate, root: x509.Certificate, description: str) -> None:
     try:
         certificate.verify_directly_issued_by(root)
     except (ValueError, TypeError, InvalidSignature) as error:
-        raise ExchangeError(f"the TLS certificate of {whose} is not issued by its organisation") from error
+        raise ExchangeError(f"the TLS certificate of {description} is not issued by its organisation") from error
 
 
-def keep_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:
+def store_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:
     """Store the channel's first block, if it agrees with consortium.yaml and the parts.
 
     Raises:
@@ -230,7 +230,7 @@ def keep_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, t
                 remedy="A channel has only one. Ask the founder which one is correct.",
             )
         return
-    if missing := lacking(topology, layout):
+    if missing := missing_organisations(topology, layout):
         raise ExchangeError(
             f"the first block cannot be checked before the files of {', '.join(missing)} are imported",
             remedy="Import those, then this file again.",
@@ -242,7 +242,7 @@ def keep_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, t
         _check_agreed(founded, plan, topology, layout, tools)
     else:
         _check_founders(block, plan, topology, layout)
-    write_whole(layout.genesis, block)
+    write_atomically(layout.genesis, block)
 
 
 def _check_agreed(founded: configtx_pb2.Config, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:

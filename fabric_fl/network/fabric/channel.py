@@ -15,7 +15,7 @@ from fabric_protos.common import common_pb2
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.fabric.layout import Layout
-from fabric_fl.network.fabric.tools import ToolError, Tools, until_it_works
+from fabric_fl.network.fabric.tools import ToolError, Tools, retry_until
 from fabric_fl.network.fabric.topology import Orderer, Peer, Topology
 
 _STALLED_SECONDS = 90.0  # longer than a peer waits for private data that a block names and nobody has any more
@@ -25,7 +25,7 @@ _REPORT_SECONDS = 10.0
 _PAUSE_SECONDS = 0.2
 
 
-class Admission:
+class ChannelJoiner:
     """Join orderers and peers to the channel.
 
     Args:
@@ -33,16 +33,18 @@ class Admission:
         channel: The channel's name.
         home: The network's directory.
         deadline: Time by `time.monotonic` at which to give up.
-        died: Returns a message about a program that cannot start, or "" if there is none.
+        startup_error: Returns a message about a program that cannot start, or "" if there is none.
     """
 
-    def __init__(self, tools: Tools, channel: str, home: Home, deadline: float, died: Callable[[], str]) -> None:
+    def __init__(
+        self, tools: Tools, channel: str, home: Home, deadline: float, startup_error: Callable[[], str]
+    ) -> None:
         self._tools = tools
         self._channel = channel
         self._home = home
         self._layout = Layout.of(home)
         self._deadline = deadline
-        self._died = died
+        self._startup_error = startup_error
 
     def orderer(self, orderer: Orderer) -> None:
         """Join an orderer to the channel, unless it has joined already.
@@ -61,7 +63,7 @@ class Admission:
                 raise ToolError(f"{orderer.name} does not join {self._channel}: status {status}", answer)
             return answer
 
-        until_it_works(join, self._deadline, self._died)
+        retry_until(join, self._deadline, self._startup_error)
 
     def peer(self, peer: Peer) -> None:
         """Join a peer to the channel, unless it has joined already.
@@ -77,7 +79,7 @@ class Admission:
                 return listed
             return self._tools.run("peer", "channel", "join", "-b", self._layout.genesis, environment=environment)
 
-        until_it_works(join, self._deadline, self._died)
+        retry_until(join, self._deadline, self._startup_error)
 
     def height(self, peer: Peer, topology: Topology) -> int:
         """Return how many blocks the channel has, as the first orderer that answers says.
@@ -95,16 +97,20 @@ class Admission:
             path = Path(folder) / "newest.block"
 
             def ask() -> str:
-                arguments = through(next(orderers), topology, self._layout)
+                arguments = orderer_arguments(next(orderers), topology, self._layout)
                 fetch = ("channel", "fetch", "newest", path, "-c", self._channel)
                 return self._tools.run("peer", *fetch, *arguments, environment=environment)
 
-            until_it_works(ask, self._deadline, self._died)
+            retry_until(ask, self._deadline, self._startup_error)
             newest: int = common_pb2.Block.FromString(path.read_bytes()).header.number
         return newest + 1
 
     def catch_up(
-        self, peer: Peer, height: int, tell: Callable[[str], None], reported: Callable[[], float | None] = lambda: None
+        self,
+        peer: Peer,
+        height: int,
+        notify: Callable[[str], None],
+        reported: Callable[[], float | None] = lambda: None,
     ) -> None:
         """Return when a peer has enough blocks, however long that takes, provided that it makes progress.
 
@@ -113,7 +119,7 @@ class Admission:
         Args:
             peer: The peer to wait for.
             height: How many blocks it needs.
-            tell: Receives lines about the progress.
+            notify: Receives lines about the progress.
             reported: Returns the height in the peer's metrics, if available. A newcomer's peer rejects its own
                 administrator until it has the block that admits the organisation.
 
@@ -128,7 +134,7 @@ class Admission:
             try:
                 answer = self._tools.run("peer", "channel", "getinfo", "-c", self._channel, environment=environment)
             except ToolError as error:
-                if dead := self._died():
+                if dead := self._startup_error():
                     raise NotReadyError(dead) from error
                 current_height, why = int(reported() or 0), f": {error.message}"
                 if not current_height and _NOT_A_MEMBER_YET in error.output:  # its progress cannot be seen
@@ -148,7 +154,7 @@ class Admission:
             if moment > last_report + _REPORT_SECONDS:
                 last_report = moment
                 count = f"it has {fetched} of {height}" if fetched else f"there are {height}"
-                tell(f"{peer.name} fetches the channel's blocks: {count}.")
+                notify(f"{peer.name} fetches the channel's blocks: {count}.")
             time.sleep(_PAUSE_SECONDS)
 
     def _osnadmin(self, orderer: Orderer, verb: str, *arguments: str | Path) -> tuple[int, str]:
@@ -167,7 +173,7 @@ class Admission:
         return int(match.group(1)) if match else 0, answer
 
 
-def through(orderer: Orderer, topology: Topology, layout: Layout) -> list[str | Path]:
+def orderer_arguments(orderer: Orderer, topology: Topology, layout: Layout) -> list[str | Path]:
     """Return the arguments with which `peer` uses an orderer."""
     root = layout.ca_certificate(topology.authority(orderer.organisation).name)
     return ["-o", str(orderer.address), "--tls", "--cafile", root]

@@ -63,7 +63,7 @@ class ChannelChange:
         Raises:
             NetworkError: Its certificates have not been imported yet.
         """
-        if organisation in bootstrap_bundle.lacking(self._topology, self._layout):
+        if organisation in bootstrap_bundle.missing_organisations(self._topology, self._layout):
             raise NetworkError(
                 f"the file that {organisation} shares has not been imported yet",
                 remedy="`fabric-fl network import FILE` takes it.",
@@ -97,7 +97,7 @@ class ChannelChange:
 
     def _propose(self, change: configupdate.Change) -> bytes:
         before = self._config()
-        return update(self._plan.consortium.channel, before, configupdate.changed(before, change))
+        return update(self._plan.consortium.channel, before, configupdate.with_change(before, change))
 
     def _config(self) -> configtx_pb2.Config:
         """Return the channel's present configuration, as a peer of this machine has it."""

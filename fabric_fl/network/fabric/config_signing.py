@@ -22,12 +22,12 @@ from google.protobuf.message import DecodeError
 
 from fabric_fl.network.consortium import Organisation
 from fabric_fl.network.fabric import bootstrap_bundle, configupdate
-from fabric_fl.network.fabric.channel import admin_environment, through
+from fabric_fl.network.fabric.channel import admin_environment, orderer_arguments
 from fabric_fl.network.fabric.genesis import make_genesis
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.open_network import open_network
-from fabric_fl.network.fabric.tools import until_it_works
-from fabric_fl.network.fabric.topology import Topology, settled
+from fabric_fl.network.fabric.tools import retry_until
+from fabric_fl.network.fabric.topology import Topology, load_topology
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.channel.configvalidator import ConfigUpdateRefused, apply_update
 from hlf.channel.signaturecache import SignatureCache
@@ -52,7 +52,7 @@ class ChannelMembers:
         self._network = open_network(home, "peer", "configtxgen")
         self._channel = self._network.plan.consortium.channel
 
-    def now(self) -> ChannelConfig:
+    def current_config(self) -> ChannelConfig:
         """Return the channel's present configuration, as the member's own peer has it."""
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             path = Path(folder) / "config.block"
@@ -78,8 +78,8 @@ class ChannelMembers:
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             layout = Layout(Path(folder))
             _copy_public(network.layout, layout, network.topology)
-            topology = settled(grown, layout)
-            bootstrap_bundle.keep(part_of_newcomer(newcomer, root), topology, layout)
+            topology = load_topology(grown, layout)
+            bootstrap_bundle.store_certificates(part_of_newcomer(newcomer, root), topology, layout)
             path = layout.root / "described.block"
             make_genesis(network.tools, grown, topology, layout, path)
             described = configupdate.config_of(path.read_bytes())
@@ -94,11 +94,11 @@ class ChannelMembers:
         return self._difference(now, configupdate.dismiss(msp_id))
 
     def _difference(self, now: ChannelConfig, change: configupdate.Change) -> bytes:
-        return configupdate.difference(self._channel, now.config, configupdate.changed(now.config, change))
+        return configupdate.difference(self._channel, now.config, configupdate.with_change(now.config, change))
 
     def send(self, now: ChannelConfig, change: bytes, signatures: Mapping[str, str]) -> bool:
         """Send a change to the orderers, if the channel's policy is satisfied; return whether it was."""
-        signed = completed(now, change, signatures)
+        signed = signed_update(now, change, signatures)
         if signed is None:
             return False
         orderers = itertools.cycle(self._network.topology.orderers)
@@ -107,13 +107,13 @@ class ChannelMembers:
             path.write_bytes(configupdate.transaction(self._channel, signed))
 
             def submit() -> str:
-                if self.now().config.sequence > now.config.sequence:  # another member was faster
+                if self.current_config().config.sequence > now.config.sequence:  # another member was faster
                     return ""
-                arguments = through(next(orderers), self._network.topology, self._network.layout)
+                arguments = orderer_arguments(next(orderers), self._network.topology, self._network.layout)
                 update = ("channel", "update", "-f", path, "-c", self._channel)
                 return self._network.tools.run("peer", *update, *arguments, environment=self._environment)
 
-            until_it_works(submit, time.monotonic() + _SECONDS, lambda: "")
+            retry_until(submit, time.monotonic() + _SECONDS, lambda: "")
         return True
 
     @property
@@ -122,7 +122,7 @@ class ChannelMembers:
         return admin_environment(self._network.home, self._network.topology.peers_of(own)[0])
 
 
-def completed(
+def signed_update(
     now: ChannelConfig, change: bytes, signatures: Mapping[str, str]
 ) -> configtx_pb2.ConfigUpdateEnvelope | None:
     """Return a change with its signatures; None while the channel's policies ask for more.

@@ -1,6 +1,6 @@
 """Compute channel configuration updates: admit or remove a member, revoke or renew certificates.
 
-`changed` makes a change in the configuration itself. `update` writes the difference in the form that
+`with_change` makes a change in the configuration itself. `update` writes the difference in the form that
 `peer channel signconfigtx` and `update` take.
 
 References:
@@ -44,7 +44,7 @@ def config_of(block: bytes) -> configtx_pb2.Config:
     return config
 
 
-def changed(config: configtx_pb2.Config, change: Change) -> configtx_pb2.Config:
+def with_change(config: configtx_pb2.Config, change: Change) -> configtx_pb2.Config:
     """Return a copy of a configuration with a change applied."""
     copy = configtx_pb2.Config()
     copy.CopyFrom(config)
@@ -97,7 +97,7 @@ def runs_orderers(config: configtx_pb2.Config, msp_id: str) -> bool:
     return msp_id in config.channel_group.groups[_ORDERING].groups
 
 
-def still_orders(msp_id: str) -> NetworkError:
+def orderer_owner_error(msp_id: str) -> NetworkError:
     """Return the error that says why an organisation with orderers cannot simply leave, and what comes first."""
     why, steps = orderers_first(msp_id)
     return NetworkError(why, remedy=" ".join(f"{number}. {step}" for number, step in enumerate(steps, 1)))
@@ -111,7 +111,7 @@ def dismiss(msp_id: str) -> Change:
         if msp_id not in members:
             raise NetworkError(f"{msp_id} is not a member of the channel")
         if runs_orderers(config, msp_id):
-            raise still_orders(msp_id)
+            raise orderer_owner_error(msp_id)
         del members[msp_id]
 
     return change

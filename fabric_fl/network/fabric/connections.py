@@ -39,7 +39,7 @@ def write_external(name: str, organisation: str, address: str, layout: Layout) -
 
 def process_environment(organisation: str) -> dict[str, str]:
     """Return the TLS settings of an organisation's chaincode process, as Fabric's documentation names them."""
-    server = Layout.inside().chaincode(organisation) / "server"
+    server = Layout.relative().chaincode(organisation) / "server"
     return {
         "CHAINCODE_TLS_DISABLED": "false",
         "CHAINCODE_TLS_KEY": str(server / "server.key"),

@@ -17,7 +17,7 @@ CHAINCODE_IMAGE = "fabric-fl-chaincode"
 _DIGITS = 16  # of the rules' digest in the image's tag
 
 
-def contained(programs: Sequence[Program], topology: Topology, consortium: Consortium) -> list[Program]:
+def with_containers(programs: Sequence[Program], topology: Topology, consortium: Consortium) -> list[Program]:
     """Return the programs with the containers that they run in."""
     versions = consortium.fabric or Versions()
     authorities = {authority.name for authority in topology.authorities}
@@ -47,13 +47,13 @@ def _authority(program: Program, versions: Versions) -> Container:
         image=f"hyperledger/fabric-ca:{versions.ca}",
         command=_container_command(program),
         reads=(),
-        writes=(str(Layout.inside().node(program.name)),),
+        writes=(str(Layout.relative().node(program.name)),),
         alive=_healthz(program),
     )
 
 
 def _node(program: Program, node: Peer | Orderer, versions: Versions) -> Container:
-    layout = Layout.inside()
+    layout = Layout.relative()
     directory = layout.node(node.name)
     reads, writes = [directory], [directory / "data"]
     if isinstance(node, Peer):
@@ -75,7 +75,7 @@ def _chaincode(program: Program, organisation: str) -> Container:
     return Container(
         image=chaincode_image(),
         command=(),
-        reads=(str(Layout.inside().chaincode(organisation) / "server"),),
+        reads=(str(Layout.relative().chaincode(organisation) / "server"),),
         writes=(),
         alive=("/opt/chaincode/bin/python", "-c", connect),
         build=_dockerfile(),

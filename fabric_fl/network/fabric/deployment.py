@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.network.directory import Home
-from fabric_fl.network.fabric.channel import admin_environment, through
+from fabric_fl.network.fabric.channel import admin_environment, orderer_arguments
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.package import VERSION, Package
-from fabric_fl.network.fabric.tools import ToolError, Tools, until_it_works
+from fabric_fl.network.fabric.tools import ToolError, Tools, retry_until
 from fabric_fl.network.fabric.topology import Peer, Topology
 
 # Prefix of every error from the lifecycle chaincode itself, as opposed to errors of the connection.
@@ -36,7 +36,7 @@ class Deployment:
         topology: The network's nodes.
         home: The network's directory.
         deadline: Time by `time.monotonic` at which to give up.
-        died: Returns a message about a program that cannot start, or "" if there is none.
+        startup_error: Returns a message about a program that cannot start, or "" if there is none.
         own: Nodes of the organisations to act for; None for all organisations.
     """
 
@@ -45,7 +45,7 @@ class Deployment:
     topology: Topology
     home: Home
     deadline: float
-    died: Callable[[], str]
+    startup_error: Callable[[], str]
     own: Topology | None = None
 
     def deploy(self, package: Package, policy: str | None = None) -> int:
@@ -87,7 +87,7 @@ class Deployment:
                 return package.id
             return self._peer(peer, "lifecycle", "chaincode", "install", path)
 
-        until_it_works(install, self.deadline, self.died)
+        retry_until(install, self.deadline, self.startup_error)
 
     def _installed(self, peer: Peer) -> set[str]:
         answer = json.loads(self._peer(peer, "lifecycle", "chaincode", "queryinstalled", "-O", "json"))
@@ -96,7 +96,7 @@ class Deployment:
     def _committed(self, peer: Peer, name: str) -> int:
         """Return the sequence of the committed definition, 0 where there is none."""
         query = ("lifecycle", "chaincode", "querycommitted", "-C", self.channel, "-O", "json")
-        answer = json.loads(until_it_works(lambda: self._peer(peer, *query), self.deadline, self.died))
+        answer = json.loads(retry_until(lambda: self._peer(peer, *query), self.deadline, self.startup_error))
         sequences = {
             chaincode["name"]: chaincode.get("sequence", 0) for chaincode in answer.get("chaincode_definitions", ())
         }
@@ -106,16 +106,16 @@ class Deployment:
         """Return the package id that the organisation approved for a sequence; None where no peer of it knows one."""
         query = ("lifecycle", "chaincode", "queryapproved", "-C", self.channel, "-n", name)
 
-        def ask(asked: Peer) -> str:
+        def ask(requested: Peer) -> str:
             try:
-                return self._peer(asked, *query, "--sequence", str(sequence), "-O", "json")
+                return self._peer(requested, *query, "--sequence", str(sequence), "-O", "json")
             except ToolError as error:
                 if _REFUSED in error.output:
                     return ""
                 raise
 
         for each in self.topology.peers_of(peer.organisation) if sequence else ():
-            if answer := until_it_works(partial(ask, each), self.deadline, self.died):
+            if answer := retry_until(partial(ask, each), self.deadline, self.startup_error):
                 return package_of(json.loads(answer))
         return None
 
@@ -125,7 +125,7 @@ class Deployment:
         if not unknown or not sequence:
             return False
         query = ("lifecycle", "chaincode", "querycommitted", "-C", self.channel, "-n", name, "-O", "json")
-        answer = json.loads(until_it_works(lambda: self._peer(firsts[0], *query), self.deadline, self.died))
+        answer = json.loads(retry_until(lambda: self._peer(firsts[0], *query), self.deadline, self.startup_error))
         return any(answer["approvals"].get(msp_id) for msp_id in unknown)
 
     def _is_under_way(self, peer: Peer, definition: Sequence[str | Path]) -> bool:
@@ -139,7 +139,7 @@ class Deployment:
                     return "yes"
                 raise
 
-        return self.own is not None and until_it_works(ask, self.deadline, self.died) == "yes"
+        return self.own is not None and retry_until(ask, self.deadline, self.startup_error) == "yes"
 
     def _approvals(self, peer: Peer, definition: Sequence[str | Path]) -> dict[str, bool]:
         """Return who has approved a definition that is not committed, by MSP id."""
@@ -154,14 +154,14 @@ class Deployment:
                     peer,
                     *("lifecycle", "chaincode", "approveformyorg", "--package-id", package.id),
                     *self._definition(package.name, sequence, policy),
-                    *self._through(peer),
+                    *self._orderer_arguments(peer),
                 )
             except ToolError:
                 if self._approved(peer, package.name, sequence) == package.id:  # by an attempt that was interrupted
                     return ""
                 raise
 
-        until_it_works(approve, self.deadline, self.died)
+        retry_until(approve, self.deadline, self.startup_error)
 
     def _commit(self, peer: Peer, name: str, sequence: int, policy: str | None) -> None:
         definition = self._definition(name, sequence, policy)
@@ -170,18 +170,20 @@ class Deployment:
             if self._committed(peer, name) >= sequence:
                 return ""
             endorsers: list[str | Path] = []
-            for organisation in self._agreeing(peer, definition):
+            for organisation in self._approving_peers(peer, definition):
                 endorsers += [
                     "--peerAddresses",
                     str(organisation.address),
                     "--tlsRootCertFiles",
                     self._root(organisation.organisation),
                 ]
-            return self._peer(peer, "lifecycle", "chaincode", "commit", *definition, *self._through(peer), *endorsers)
+            return self._peer(
+                peer, "lifecycle", "chaincode", "commit", *definition, *self._orderer_arguments(peer), *endorsers
+            )
 
-        until_it_works(commit, self.deadline, self.died)
+        retry_until(commit, self.deadline, self.startup_error)
 
-    def _agreeing(self, peer: Peer, definition: Sequence[str | Path]) -> list[Peer]:
+    def _approving_peers(self, peer: Peer, definition: Sequence[str | Path]) -> list[Peer]:
         """Return a peer of each organisation that has approved a definition; no other endorses its commit.
 
         Raises:
@@ -205,10 +207,10 @@ class Deployment:
         arguments: list[str | Path] = ["-C", self.channel, "-n", name, "-v", VERSION, "--sequence", str(sequence)]
         return arguments + (["--signature-policy", policy] if policy else [])
 
-    def _through(self, peer: Peer) -> list[str | Path]:
+    def _orderer_arguments(self, peer: Peer) -> list[str | Path]:
         """Return the `peer` arguments that select an orderer, preferring one of the peer's own organisation."""
         orderer = next(iter(self.topology.orderers_of(peer.organisation)), self.topology.orderers[0])
-        return through(orderer, self.topology, Layout.of(self.home))
+        return orderer_arguments(orderer, self.topology, Layout.of(self.home))
 
     def _root(self, organisation: str) -> Path:
         return Layout.of(self.home).ca_certificate(self.topology.authority(organisation).name)

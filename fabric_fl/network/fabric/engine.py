@@ -12,7 +12,7 @@ from fabric_fl.network.chaincode import chaincode_programs
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import EngineError, NotReadyError, OthersAwaitedError
 from fabric_fl.network.fabric import bootstrap_bundle, clients, connections, containers, programs
-from fabric_fl.network.fabric.channel import Admission
+from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.deployment import Deployment
 from fabric_fl.network.fabric.enrolment import (
     Enrolment,
@@ -26,7 +26,7 @@ from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.package import Package, package, rules_digest
 from fabric_fl.network.fabric.tools import Tools, nodes_version
-from fabric_fl.network.fabric.topology import Authority, Peer, Topology, names_of, settled
+from fabric_fl.network.fabric.topology import Authority, Peer, Topology, load_topology, names_of
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
@@ -61,10 +61,11 @@ class FabricEngine:
                 f"{self._binaries['peer']} is from Fabric {major}.{minor}",
                 remedy="Fabric 2.5 or newer is required.",
             )
-        asked = plan.consortium.fabric
-        if asked is not None and (major, minor) < asked.minor:
+        requested = plan.consortium.fabric
+        if requested is not None and (major, minor) < requested.minor:
             raise EngineError(
-                f"{self._binaries['peer']} is from Fabric {major}.{minor}, consortium.yaml asks for {asked.version}",
+                f"{self._binaries['peer']} is from Fabric {major}.{minor}, "
+                f"consortium.yaml asks for {requested.version}",
                 remedy="Install that release, or name an older one as fabric.version in network/consortium.yaml.",
             )
 
@@ -74,7 +75,7 @@ class FabricEngine:
         Raises:
             EngineError: The channel needs a newer Fabric.
         """
-        layout, topology = Layout.of(home), settled(plan.consortium, Layout.of(home))
+        layout, topology = Layout.of(home), load_topology(plan.consortium, Layout.of(home))
         own = _local_topology(plan, topology)
         version = nodes_version(self._tools, plan.consortium, self.runtime)
         # The capability's name is plain text in the block. Without this check, the nodes would panic.
@@ -95,10 +96,10 @@ class FabricEngine:
                 connections.process_environment,
             ),
         ]
-        return containers.contained(natively, own, plan.consortium) if in_docker else natively
+        return containers.with_containers(natively, own, plan.consortium) if in_docker else natively
 
     def bring_up(
-        self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, tell: Callable[[str], None]
+        self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, notify: Callable[[str], None]
     ) -> None:
         """Start `wanted`: first the CAs if certificates are missing, then the nodes, channel and chaincode.
 
@@ -106,7 +107,7 @@ class FabricEngine:
             OthersAwaitedError: Other organisations' bundles have not been imported yet.
             NotReadyError: A step did not succeed in time.
         """
-        layout, topology = Layout.of(home), settled(plan.consortium, Layout.of(home))
+        layout, topology = Layout.of(home), load_topology(plan.consortium, Layout.of(home))
         own = _local_topology(plan, topology)
         deadline = time.monotonic() + _SECONDS
         self._enrol(plan, home, wanted, supervisor, deadline)
@@ -115,23 +116,23 @@ class FabricEngine:
             plan.consortium, topology, home, [organisation.name for organisation in plan.organisations]
         )
         _write_connections(plan, layout)
-        if bootstrap_bundle.founds(plan):
+        if bootstrap_bundle.creates_genesis(plan):
             write_genesis(self._tools, plan.consortium, topology, layout)
         packages = _packages(plan)
         for name in sorted({chaincode.name for chaincode in plan.chaincodes}):
-            tell(f"The processes of the chaincode {name} that you run register with CHAINCODE_ID={packages[name].id}")
+            notify(f"The processes of the chaincode {name} that you run register with CHAINCODE_ID={packages[name].id}")
         running = {process.name for process in supervisor.processes() if process.state == "RUNNING"}
         everything_runs = all(program.name in running for program in wanted)
         if not everything_runs:
             supervisor.run(wanted)
-        self._admit(plan, home, own, topology, supervisor, tell)
+        self._admit(plan, home, own, topology, supervisor, notify)
         deployment = Deployment(
             self._tools,
             plan.consortium.channel,
             topology,
             home,
             time.monotonic() + _SECONDS,
-            supervisor.what_cannot_start,
+            supervisor.startup_error,
             own if plan.here else None,
         )
         for each in packages.values() if own.peers else ():
@@ -140,7 +141,7 @@ class FabricEngine:
             supervisor.run(wanted)
 
     def _enrol(self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, deadline: float) -> None:
-        layout, topology = Layout.of(home), _local_topology(plan, settled(plan.consortium, Layout.of(home)))
+        layout, topology = Layout.of(home), _local_topology(plan, load_topology(plan.consortium, Layout.of(home)))
         needed = {authority: _enrolments(authority, plan, topology, home) for authority in topology.authorities}
         if all(enrolment.is_done() for each in needed.values() for enrolment in each):
             return
@@ -156,11 +157,17 @@ class FabricEngine:
             list(pool.map(enrol, needed))
 
     def _admit(
-        self, plan: Plan, home: Home, own: Topology, topology: Topology, supervisor: Runner, tell: Callable[[str], None]
+        self,
+        plan: Plan,
+        home: Home,
+        own: Topology,
+        topology: Topology,
+        supervisor: Runner,
+        notify: Callable[[str], None],
     ) -> None:
         """Join the local orderers and peers to the channel, and wait until the peers have caught up."""
         deadline = time.monotonic() + _SECONDS
-        admission = Admission(self._tools, plan.consortium.channel, home, deadline, supervisor.what_cannot_start)
+        admission = ChannelJoiner(self._tools, plan.consortium.channel, home, deadline, supervisor.startup_error)
         with ThreadPoolExecutor(len(own.orderers) + len(own.peers)) as pool:
             joining = [pool.submit(admission.orderer, orderer) for orderer in own.orderers]
             joining += [pool.submit(admission.peer, peer) for peer in own.peers]
@@ -172,7 +179,9 @@ class FabricEngine:
                 def reported(peer: Peer) -> float | None:
                     return channel_metrics(peer.operations, plan.consortium.channel).get("ledger_blockchain_height")
 
-                list(pool.map(lambda peer: admission.catch_up(peer, height, tell, partial(reported, peer)), own.peers))
+                list(
+                    pool.map(lambda peer: admission.catch_up(peer, height, notify, partial(reported, peer)), own.peers)
+                )
 
 
 def _local_topology(plan: Plan, topology: Topology) -> Topology:
@@ -181,13 +190,13 @@ def _local_topology(plan: Plan, topology: Topology) -> Topology:
 
 def _require_bundles(plan: Plan, topology: Topology, layout: Layout) -> None:
     here = ", ".join(plan.here)
-    if missing := bootstrap_bundle.lacking(topology, layout):
+    if missing := bootstrap_bundle.missing_organisations(topology, layout):
         raise OthersAwaitedError(
             f"{here} is prepared; the files of {', '.join(missing)} have not been imported yet",
             remedy="`fabric-fl network share FILE` writes your file for them, and `fabric-fl network import FILE` "
             "reads theirs. Then run this command again.",
         )
-    if not bootstrap_bundle.founds(plan) and not layout.genesis.exists():
+    if not bootstrap_bundle.creates_genesis(plan) and not layout.genesis.exists():
         founder = plan.consortium.organisations[0].name
         raise OthersAwaitedError(
             f"{here} is prepared; the channel's first block, which {founder} creates, has not been imported yet",
@@ -227,7 +236,7 @@ def _wait_for(authority: Authority, layout: Layout, deadline: float, supervisor:
                 problem = error.message
             else:
                 return
-        if dead := supervisor.what_cannot_start():
+        if dead := supervisor.startup_error():
             raise NotReadyError(dead)
         if time.monotonic() > deadline:
             raise NotReadyError(f"{authority.name} does not answer: {problem}")

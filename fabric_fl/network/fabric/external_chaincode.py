@@ -50,7 +50,7 @@ def deploy(
         network.topology,
         network.home,
         time.monotonic() + timeout_s,
-        runner_of(network.home).what_cannot_start,
+        runner_of(network.home).startup_error,
         network.topology.part(addresses.keys()),
     )
     return deployment.deploy(package(name), policy)

@@ -157,10 +157,10 @@ def _members(consortium: Consortium, layout: Layout) -> list[dict[str, Any]]:
     ]
 
 
-def _endorsement(asked: str) -> dict[str, str]:
-    if asked in ("majority", "all", "any"):
-        return _meta(f"{asked.upper()} Endorsement")
-    return _signature(asked)
+def _endorsement(requested: str) -> dict[str, str]:
+    if requested in ("majority", "all", "any"):
+        return _meta(f"{requested.upper()} Endorsement")
+    return _signature(requested)
 
 
 def _meta_policies() -> dict[str, dict[str, str]]:

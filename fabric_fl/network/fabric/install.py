@@ -25,7 +25,7 @@ from typing import BinaryIO
 from fabric_fl.network.consortium import Versions
 from fabric_fl.network.errors import EngineError
 from hlf.osutil import http_client, portability
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 
 OFFICIAL = "https://github.com/hyperledger"
 Progress = Callable[[str, int, int | None], None]
@@ -165,7 +165,7 @@ def install(
             if target.exists():
                 target.rename(work / "old")
             (work / "new").rename(target)
-            write_whole(cache / _CURRENT, target.name)
+            write_atomically(cache / _CURRENT, target.name)
     except OSError as error:
         raise _failure(
             f"cannot write to {cache}: {error.strerror or error}",
@@ -263,8 +263,8 @@ def _reading(location: str) -> Iterator[None]:
         yield
     except (OSError, ValueError, http.client.HTTPException) as error:
         raise _failure(
-            f"{location} cannot be read: {http_client.reason(error) or error}",
-            http_client.trusting(error) or _TRY_AGAIN,
+            f"{location} cannot be read: {http_client.failure_reason(error) or error}",
+            http_client.trust_remedy(error) or _TRY_AGAIN,
         ) from error
 
 

@@ -17,7 +17,7 @@ class Layout:
         return cls(home.root / "fabric")
 
     @classmethod
-    def inside(cls) -> Layout:
+    def relative(cls) -> Layout:
         """Return the layout relative to the network's directory, as supervisord cannot parse all absolute paths."""
         return cls(Path("fabric"))
 

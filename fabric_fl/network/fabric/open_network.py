@@ -11,7 +11,7 @@ from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program
 from fabric_fl.network.errors import EngineError
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.tools import Tools
-from fabric_fl.network.fabric.topology import Topology, settled
+from fabric_fl.network.fabric.topology import Topology, load_topology
 from fabric_fl.network.plan import Plan, load
 
 
@@ -51,4 +51,4 @@ def open_network(home: str | Path, *needed: str) -> ExistingNetwork:
             remedy="Put the bin directory of Hyperledger Fabric on PATH or into FABRIC_BIN.",
         )
     layout = Layout.of(place)
-    return ExistingNetwork(place, plan, layout, settled(plan.consortium, layout), Tools(programs))
+    return ExistingNetwork(place, plan, layout, load_topology(plan.consortium, layout), Tools(programs))

@@ -46,7 +46,7 @@ def write_configurations(topology: Topology, layout: Layout, version: tuple[int,
 
 def authorities(binaries: Mapping[str, Path], topology: Topology, consortium: Consortium) -> list[Program]:
     """Return the organisations' CAs."""
-    layout = Layout.inside()
+    layout = Layout.relative()
     fields = {address: field for field, address in consortium.addresses().items()}
     return [
         Program(
@@ -65,7 +65,7 @@ def authorities(binaries: Mapping[str, Path], topology: Topology, consortium: Co
 
 def nodes(binaries: Mapping[str, Path], topology: Topology, consortium: Consortium) -> list[Program]:
     """Return orderers and peers."""
-    layout = Layout.inside()
+    layout = Layout.relative()
     fields = {address: field for field, address in consortium.addresses().items()}
     orderers = [
         Program(

@@ -22,7 +22,7 @@ from fabric_fl.network import readiness
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError, NotReadyError
 from fabric_fl.network.fabric import connections, programs
-from fabric_fl.network.fabric.channel import Admission
+from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.enrolment import Enrolment, authority_of, chaincode_enrolments, enrolments, secret_of
 from fabric_fl.network.fabric.open_network import ExistingNetwork, open_network
 from fabric_fl.network.fabric.tools import nodes_version
@@ -30,7 +30,7 @@ from fabric_fl.network.fabric.topology import Authority, Topology, names_of
 from fabric_fl.network.plan import load
 from fabric_fl.network.runner import Runner, runner_of
 from hlf.ca import CAClient, CAUnavailable
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.polling import poll_until
 
 SOON = datetime.timedelta(days=30)
@@ -57,14 +57,14 @@ class Renewal:
 
 
 def renew(
-    home: str | Path = ".network", *, within: datetime.timedelta = SOON, tell: Callable[[str], None] = lambda _: None
+    home: str | Path = ".network", *, within: datetime.timedelta = SOON, notify: Callable[[str], None] = lambda _: None
 ) -> Renewal:
     """Renew all certificates of the organisations here that end within some time.
 
     Args:
         home: The network's directory.
         within: Period within which a certificate must expire to be renewed.
-        tell: Receives progress messages.
+        notify: Receives progress messages.
 
     Raises:
         NoNetworkError: There is no network in `home`.
@@ -81,18 +81,18 @@ def renew(
         if not supervisor.is_running():
             up = network.home.command("network", "up")
             raise NetworkError("the network is down, and its CAs with it", remedy=f"{up} starts it.")
-        return _Renewer(network, supervisor, datetime.datetime.now(datetime.UTC) + within, tell).run()
+        return _Renewer(network, supervisor, datetime.datetime.now(datetime.UTC) + within, notify).run()
 
 
 class _Renewer:
     def __init__(
-        self, network: ExistingNetwork, supervisor: Runner, until: datetime.datetime, tell: Callable[[str], None]
+        self, network: ExistingNetwork, supervisor: Runner, until: datetime.datetime, notify: Callable[[str], None]
     ) -> None:
         self._network = network
         self._layout = network.layout
         self._supervisor = supervisor
         self._until = until
-        self._tell = tell
+        self._notify = notify
         plan = network.plan
         self._own: Topology = network.topology.part(plan.here) if plan.here else network.topology
         self._renewed: list[Path] = []
@@ -121,10 +121,10 @@ class _Renewer:
     def _renew_authority(self, authority: Authority) -> None:
         """Have a CA make its own new TLS certificate: without a valid one it cannot renew any other."""
         path = self._layout.node(authority.name) / _CA_TLS
-        if path.exists() and self._lasts(path):
+        if path.exists() and self._is_valid_long_enough(path):
             return
         path.unlink(missing_ok=True)
-        self._restart(authority.name, lambda: self._answers(authority))
+        self._restart(authority.name, lambda: self._is_responding(authority))
         self._renewed.append(path)
 
     def _renew_enrolments(self, authority: Authority) -> None:
@@ -137,7 +137,7 @@ class _Renewer:
         client: CAClient | None = None
         for each in wanted:
             for certificate, key, profile in _certificate_files(each):
-                if self._lasts(certificate):
+                if self._is_valid_long_enough(certificate):
                     continue
                 client = client or CAClient(described, authority.msp_id, timeout=30)
                 signer = client.enroll(
@@ -147,22 +147,22 @@ class _Renewer:
                     hosts=each.hosts if profile else (),
                     key=_read_key(key),
                 )
-                write_whole(certificate, signer.identity.certificate_pem)
+                write_atomically(certificate, signer.identity.certificate_pem)
                 self._renewed.append(certificate)
 
-    def _lasts(self, path: Path) -> bool:
+    def _is_valid_long_enough(self, path: Path) -> bool:
         return x509.load_pem_x509_certificate(path.read_bytes()).not_valid_after_utc > self._until
 
     def _restart_nodes(self) -> None:
         """Restart each node that started before its certificate was written, even by an interrupted renewal."""
         network, layout = self._network, self._layout
         plan = network.plan
-        admission = Admission(
+        admission = ChannelJoiner(
             network.tools,
             plan.consortium.channel,
             network.home,
             time.monotonic() + _SECONDS * (len(self._own.orderers) + 1),
-            self._supervisor.what_cannot_start,
+            self._supervisor.startup_error,
         )
         for orderer in self._own.orderers:
             if self._is_older(orderer.name, [layout.node(orderer.name)]):
@@ -177,7 +177,7 @@ class _Renewer:
                     # the cached build holds the peer's old client certificate; it is rebuilt automatically
                     shutil.rmtree(layout.node(peer.name) / "data" / "externalbuilder" / "builds", ignore_errors=True)
                     self._restart(peer.name, lambda: True)
-                    readiness.wait_until_ready(network.home, plan, _SECONDS, self._supervisor.what_cannot_start)
+                    readiness.wait_until_ready(network.home, plan, _SECONDS, self._supervisor.startup_error)
 
     def _is_older(self, program: str, places: Iterable[Path]) -> bool:
         running = {process.name: process for process in self._supervisor.processes() if process.state == "RUNNING"}
@@ -193,7 +193,7 @@ class _Renewer:
         return max(made, default=0.0) > started + _ROUNDING_SECONDS
 
     def _restart(self, program: str, serves: Callable[[], bool]) -> None:
-        self._tell(f"{program} starts again with its new certificate")
+        self._notify(f"{program} starts again with its new certificate")
         self._supervisor.restart(program)
         if not poll_until(serves, _PAUSE_SECONDS, _SECONDS):
             raise NotReadyError(
@@ -202,7 +202,7 @@ class _Renewer:
             )
         self._restarted.append(program)
 
-    def _answers(self, authority: Authority) -> bool:
+    def _is_responding(self, authority: Authority) -> bool:
         try:
             CAClient(authority_of(authority, self._layout), authority.msp_id, timeout=5).ca_certificates()
         except CAUnavailable:

@@ -52,7 +52,7 @@ class _Organisation:
 
 
 def attach(
-    network: Path, out: Path, *, host: str, port: int, channel: str, tell: Callable[[str], None] = lambda _: None
+    network: Path, out: Path, *, host: str, port: int, channel: str, notify: Callable[[str], None] = lambda _: None
 ) -> list[Path]:
     """Enrol a client for each organisation, deploy the contract, and return the organisations' folders.
 
@@ -65,7 +65,7 @@ def attach(
         host: The name or address at which the peers reach this machine.
         port: The port of the first organisation's process; the others take the following ones.
         channel: The channel's name.
-        tell: Receives a line for each step.
+        notify: Receives a line for each step.
 
     Raises:
         NoNetworkError: The test network was not started with certificate authorities.
@@ -88,7 +88,7 @@ def attach(
     lifecycle = _Lifecycle(Tools({"peer": peer}), orderer, channel)
     definition = lifecycle.next_definition(organisations[0])
     for number, organisation in enumerate(organisations):
-        tell(f"{organisation.profile.msp_id} installs and approves the contract.")
+        notify(f"{organisation.profile.msp_id} installs and approves the contract.")
         contract = _prepare_process(organisation, host, port + number, [member.msp_id for member in members])
         lifecycle.approve(organisation, contract, definition)
     lifecycle.commit(organisations, definition)

@@ -49,8 +49,8 @@ def receive(content: bytes, home: str | Path = ".network") -> Received:
     plan, layout, topology, tools = network.plan, network.layout, network.topology, network.tools
     with network.home.locked():
         organisations = bootstrap_bundle.unpack(content, plan, topology, layout, tools)
-        lacking = bootstrap_bundle.lacking(topology, layout)
-        founded = bootstrap_bundle.founds(plan) and not lacking
+        lacking = bootstrap_bundle.missing_organisations(topology, layout)
+        founded = bootstrap_bundle.creates_genesis(plan) and not lacking
         if founded:
             write_genesis(tools, plan.consortium, topology, layout)
     return Received(tuple(organisations), tuple(lacking), founded)

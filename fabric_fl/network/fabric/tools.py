@@ -92,13 +92,13 @@ def nodes_version(tools: Tools, consortium: Consortium, runtime: str) -> tuple[i
     return tools.version()[:2]
 
 
-def until_it_works(act: Callable[[], str], deadline: float, died: Callable[[], str]) -> str:
+def retry_until(act: Callable[[], str], deadline: float, startup_error: Callable[[], str]) -> str:
     """Retry a call until it succeeds, and return its result.
 
     Args:
         act: The call, which raises ToolError on failure.
         deadline: Time by `time.monotonic` at which to give up.
-        died: Returns a message about a program that cannot start, which ends the retries, or "" if there is none.
+        startup_error: Returns a message about a program that cannot start, which ends the retries; "" if none.
 
     Raises:
         NotReadyError: It did not succeed in time.
@@ -107,7 +107,7 @@ def until_it_works(act: Callable[[], str], deadline: float, died: Callable[[], s
         try:
             return act()
         except ToolError as error:
-            if dead := died():
+            if dead := startup_error():
                 raise NotReadyError(dead) from error
             if time.monotonic() > deadline:
                 raise NotReadyError(error.message, remedy=error.remedy) from error

@@ -10,7 +10,7 @@ from typing import Self
 from fabric_fl.network.consortium import ORDERER_MSP_ID, Address, Consortium
 from fabric_fl.network.fabric.layout import Layout
 from hlf.mspdir import make_private
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.ports import free_ports
 
 ORDERER_ORGANISATION = "orderer"
@@ -158,12 +158,12 @@ def local_ports(consortium: Consortium) -> list[str]:
     return names
 
 
-def settled(consortium: Consortium, layout: Layout) -> Topology:
+def load_topology(consortium: Consortium, layout: Layout) -> Topology:
     """Return the topology of the network in a directory, with every port decided."""
-    return Topology.of(consortium, settle_ports(layout, consortium))
+    return Topology.of(consortium, assign_ports(layout, consortium))
 
 
-def settle_ports(layout: Layout, consortium: Consortium) -> dict[str, int]:
+def assign_ports(layout: Layout, consortium: Consortium) -> dict[str, int]:
     """Return a port for each of `local_ports`: the first time any free ones, from then on the same."""
     names = local_ports(consortium)
     known: dict[str, int] = json.loads(layout.ports.read_text()) if layout.ports.exists() else {}
@@ -173,7 +173,7 @@ def settle_ports(layout: Layout, consortium: Consortium) -> dict[str, int]:
         fresh = [port for port in free_ports(len(missing) + len(taken)) if port not in taken]
         known |= dict(zip(missing, fresh, strict=False))
         make_private(layout.root)
-        write_whole(layout.ports, json.dumps(known, indent=2) + "\n")
+        write_atomically(layout.ports, json.dumps(known, indent=2) + "\n")
     return {name: known[name] for name in names}
 
 

@@ -17,7 +17,7 @@ Lookup = Callable[[str], Iterable[str]]
 
 
 @dataclass(frozen=True)
-class Called:
+class NewcomerAddress:
     """An address that the members' programs will call.
 
     Attributes:
@@ -41,7 +41,7 @@ def addresses_of(host: str) -> list[str]:
         return []
 
 
-def called(newcomer: Organisation, lookup: Lookup = addresses_of) -> list[Called]:
+def newcomer_addresses(newcomer: Organisation, lookup: Lookup = addresses_of) -> list[NewcomerAddress]:
     """Return every address of a newcomer's that others call.
 
     Raises:
@@ -51,13 +51,13 @@ def called(newcomer: Organisation, lookup: Lookup = addresses_of) -> list[Called
     return listed + list(_store(newcomer.blobs, lookup) if newcomer.blobs else ())
 
 
-def refuse_inside(newcomer: Organisation, lookup: Lookup = addresses_of) -> None:
+def reject_private_addresses(newcomer: Organisation, lookup: Lookup = addresses_of) -> None:
     """Reject a newcomer whose addresses are loopback, private or unresolvable.
 
     Raises:
         InvitationError: It has such addresses. The message lists them.
     """
-    addresses = called(newcomer, lookup)
+    addresses = newcomer_addresses(newcomer, lookup)
     if inside := [f"{each.what} {each.address}" for each in addresses if each.inside]:
         raise InvitationError(
             f"{newcomer.name} names addresses in your own network: {', '.join(inside)}",
@@ -77,14 +77,16 @@ def is_private(members: Iterable[Organisation], lookup: Lookup = addresses_of) -
     return any(_classify("peer", "", peer.host, lookup).inside for member in members for peer in member.peers)
 
 
-def _store(url: str, lookup: Lookup) -> Iterator[Called]:
+def _store(url: str, lookup: Lookup) -> Iterator[NewcomerAddress]:
     parts = urlsplit(url)
     if "::" in url or not (parts.scheme in ("http", "https") or driver_of(url)):
         raise InvitationError(
             f"its blobs would be read from {url}", remedy="Ask for an address that begins with https://, or a bucket."
         )
     is_web = parts.scheme in ("http", "https")
-    store = _classify("blobs", url, parts.hostname or "", lookup) if is_web else Called("blobs", url, inside=False)
+    store = (
+        _classify("blobs", url, parts.hostname or "", lookup) if is_web else NewcomerAddress("blobs", url, inside=False)
+    )
     if parts.scheme == "http" and not store.inside:
         raise InvitationError(
             f"its blobs would be read from {url}, where anyone on the way can change them",
@@ -93,11 +95,11 @@ def _store(url: str, lookup: Lookup) -> Iterator[Called]:
     yield store
 
 
-def _classify(what: str, address: str, host: str, lookup: Lookup) -> Called:
+def _classify(what: str, address: str, host: str, lookup: Lookup) -> NewcomerAddress:
     ip_addresses = [host] if _is_ip_address(host) else list(lookup(host))
     is_local = host.lower() == "localhost"
     inside = is_local or any(not ipaddress.ip_address(each.split("%")[0]).is_global for each in ip_addresses)
-    return Called(what, address, inside, is_unknown=not ip_addresses and not is_local)
+    return NewcomerAddress(what, address, inside, is_unknown=not ip_addresses and not is_local)
 
 
 def _is_ip_address(host: str) -> bool:

@@ -47,7 +47,7 @@ def without_member(text: str, name: str) -> str:
     return _text_or_regenerated("".join(lines), dataclasses.replace(before, organisations=kept))
 
 
-def written(consortium: Consortium) -> str:
+def render_consortium(consortium: Consortium) -> str:
     """Return the text of a consortium.yaml for a consortium."""
     lines = [f"schema: {SCHEMA}", f"channel: {_scalar(consortium.channel)}"]
     if consortium.chaincode != "fl":
@@ -72,7 +72,7 @@ def _text_or_regenerated(text: str, wanted: Consortium) -> str:
             return text
     except ConsortiumError:
         pass
-    text = written(wanted)
+    text = render_consortium(wanted)
     read_consortium(text)  # says which line is not valid
     return text
 

@@ -24,12 +24,12 @@ from urllib.parse import urlsplit
 from fabric_fl.network.consortium import Address, Organisation
 from fabric_fl.network.errors import InvitationError
 from hlf.identity import Identity, InvalidIdentity, SigningIdentity
-from hlf.osutil.http_client import is_here
+from hlf.osutil.http_client import is_loopback
 
 SCHEMA = 1
-LARGEST = 64 * 1024
+MAX_REQUEST_BYTES = 64 * 1024
 """Maximum size of a request file, in bytes."""
-ATTACHMENT = 4096
+MAX_ATTACHMENT = 4096
 """Maximum length of a request on the ledger, in characters."""
 _WORDS, _BITS = 6, 11
 _SCRYPT_COST = 2**15  # 32 MiB and a tenth of a second for each attempt
@@ -111,7 +111,7 @@ class Invitation:
             raise InvitationError(_CHANGED)
         return invitation
 
-    def check_good(self, today: datetime.date) -> None:
+    def check_not_expired(self, today: datetime.date) -> None:
         """Check that the invitation has not expired.
 
         Raises:
@@ -192,7 +192,7 @@ class Request:
             raise InvitationError(_CHANGED) from error
         if not re.fullmatch("[0-9a-f]{64}", request.invitation):  # it becomes part of a path
             raise InvitationError(_CHANGED)
-        if not request.name.strip() or not request.name.isprintable() or len(request.text) > ATTACHMENT:
+        if not request.name.strip() or not request.name.isprintable() or len(request.text) > MAX_ATTACHMENT:
             raise InvitationError(_CHANGED)
         return request
 
@@ -200,7 +200,7 @@ class Request:
 def may_be_sent_to(page: str, engine: str) -> bool:
     """Whether a newcomer's program may send its request to a page: over TLS, or to a devnet on the same machine."""
     parts = urlsplit(page)
-    return parts.scheme == "https" or (engine == "devnet" and is_here(parts.hostname or ""))
+    return parts.scheme == "https" or (engine == "devnet" and is_loopback(parts.hostname or ""))
 
 
 def six_words(text: str) -> tuple[str, ...]:

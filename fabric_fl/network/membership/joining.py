@@ -19,14 +19,14 @@ from fabric_fl.network.consortiumfile import read_consortium
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.errors import InvitationError, NoNetworkError, NotReadyError, OthersAwaitedError
 from fabric_fl.network.fabric import bootstrap_bundle, clients
-from fabric_fl.network.fabric.channel import admin_environment, through
+from fabric_fl.network.fabric.channel import admin_environment, orderer_arguments
 from fabric_fl.network.fabric.open_network import ExistingNetwork, open_network
 from fabric_fl.network.fabric.tools import ToolError
 from fabric_fl.network.membership.consortium_writer import with_member
 from fabric_fl.network.membership.invitation import Invitation, Request, may_be_sent_to
 from fabric_fl.network.plan import load
 from hlf.osutil import http_client
-from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.ports import free_ports
 
 _DEFAULT_PORTS = {"peers": 7051, "ca": 7054, "chaincode": 7052}
@@ -55,7 +55,7 @@ class Newcomer:
         invitation: What a member has sent.
         home: The directory for the newcomer's own part of the network; devnet needs none.
         consortium: Path at which to write the newcomer's consortium.yaml.
-        tell: Receives progress messages.
+        notify: Receives progress messages.
     """
 
     def __init__(
@@ -63,13 +63,13 @@ class Newcomer:
         invitation: Invitation,
         home: str | Path = ".network",
         consortium: Path = Path("network/consortium.yaml"),
-        tell: Callable[[str], None] = lambda _: None,
+        notify: Callable[[str], None] = lambda _: None,
     ) -> None:
         self._invitation = invitation
         self._on_fabric = invitation.engine == "fabric"
         self._home = Home.at(home if self._on_fabric else invitation.home)
         self._file = consortium
-        self._tell = tell
+        self._notify = notify
 
     @property
     def needs_address(self) -> bool:
@@ -126,10 +126,10 @@ class Newcomer:
                 remedy="Join in a separate folder: `mkdir joined; cd joined`, and name the invitation from there.",
             )
         self._file.parent.mkdir(parents=True, exist_ok=True)
-        write_whole(self._file, text)
+        write_atomically(self._file, text)
         with suppress(OthersAwaitedError):  # expected: the members have not admitted it yet
             lifecycle.up(
-                read_consortium(text), home=self._home.root, engine="fabric", here=(entry.name,), tell=self._tell
+                read_consortium(text), home=self._home.root, engine="fabric", here=(entry.name,), tell=self._notify
             )
         network = open_network(self._home.root)
         return network.layout.ca_certificate(network.topology.authority(entry.name).name).read_text()
@@ -139,17 +139,17 @@ class Newcomer:
         page = self._invitation.page
         if not may_be_sent_to(page, self._invitation.engine):
             return False
-        asked = urllib.request.Request(  # noqa: S310 -- the scheme was checked above
+        requested = urllib.request.Request(  # noqa: S310 -- the scheme was checked above
             f"{page.rstrip('/')}/join/answers", request.text.encode(), {"Content-Type": "text/plain"}, method="POST"
         )
         try:
-            with http_client.open_url(asked, _SEND_S):
+            with http_client.open_url(requested, _SEND_S):
                 return True
         except OSError as error:
             if isinstance(error, urllib.error.HTTPError):
                 error.close()  # It holds the connection open.
-            reason = http_client.reason(error) or error
-            self._tell(f"{self._invitation.host}'s web interface did not accept the request: {reason}")
+            reason = http_client.failure_reason(error) or error
+            self._notify(f"{self._invitation.host}'s web interface did not accept the request: {reason}")
             return False
 
     def is_admitted(self, request: Request) -> bool:
@@ -161,13 +161,13 @@ class Newcomer:
         if not self._on_fabric:
             return self._is_on_devnet(request)
         network = open_network(self._home.root, "peer", "configtxgen")
-        self._take_parts(network, request.entry.name)
+        self._import_certificates(network, request.entry.name)
         peer = network.topology.peers_of(request.entry.name)[0]
         problem = None
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             fetch = ("channel", "fetch", "newest", Path(folder) / "newest.block", "-c", network.plan.consortium.channel)
             for orderer in network.topology.orderers:
-                arguments = through(orderer, network.topology, network.layout)
+                arguments = orderer_arguments(orderer, network.topology, network.layout)
                 try:
                     network.tools.run("peer", *fetch, *arguments, environment=admin_environment(self._home, peer))
                 except ToolError as error:
@@ -193,14 +193,14 @@ class Newcomer:
             ) from error
         return request.entry.msp_id in known and (self.profile(request) / "connection.json").exists()
 
-    def _take_parts(self, network: ExistingNetwork, own: str) -> None:
+    def _import_certificates(self, network: ExistingNetwork, own: str) -> None:
         """Import the members' certificates from the invitation, and the genesis block if it matches them."""
         plan, topology, layout = network.plan, network.topology, network.layout
         if not layout.genesis.exists():
             for part in self._invitation.parts:
-                bootstrap_bundle.keep(part, topology, layout, is_current=False)
+                bootstrap_bundle.store_certificates(part, topology, layout, is_current=False)
             genesis = base64.b64decode(self._invitation.genesis)
-            bootstrap_bundle.keep_genesis(genesis, plan, topology, layout, network.tools)
+            bootstrap_bundle.store_genesis(genesis, plan, topology, layout, network.tools)
         clients.write_folders(plan.consortium, topology, network.home, [own])  # `peer` finds its configuration there
 
     def begin(self, request: Request) -> Path:
@@ -214,7 +214,7 @@ class Newcomer:
                 home=self._home.root,
                 engine="fabric",
                 here=(request.entry.name,),
-                tell=self._tell,
+                tell=self._notify,
             )
         profile = self.profile(request)
         with connect(profile) as gateway:
@@ -236,6 +236,6 @@ class Newcomer:
                     return
             except NotReadyError as error:  # they may be switched off for a while
                 if error.message != last_message:
-                    self._tell(f"{error.message}. {error.remedy}")
+                    self._notify(f"{error.message}. {error.remedy}")
                 last_message = error.message
             time.sleep(pause_s)

@@ -25,18 +25,18 @@ from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.errors import InvitationError, NetworkError
 from fabric_fl.network.fabric import bootstrap_bundle
 from fabric_fl.network.fabric.config_signing import ChannelMembers, is_signed, part_of_newcomer, sign
-from fabric_fl.network.fabric.configupdate import runs_orderers, still_orders
+from fabric_fl.network.fabric.configupdate import orderer_owner_error, runs_orderers
 from fabric_fl.network.fabric.open_network import open_network
-from fabric_fl.network.fabric.topology import settled
+from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.membership import address_check
-from fabric_fl.network.membership.consortium_writer import with_member, without_member, written
+from fabric_fl.network.membership.consortium_writer import render_consortium, with_member, without_member
 from fabric_fl.network.membership.invitation import Invitation, Request, may_be_sent_to
-from fabric_fl.network.plan import load, load_asked
+from fabric_fl.network.plan import load, load_requested
 from fl_chaincode.records import ACTIVE, ADMIT, DISMISS, ON_THE_CHANNEL, Motion
 from hlf.mspdir import make_private
 from hlf.osutil import portability
-from hlf.osutil.atomic_write import PRIVATE, write_whole
-from hlf.osutil.textfile import changed, read_text
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.textfile import edit_text, read_text
 from hlf.profile import ConnectionProfile
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ _INVITATIONS = "invitations"
 
 
 @dataclass(frozen=True)
-class Question:
+class MembershipProposal:
     """A proposal to admit or dismiss an organisation.
 
     Attributes:
@@ -77,9 +77,9 @@ class Question:
         return self.request.words if self.request else ()
 
     @cached_property
-    def addresses(self) -> tuple[address_check.Called, ...]:
+    def addresses(self) -> tuple[address_check.NewcomerAddress, ...]:
         """Every address of the newcomer that one's own programs will call."""
-        return tuple(address_check.called(self.request.entry)) if self.request else ()
+        return tuple(address_check.newcomer_addresses(self.request.entry)) if self.request else ()
 
 
 class Members:
@@ -89,7 +89,7 @@ class Members:
         profile: The member's profile folder.
         ledger: The ledger, connected as this member.
         home: The network's directory; by default the parent of the profile folder.
-        tell: Receives progress messages.
+        notify: Receives progress messages.
 
     Raises:
         NoNetworkError: There is no network in `home`.
@@ -100,12 +100,12 @@ class Members:
         profile: str | Path,
         ledger: FLLedger,
         home: str | Path | None = None,
-        tell: Callable[[str], None] = lambda _: None,
+        notify: Callable[[str], None] = lambda _: None,
     ) -> None:
         self._profile = ConnectionProfile.load(profile)
         self._home = Home.at(home or self._profile.folder.parent)
         self._ledger = ledger
-        self._tell = tell
+        self._notify = notify
         self._on_fabric = load(self._home).engine == "fabric"
 
     @cached_property
@@ -132,7 +132,7 @@ class Members:
             contact=contact or own.contact or "",
             ends=datetime.datetime.now().astimezone().date() + datetime.timedelta(days=days),
             engine=plan.engine,
-            consortium=written(plan.consortium),
+            consortium=render_consortium(plan.consortium),
             home="" if self._on_fabric else str(self._home.root),
             model=base64.b64encode(model).decode(),
             page=page if may_be_sent_to(page, plan.engine) else "",
@@ -149,13 +149,13 @@ class Members:
             )
         invitation = invitation.signed(self._profile.admin)
         make_private(self._invitation(invitation.digest).parent)
-        write_whole(self._invitation(invitation.digest), invitation.to_bytes(), mode=PRIVATE)
+        write_atomically(self._invitation(invitation.digest), invitation.to_bytes(), mode=PRIVATE)
         return invitation
 
     def _invitation(self, digest: str) -> Path:
         return self._profile.folder / _INVITATIONS / f"{digest}.fl"
 
-    def asked(self, content: str | bytes, *, by_stranger: bool = False) -> Question:
+    def receive_request(self, content: str | bytes, *, by_stranger: bool = False) -> MembershipProposal:
         """Return the proposal for a request file that answers this member's invitation or is already on the ledger.
 
         Args:
@@ -180,38 +180,38 @@ class Members:
                 "NAME`.",
             )
         invitation = Invitation.from_bytes(kept.read_bytes())
-        invitation.check_good(datetime.datetime.now().astimezone().date())
+        invitation.check_not_expired(datetime.datetime.now().astimezone().date())
         answer = self._answer(request.invitation)
         if answer.exists() and answer.read_text(encoding="utf-8") != request.text:
             raise _already_answered_error(Request.from_text(answer.read_bytes()).name)
         self._check(request)
-        write_whole(self._answer(request.invitation), request.text, mode=PRIVATE)
-        return self._unasked(request)
+        write_atomically(self._answer(request.invitation), request.text, mode=PRIVATE)
+        return self._unvoted_proposal(request)
 
     def _answer(self, digest: str) -> Path:
         return self._invitation(digest).with_suffix(".request")
 
-    def _unasked(self, request: Request) -> Question:
-        return Question(None, request, request.entry.msp_id, self._ledger.consortium().majority)
+    def _unvoted_proposal(self, request: Request) -> MembershipProposal:
+        return MembershipProposal(None, request, request.entry.msp_id, self._ledger.consortium().majority)
 
     def _check(self, request: Request) -> None:
         """Refuse a newcomer whose entry does not fit, or whose name is that of a former member."""
-        with_member(written(load(self._home).consortium), request.entry)
-        address_check.called(request.entry)
+        with_member(render_consortium(load(self._home).consortium), request.entry)
+        address_check.newcomer_addresses(request.entry)
         if any(each.msp_id == request.entry.msp_id for each in self._ledger.participants()):
             raise InvitationError(
                 f"{request.entry.msp_id} was a member before, and its name cannot be used again",
                 remedy="The newcomer joins again under another name: `fabric-fl join invitation.fl --name NAME`.",
             )
 
-    def questions(self, *, decided: bool = False) -> list[Question]:
+    def questions(self, *, decided: bool = False) -> list[MembershipProposal]:
         """Return the open proposals to admit or dismiss an organisation, and with `decided` the closed ones too.
 
         A motion that cannot be read is left out, and `question` says why.
         """
         needed = self._ledger.consortium().majority
         motions = (each for each in self._motions() if decided or (each.votes and not each.carried))
-        return [question for motion in motions if isinstance(question := _read(motion, needed), Question)]
+        return [question for motion in motions if isinstance(question := _read(motion, needed), MembershipProposal)]
 
     def _motions(self) -> list[Motion]:
         return [motion for motion in self._ledger.motions() if motion.kind in ON_THE_CHANNEL]
@@ -220,7 +220,7 @@ class Members:
         """Return the motions that cannot be read, each with the reason."""
         return [(motion, reason) for motion in self._motions() if isinstance(reason := _read(motion, 0), str)]
 
-    def unanswered(self, motions: Iterable[Motion] | None = None) -> list[Question]:
+    def unanswered(self, motions: Iterable[Motion] | None = None) -> list[MembershipProposal]:
         """Return the requests that answer this member's invitations, and on which no member has voted yet.
 
         Args:
@@ -229,9 +229,9 @@ class Members:
         known = {motion.request_id for motion in (self._ledger.motions() if motions is None else motions)}
         files = sorted(self._profile.folder.glob(f"{_INVITATIONS}/*.request"))
         requests = [Request.from_text(file.read_bytes()) for file in files]
-        return [self._unasked(request) for request in requests if request.motion not in known]
+        return [self._unvoted_proposal(request) for request in requests if request.motion not in known]
 
-    def question(self, who: str) -> Question:
+    def question(self, who: str) -> MembershipProposal:
         """Return the proposal that matches an MSP ID, a name or a motion's ID, preferring one that is not yet carried.
 
         Raises:
@@ -252,7 +252,7 @@ class Members:
             )
         return min(about, key=lambda each: each.motion is not None and each.motion.carried)
 
-    def agree(self, question: Question, *, inside: bool = False) -> Motion:
+    def agree(self, question: MembershipProposal, *, inside: bool = False) -> Motion:
         """Vote for a proposal. On Fabric, also sign the channel update that this machine computes for it.
 
         Args:
@@ -266,13 +266,13 @@ class Members:
         if request is None:
             return self.dismiss(question.subject)
         if self._on_fabric and not inside and not self.has_agreed(question):
-            address_check.refuse_inside(request.entry)
+            address_check.reject_private_addresses(request.entry)
         if inside:  # a vote after the majority is not recorded on the ledger
             make_private(self._confirmation(request).parent)
-            write_whole(self._confirmation(request), request.text, mode=PRIVATE)
+            write_atomically(self._confirmation(request), request.text, mode=PRIVATE)
         signature = None
         if self._on_fabric:
-            now = self._channel.now()
+            now = self._channel.current_config()
             if request.entry.msp_id not in now.organizations:
                 change = self._channel.admission(now, request.entry, request.root)
                 signature = sign(change, self._profile.admin)
@@ -283,11 +283,11 @@ class Members:
     def _confirmation(self, request: Request) -> Path:
         return self._invitation(request.invitation).with_suffix(".confirmed")
 
-    def has_agreed(self, question: Question) -> bool:
+    def has_agreed(self, question: MembershipProposal) -> bool:
         """Return whether this member has already voted for a proposal."""
         return question.motion is not None and self._profile.msp_id in question.motion.votes
 
-    def refuse(self, question: Question) -> Motion:
+    def refuse(self, question: MembershipProposal) -> Motion:
         """Vote against a proposal, and withdraw this member's signature."""
         if question.motion is None:
             raise InvitationError(
@@ -307,7 +307,7 @@ class Members:
             raise InvitationError(f"{msp_id} is not a member", remedy="`fabric-fl consortium show` lists the members.")
         signature = None
         if self._on_fabric:
-            now = self._channel.now()
+            now = self._channel.current_config()
             if msp_id in now.organizations:
                 signature = sign(self._channel.dismissal(now, msp_id), self._profile.admin)
         request_id = self._ledger.request_for(DISMISS, msp_id)
@@ -319,7 +319,7 @@ class Members:
         if not self._on_fabric or not any(each.orderers for each in members if each.msp_id == self._profile.msp_id):
             return False
         try:
-            return runs_orderers(self._channel.now().config, self._profile.msp_id)
+            return runs_orderers(self._channel.current_config().config, self._profile.msp_id)
         except NetworkError:  # the channel cannot be queried now, so rely on consortium.yaml
             return True
 
@@ -330,7 +330,7 @@ class Members:
             NetworkError: It runs orderers.
         """
         if self.runs_orderers():
-            raise still_orders(self._profile.msp_id)
+            raise orderer_owner_error(self._profile.msp_id)
 
     def leave(self) -> None:
         """Vote for this member's own dismissal. Call it before withdrawing, which ends the right to vote.
@@ -342,25 +342,25 @@ class Members:
         if self._profile.msp_id in self._ledger.consortium().organisations:
             self.dismiss(self._profile.msp_id)
 
-    def waiting(self, motion: Motion) -> str:
+    def apply_motion(self, motion: Motion) -> str:
         """Apply a motion as far as possible. Return a sentence about what it still waits for, or "" when it is done."""
         missing = self._ledger.consortium().majority - len(motion.votes)
         if not motion.carried:
             against = f" Against it: {', '.join(motion.against)}." if motion.against else ""
             return f"{len(motion.votes)} have agreed, {max(1, missing)} more must.{against}"
-        if self._on_fabric and (waits := self._changed(motion)):
+        if self._on_fabric and (waits := self._submit_channel_update(motion)):
             return waits
-        with self._alone():
-            return self._let_go(motion.subject) if motion.kind == DISMISS else self._take_in(motion)
+        with self._locked():
+            return self._remove_member(motion.subject) if motion.kind == DISMISS else self._add_member(motion)
 
     @contextmanager
-    def _alone(self) -> Iterator[None]:
+    def _locked(self) -> Iterator[None]:
         """Let one command or page at a time change consortium.yaml."""
         with (self._home.root / ".members").open("w") as file:
             portability.lock(file, wait=True)
             yield
 
-    def again(self, motion: Motion) -> Motion:
+    def reload_motion(self, motion: Motion) -> Motion:
         """Return the current state of a motion from the ledger."""
         return self._ledger.motion(motion.request_id)
 
@@ -375,36 +375,36 @@ class Members:
             if (motion.subject in known) == (motion.kind == DISMISS)
             and (motion.kind == DISMISS or motion.subject not in gone)
         ]
-        return [waits for motion in open_ if (waits := self.waiting(motion))]
+        return [waits for motion in open_ if (waits := self.apply_motion(motion))]
 
     def keep_following(
-        self, tell: Callable[[str], None], pause_s: float, *, bears_errors: bool = False
+        self, notify: Callable[[str], None], pause_s: float, *, continue_on_error: bool = False
     ) -> Iterator[list[str]]:
         """Call `follow` repeatedly, and yield its result each time.
 
         Args:
-            tell: Receives each sentence once, when it first appears.
+            notify: Receives each sentence once, when it first appears.
             pause_s: Seconds between two calls.
-            bears_errors: Whether to report an error through `tell` and continue, instead of raising it.
+            continue_on_error: Whether to report an error through `notify` and continue, instead of raising it.
         """
         reported: list[str] = []
         while True:
             try:
                 waits = self.follow()
             except FabricFLError as error:
-                if not bears_errors:
+                if not continue_on_error:
                     raise
                 waits = [f"{error.message}. {error.remedy}"]
             for sentence in waits:
                 if sentence not in reported:
-                    tell(sentence)
+                    notify(sentence)
             reported = waits
             yield waits
             time.sleep(pause_s)
 
-    def _changed(self, motion: Motion) -> str:
+    def _submit_channel_update(self, motion: Motion) -> str:
         """Submit the channel update once enough administrators have signed. Return what it waits for, or "" if done."""
-        now = self._channel.now()
+        now = self._channel.current_config()
         if (motion.subject in now.organizations) == (motion.kind == ADMIT):
             return ""
         if motion.kind == ADMIT:
@@ -420,7 +420,7 @@ class Members:
             return f"The channel has changed since {', '.join(late)} agreed, so they must agree again."
         return "The channel's policy needs more signatures than there are votes: one more member must agree."
 
-    def _take_in(self, motion: Motion) -> str:
+    def _add_member(self, motion: Motion) -> str:
         """Add an admitted organisation to the local network. Return what that waits for, or "" if done."""
         request = Request.from_text(motion.attachment or "")
         newcomer = request.entry
@@ -429,7 +429,7 @@ class Members:
         if self._on_fabric:
             if not self._has_confirmed(motion, request):
                 try:
-                    address_check.refuse_inside(newcomer)
+                    address_check.reject_private_addresses(newcomer)
                 except InvitationError as error:
                     command = f"fabric-fl consortium agree {newcomer.msp_id} --inside"
                     return f"{error.message}. Your programs connect to them only after you confirm this: `{command}`."
@@ -440,8 +440,8 @@ class Members:
             grown = dataclasses.replace(
                 network.plan.consortium, organisations=(*network.plan.consortium.organisations, newcomer)
             )
-            topology = settled(grown, network.layout)
-            bootstrap_bundle.keep(part_of_newcomer(newcomer, request.root), topology, network.layout)
+            topology = load_topology(grown, network.layout)
+            bootstrap_bundle.store_certificates(part_of_newcomer(newcomer, request.root), topology, network.layout)
         self._up(lambda text: with_member(text, newcomer))
         return ""
 
@@ -452,7 +452,7 @@ class Members:
             return True
         return address_check.is_private(each for each in load(self._home).consortium.organisations if each.msp_id != me)
 
-    def _let_go(self, msp_id: str) -> str:
+    def _remove_member(self, msp_id: str) -> str:
         """Remove a dismissed organisation from the local network."""
         members = load(self._home).consortium.organisations
         gone = [organisation for organisation in members if organisation.msp_id == msp_id]
@@ -462,18 +462,18 @@ class Members:
 
     def _up(self, change: Callable[[str], str]) -> None:
         """Apply a change to consortium.yaml, and run `up` with the result."""
-        asked = load_asked(self._home)
+        asked = load_requested(self._home)
         file = self._home.root.parent / "network" / "consortium.yaml"
         if not file.exists():
-            text = change(written(asked.consortium))
+            text = change(render_consortium(asked.consortium))
             file.parent.mkdir(exist_ok=True)
-            write_whole(file, text)
+            write_atomically(file, text)
         elif load_consortium(file) == asked.consortium:
             text = change(read_text(file))
-            write_whole(file, changed(file.read_bytes(), change))
+            write_atomically(file, edit_text(file.read_bytes(), change))
         else:
-            text = change(written(asked.consortium))
-            self._tell(f"{shown(file)} is not this network's and stays as it is. Change the file that is.")
+            text = change(render_consortium(asked.consortium))
+            self._notify(f"{shown(file)} is not this network's and stays as it is. Change the file that is.")
         lifecycle.up(
             read_consortium(text),
             home=self._home.root,
@@ -481,14 +481,14 @@ class Members:
             memory=asked.memory,
             chaincodes=asked.chaincodes,
             here=asked.here,
-            tell=self._tell,
+            tell=self._notify,
         )
 
 
-def _read(motion: Motion, needed: int) -> Question | str:
+def _read(motion: Motion, needed: int) -> MembershipProposal | str:
     """Return what a motion asks, or why it cannot be read. Any member may have written its attachment."""
     if motion.kind == DISMISS:
-        return Question(motion, None, motion.subject, needed)
+        return MembershipProposal(motion, None, motion.subject, needed)
     cannot = f"The motion {motion.request_id} to admit {motion.subject} cannot be used"
     if not motion.attachment:
         return f"{cannot}: it has no request from the newcomer"
@@ -498,7 +498,7 @@ def _read(motion: Motion, needed: int) -> Question | str:
         return f"{cannot}, because its request cannot be read: {error.message}"
     if request.entry.msp_id != motion.subject:
         return f"{cannot}: its request is from another organisation"
-    return Question(motion, request, motion.subject, needed)
+    return MembershipProposal(motion, request, motion.subject, needed)
 
 
 def _already_answered_error(name: str) -> InvitationError:
@@ -508,7 +508,7 @@ def _already_answered_error(name: str) -> InvitationError:
     )
 
 
-def done(motion: Motion, name: str) -> str:
+def outcome_sentence(motion: Motion, name: str) -> str:
     """Return a sentence that reports the effect of a completed motion."""
     if motion.kind == ADMIT:
         return f"{name} is a member, and your part of the network is up to date."

@@ -24,7 +24,7 @@ from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.trainer import Trainer, TrainingTask
 from fabric_fl.tabular.benefit.holdout_predictions import HALF, Float64, HoldoutPredictions
 from fabric_fl.tabular.benefit.local_baseline import Ridge
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 logger = logging.getLogger(__name__)
 
@@ -96,7 +96,7 @@ class Comparison:
 
     def keep(self, private: Path) -> None:
         """Save the comparison in the organisation's private folder, which it never leaves."""
-        write_whole(private / self.task / _FILE, json.dumps(asdict(self), ensure_ascii=False), mode=PRIVATE)
+        write_atomically(private / self.task / _FILE, json.dumps(asdict(self), ensure_ascii=False), mode=PRIVATE)
 
     @classmethod
     def kept(cls, private: Path, task: str) -> Self | None:
@@ -228,7 +228,7 @@ def _record_attempt(private: Path, judged: HoldoutPredictions, terms: DataSpec |
     if task not in tasks:
         tasks.append(task)
         try:
-            write_whole(file, json.dumps(known), mode=PRIVATE)
+            write_atomically(file, json.dumps(known), mode=PRIVATE)
         except OSError as error:
             logger.warning("cannot record that %s was tried: %s", task, error)
     return int(tasks.index(task)) + 1

@@ -33,7 +33,7 @@ from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from fabric_fl.tasks.taskgroup import BENEFIT, benefit_id, question_name
 from fl_chaincode.records import Task
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 logger = logging.getLogger(__name__)
 
@@ -127,7 +127,7 @@ def prepare(private: Path, joint: Task, judged: HoldoutPredictions | None, held:
         except DataError as error:
             notice = f"Your organisation's held-out records add nothing to the benefit: {error.message}."
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    write_whole(file, json.dumps(astuple(sums)), mode=PRIVATE, durable=True)
+    write_atomically(file, json.dumps(astuple(sums)), mode=PRIVATE, durable=True)
     return notice
 
 

@@ -95,7 +95,7 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
 
     async def take(request: Request) -> Response:
         content = (await _sent(request)).get("content", "")
-        question = await run_in_threadpool(members_of(organisation).asked, content[:_MAX_REQUEST_BYTES])
+        question = await run_in_threadpool(members_of(organisation).receive_request, content[:_MAX_REQUEST_BYTES])
         return RedirectResponse(f"/members/asks/{quote(question.motion_id)}", 303)
 
     async def answer(request: Request) -> Response:
@@ -108,7 +108,7 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
         if organisation.members is None:
             return PlainTextResponse("this web interface does not accept requests to join", 404)
         try:
-            await run_in_threadpool(organisation.members.asked, content, by_stranger=True)
+            await run_in_threadpool(organisation.members.receive_request, content, by_stranger=True)
         except FabricFLError as error:
             return PlainTextResponse(f"{error.message}. {error.remedy}", 422)
         service.changes.notify(immediately=True)

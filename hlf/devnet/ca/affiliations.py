@@ -18,7 +18,7 @@ from hlf.devnet.ca.errors import (
 )
 from hlf.devnet.ca.fabricca import FabricCA
 from hlf.devnet.ca.identities import describe
-from hlf.devnet.ca.registry import Registered
+from hlf.devnet.ca.registry import RegisteredIdentity
 from hlf.devnet.ca.request import Request
 
 _AFFILIATION_CHANGED = 3
@@ -104,21 +104,21 @@ def remove_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
     return _tree(ca, names, name, identities)
 
 
-def _authenticate_manager(ca: FabricCA, request: Request) -> Registered:
+def _authenticate_manager(ca: FabricCA, request: Request) -> RegisteredIdentity:
     caller = ca.authenticate_token(request).identity
     ca.check_name(request)
     permissions.require(caller, attributes.AFFILIATION_MANAGER)
     return caller
 
 
-def _require_existing(ca: FabricCA, request: Request, caller: Registered) -> str:
+def _require_existing(ca: FabricCA, request: Request, caller: RegisteredIdentity) -> str:
     permissions.require_affiliation(caller, request.name)
     if not ca.registry.has_affiliation(request.name):
         raise RequestRefused(404, NOT_FOUND, f"Failed to get affiliation: no affiliation '{request.name}'")
     return request.name
 
 
-def _require_registrar(caller: Registered) -> None:
+def _require_registrar(caller: RegisteredIdentity) -> None:
     if not permissions.is_registrar(caller):
         raise not_authorized("the affiliation has identities, but the caller is not a registrar")
 
@@ -129,18 +129,20 @@ def _require_valid_name(name: str, code: int) -> str:
     return name
 
 
-def _with_affiliation(identity: Registered, affiliation: str) -> Registered:
+def _with_affiliation(identity: RegisteredIdentity, affiliation: str) -> RegisteredIdentity:
     fixed = attributes.Attribute(attributes.AFFILIATION, affiliation, ecert=True)
     return replace(identity, affiliation=affiliation, attributes=attributes.merge(identity.attributes, [fixed]))
 
 
-def _tree(ca: FabricCA, names: Sequence[str], root: str, identities: Sequence[Registered] = ()) -> dict[str, Any]:
+def _tree(
+    ca: FabricCA, names: Sequence[str], root: str, identities: Sequence[RegisteredIdentity] = ()
+) -> dict[str, Any]:
     if not names:
         raise RequestRefused(404, GETTING_AFFILIATION, "No affiliations are configured on the CA")
     return {**_node(root, names, identities), "caname": ca.name}
 
 
-def _node(name: str, names: Sequence[str], identities: Sequence[Registered]) -> dict[str, Any]:
+def _node(name: str, names: Sequence[str], identities: Sequence[RegisteredIdentity]) -> dict[str, Any]:
     prefix = f"{name}." if name else ""
     children = [each for each in names if each.startswith(prefix) and each and "." not in each[len(prefix) :]]
     node: dict[str, Any] = {"name": name}

@@ -151,7 +151,7 @@ def _check_listed(name: str, allowed: Sequence[str]) -> None:
     raise AttributeRefused(f"'{name}' is not part of the registrar's attribute list {allowed}")
 
 
-def _check_subset(values: str, allowed: str, whose: str) -> None:
+def _check_subset(values: str, allowed: str, description: str) -> None:
     known = {value.lower() for value in split(allowed)}
     if "*" not in known and not {value.lower() for value in split(values)} <= known:
-        raise AttributeRefused(f"'{values}' is not a subset of {whose}")
+        raise AttributeRefused(f"'{values}' is not a subset of {description}")

@@ -24,7 +24,7 @@ from hlf.devnet.ca.errors import (
     not_authorized,
 )
 from hlf.devnet.ca.fabricca import Caller, FabricCA
-from hlf.devnet.ca.registry import REVOKED, Issued, authority_key_hex, serial_hex
+from hlf.devnet.ca.registry import REVOKED, IssuedCertificate, authority_key_hex, serial_hex
 from hlf.devnet.ca.request import Request
 
 _REASONS = {
@@ -99,14 +99,16 @@ def generate_crl(ca: FabricCA, request: Request) -> dict[str, Any]:
     return {"CRL": _encode_crl(ca, ca.registry.certificates(conditions))}
 
 
-def revoke_certificates(ca: FabricCA, id_: str, reason: int) -> list[Issued]:
+def revoke_certificates(ca: FabricCA, id_: str, reason: int) -> list[IssuedCertificate]:
     """Revoke all valid certificates of an identity; return them."""
     valid = ca.registry.certificates([("id = ?", id_), ("revoked IS ?", None)])
     ca.registry.revoke(valid, reason)
     return valid
 
 
-def _revoke_one(ca: FabricCA, caller: Caller, serial: str, aki: str, owner: str, reason: int) -> list[Issued]:
+def _revoke_one(
+    ca: FabricCA, caller: Caller, serial: str, aki: str, owner: str, reason: int
+) -> list[IssuedCertificate]:
     which = f"Certificate with serial {serial} and AKI {aki}"
     with ca.registry.transaction():
         certificates = ca.registry.certificates([("serial = ?", serial), ("aki = ?", aki)])
@@ -125,7 +127,7 @@ def _revoke_one(ca: FabricCA, caller: Caller, serial: str, aki: str, owner: str,
     return [certificate]
 
 
-def _revoke_identity(ca: FabricCA, caller: Caller, id_: str, reason: int) -> list[Issued]:
+def _revoke_identity(ca: FabricCA, caller: Caller, id_: str, reason: int) -> list[IssuedCertificate]:
     if id_ != caller.identity.id:
         _require_revoker(caller)
         _require_manager(ca, caller, id_)
@@ -152,7 +154,7 @@ def _caller_serial_and_aki(caller: Caller) -> tuple[str, str] | None:
     return serial_hex(caller.certificate.serial_number), authority_key_hex(caller.certificate)
 
 
-def _encode_crl(ca: FabricCA, chosen: list[Issued] | None = None) -> str:
+def _encode_crl(ca: FabricCA, chosen: list[IssuedCertificate] | None = None) -> str:
     return base64.b64encode(ca.crl(chosen).public_bytes(Encoding.PEM)).decode()
 
 

@@ -22,7 +22,7 @@ from hlf.devnet.ca.errors import (
     not_authorized,
 )
 from hlf.devnet.ca.fabricca import FabricCA
-from hlf.devnet.ca.registry import Registered
+from hlf.devnet.ca.registry import RegisteredIdentity
 from hlf.devnet.ca.request import Request
 from hlf.identity import CERTIFICATE_ERRORS
 
@@ -66,7 +66,7 @@ def _enrollment_response(ca: FabricCA, request: Request, certificate: x509.Certi
     }
 
 
-def _sign(ca: FabricCA, request: Request, identity: Registered) -> x509.Certificate:
+def _sign(ca: FabricCA, request: Request, identity: RegisteredIdentity) -> x509.Certificate:
     request.require_body()
     profile = request.text("profile")
     if profile not in ("", "tls"):
@@ -119,7 +119,7 @@ def _attribute_requests(request: Request) -> list[tuple[str, bool]] | None:
     return [(str(name), bool(optional)) for name, optional in requests]
 
 
-def _subject(requested: x509.Name, identity: Registered) -> x509.Name:
+def _subject(requested: x509.Name, identity: RegisteredIdentity) -> x509.Name:
     """Build the subject: country, state, locality and organisation from the CSR; OUs from type and affiliation."""
     kept = [name for oid in _COPIED_SUBJECT_FIELDS for name in requested.get_attributes_for_oid(oid)]
     for name in kept:

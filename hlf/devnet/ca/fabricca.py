@@ -21,7 +21,14 @@ from hlf.devnet.ca.errors import (
     RequestRefused,
     not_authenticated,
 )
-from hlf.devnet.ca.registry import REVOKED, Issued, Registered, Registry, authority_key_hex, serial_hex
+from hlf.devnet.ca.registry import (
+    REVOKED,
+    IssuedCertificate,
+    RegisteredIdentity,
+    Registry,
+    authority_key_hex,
+    serial_hex,
+)
 from hlf.devnet.ca.request import Request
 from hlf.devnet.ca.token import InvalidToken, verify_token
 from hlf.identity import CERTIFICATE_ERRORS, Identity
@@ -37,7 +44,7 @@ _AFFILIATIONS = ("org1", "org1.department1", "org1.department2", "org2", "org2.d
 class Caller:
     """An authenticated caller: its identity and, with token authentication, the certificate that it used."""
 
-    identity: Registered
+    identity: RegisteredIdentity
     certificate: x509.Certificate | None = None
 
 
@@ -71,7 +78,7 @@ class FabricCA:
         """Register the first registrar, who may do everything, unless there is one already."""
         if self.registry.identity(identity) is None:
             given = attributes.standard_attributes(identity, "client", "") + attributes.registrar_attributes()
-            self.registry.put_identity(Registered(identity, "client", "", given, max_enrollments=-1), secret)
+            self.registry.put_identity(RegisteredIdentity(identity, "client", "", given, max_enrollments=-1), secret)
 
     def adopt(self, identity: Identity) -> None:
         """Register an identity whose certificate this authority issued outside the REST API.
@@ -83,7 +90,9 @@ class FabricCA:
         )
         with self.registry.transaction():
             if self.registry.identity(identity.common_name) is None:
-                known = Registered(identity.common_name, identity.role or "client", "", given, max_enrollments=-1)
+                known = RegisteredIdentity(
+                    identity.common_name, identity.role or "client", "", given, max_enrollments=-1
+                )
                 self.registry.put_identity(known)
             self.registry.add_certificate(identity.common_name, identity.certificate)
 
@@ -99,7 +108,7 @@ class FabricCA:
             for listener in self._listeners:
                 listener(crl)
 
-    def crl(self, chosen: Iterable[Issued] | None = None) -> x509.CertificateRevocationList:
+    def crl(self, chosen: Iterable[IssuedCertificate] | None = None) -> x509.CertificateRevocationList:
         """Sign the list of all revoked member certificates, or of the chosen ones."""
         ours = authority_key_hex_of(self.authority)
         if chosen is None:
@@ -144,7 +153,7 @@ class FabricCA:
         _check_enrollments(identity)
         return Caller(identity)
 
-    def count_enrollment(self, identity: Registered) -> None:
+    def count_enrollment(self, identity: RegisteredIdentity) -> None:
         """Use up one of the identity's enrolments; the secret may have been used elsewhere meanwhile."""
         with self.registry.transaction():
             current = self.registry.identity(identity.id)
@@ -173,7 +182,7 @@ class FabricCA:
             raise not_authenticated(f"{issued[0].id!r} is not registered, or was revoked")
         return Caller(identity, certificate)
 
-    def _unlocked(self, id_: str) -> Registered:
+    def _unlocked(self, id_: str) -> RegisteredIdentity:
         identity = self.registry.identity(id_)
         if identity is None:
             raise not_authenticated(f"{id_!r} is not registered")
@@ -196,7 +205,7 @@ def authority_key_hex_of(authority: CertificateAuthority) -> str:
     return own.digest.hex().lstrip("0")
 
 
-def _check_enrollments(identity: Registered) -> None:
+def _check_enrollments(identity: RegisteredIdentity) -> None:
     if identity.state == REVOKED:
         raise not_authenticated(f"{identity.id!r} is revoked")
     if identity.max_enrollments != -1 and identity.state >= identity.max_enrollments:

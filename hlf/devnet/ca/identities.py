@@ -22,7 +22,7 @@ from hlf.devnet.ca.errors import (
     not_authorized,
 )
 from hlf.devnet.ca.fabricca import FabricCA
-from hlf.devnet.ca.registry import Registered
+from hlf.devnet.ca.registry import RegisteredIdentity
 from hlf.devnet.ca.request import Request
 
 _CESSATION_OF_OPERATION = 5
@@ -108,7 +108,7 @@ def remove_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
     return {**describe(identity), "caname": ca.name}
 
 
-def describe(identity: Registered) -> dict[str, Any]:
+def describe(identity: RegisteredIdentity) -> dict[str, Any]:
     """Return an identity as the API writes it."""
     return {
         "id": identity.id,
@@ -119,7 +119,7 @@ def describe(identity: Registered) -> dict[str, Any]:
     }
 
 
-def _caller_and_managed_identity(ca: FabricCA, request: Request) -> tuple[Registered, Registered]:
+def _caller_and_managed_identity(ca: FabricCA, request: Request) -> tuple[RegisteredIdentity, RegisteredIdentity]:
     """Return the caller and the identity named in the path, after checking that the caller may manage it."""
     ca.check_name(request)
     caller = ca.authenticate_token(request).identity
@@ -130,7 +130,7 @@ def _caller_and_managed_identity(ca: FabricCA, request: Request) -> tuple[Regist
     return caller, identity
 
 
-def _register(ca: FabricCA, request: Request, caller: Registered) -> tuple[Registered, str]:
+def _register(ca: FabricCA, request: Request, caller: RegisteredIdentity) -> tuple[RegisteredIdentity, str]:
     id_ = request.text("id")
     if not id_:
         raise RequestRefused(400, ADD_IDENTITY, "Missing 'ID' in request to add a new identity")
@@ -148,7 +148,7 @@ def _register(ca: FabricCA, request: Request, caller: Registered) -> tuple[Regis
         message = f"Max enrollment in registration request may not be less than -1, but was {enrollments}"
         raise RequestRefused(400, MAX_ENROLLMENTS, message)
     given = attributes.merge([], requested) + attributes.standard_attributes(id_, kind, affiliation)
-    identity = Registered(id_, kind, affiliation, given, enrollments)
+    identity = RegisteredIdentity(id_, kind, affiliation, given, enrollments)
     secret = request.text("secret") or secrets.token_urlsafe(12)
     with ca.registry.transaction():
         if ca.registry.identity(id_) is not None:
@@ -167,7 +167,9 @@ def _attributes(request: Request) -> list[Attribute]:
     return given
 
 
-def _check_attributes(requested: Sequence[Attribute], caller: Registered, existing: Registered | None = None) -> None:
+def _check_attributes(
+    requested: Sequence[Attribute], caller: RegisteredIdentity, existing: RegisteredIdentity | None = None
+) -> None:
     try:
         attributes.check_registration(requested, caller.values, existing.values if existing else None)
     except AttributeRefused as error:

@@ -4,41 +4,41 @@ from __future__ import annotations
 
 from hlf.devnet.ca import attributes
 from hlf.devnet.ca.errors import not_authorized
-from hlf.devnet.ca.registry import Registered
+from hlf.devnet.ca.registry import RegisteredIdentity
 
 
-def is_registrar(caller: Registered) -> bool:
+def is_registrar(caller: RegisteredIdentity) -> bool:
     return bool(caller.values.get(attributes.ROLES))
 
 
-def require(caller: Registered, attribute: str) -> None:
+def require(caller: RegisteredIdentity, attribute: str) -> None:
     """Refuse a caller whose boolean attribute is not true."""
     if not attributes.is_true(caller.values, attribute):
         raise not_authorized(f"'{attribute}' of {caller.id!r} is not true")
 
 
-def contains(caller: Registered, affiliation: str) -> bool:
+def contains(caller: RegisteredIdentity, affiliation: str) -> bool:
     """Return whether an affiliation is the caller's own or one of its descendants."""
     own = caller.affiliation
     return not own or affiliation == own or affiliation.startswith(own + ".")
 
 
-def require_affiliation(caller: Registered, affiliation: str) -> None:
+def require_affiliation(caller: RegisteredIdentity, affiliation: str) -> None:
     if not contains(caller, affiliation):
         raise not_authorized(f"{caller.id!r} has no authority over affiliation '{affiliation}'")
 
 
-def may_act_on_type(caller: Registered, kind: str) -> bool:
+def may_act_on_type(caller: RegisteredIdentity, kind: str) -> bool:
     roles = {role.lower() for role in attributes.split(caller.values.get(attributes.ROLES, ""))}
     return "*" in roles or (kind or "client").lower() in roles
 
 
-def require_manager_of(caller: Registered, identity: Registered) -> None:
+def require_manager_of(caller: RegisteredIdentity, identity: RegisteredIdentity) -> None:
     """Check that the caller is a registrar for the identity's affiliation and type."""
     require_affiliation(caller, identity.affiliation)
     require_type(caller, identity.type)
 
 
-def require_type(caller: Registered, kind: str) -> None:
+def require_type(caller: RegisteredIdentity, kind: str) -> None:
     if not may_act_on_type(caller, kind):
         raise not_authorized(f"{caller.id!r} is not a registrar of type '{kind}'")

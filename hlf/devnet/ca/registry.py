@@ -35,7 +35,7 @@ CREATE INDEX IF NOT EXISTS certificates_of ON certificates (id);
 
 
 @dataclass(frozen=True)
-class Registered:
+class RegisteredIdentity:
     """An identity that may enrol.
 
     Attributes:
@@ -62,7 +62,7 @@ class Registered:
 
 
 @dataclass(frozen=True)
-class Issued:
+class IssuedCertificate:
     """A certificate that was issued; serial number and key identifier are hex without leading zeros."""
 
     serial: str
@@ -101,25 +101,27 @@ class Registry:
                 raise
             self._db.execute("COMMIT")
 
-    def identity(self, id_: str) -> Registered | None:
+    def identity(self, id_: str) -> RegisteredIdentity | None:
         identities = self.identities("WHERE id = ?", [id_])
         return identities[0] if identities else None
 
-    def identities(self, where: str = "", values: Sequence[Any] = ()) -> list[Registered]:
+    def identities(self, where: str = "", values: Sequence[Any] = ()) -> list[RegisteredIdentity]:
         query = "SELECT id, type, affiliation, attributes, max_enrollments, state, failures FROM identities "
         rows = self._query(query + where + " ORDER BY id", values)
         return [
-            Registered(row[0], row[1], row[2], tuple(Attribute(**each) for each in json.loads(row[3])), *row[4:])
+            RegisteredIdentity(
+                row[0], row[1], row[2], tuple(Attribute(**each) for each in json.loads(row[3])), *row[4:]
+            )
             for row in rows
         ]
 
-    def identities_below(self, affiliation: str) -> list[Registered]:
+    def identities_below(self, affiliation: str) -> list[RegisteredIdentity]:
         """Return the identities of an affiliation and of those below it; of all for the root."""
         if not affiliation:
             return self.identities()
         return self.identities("WHERE affiliation = ? OR substr(affiliation, 1, ?) = ?", _below(affiliation))
 
-    def put_identity(self, identity: Registered, secret: str | None = None) -> None:
+    def put_identity(self, identity: RegisteredIdentity, secret: str | None = None) -> None:
         """Insert or update an identity. Without `secret`, an existing secret is kept."""
         salt = secrets.token_bytes(16)
         values = {
@@ -177,13 +179,13 @@ class Registry:
         )
         self._query("INSERT OR IGNORE INTO certificates (serial, aki, id, pem, expires) VALUES (?, ?, ?, ?, ?)", values)
 
-    def certificates(self, conditions: Sequence[tuple[str, object]] = ()) -> list[Issued]:
+    def certificates(self, conditions: Sequence[tuple[str, object]] = ()) -> list[IssuedCertificate]:
         """Return the certificates that meet all conditions, such as ``("revoked > ?", 0)``."""
         where = " AND ".join(condition for condition, _ in conditions) or "1"
         query = f"SELECT serial, aki, id, pem, expires, revoked FROM certificates WHERE {where} ORDER BY rowid"  # noqa: S608 -- conditions are ours, values are bound
-        return [Issued(*row) for row in self._query(query, [value for _, value in conditions])]
+        return [IssuedCertificate(*row) for row in self._query(query, [value for _, value in conditions])]
 
-    def revoke(self, certificates: Iterable[Issued], reason: int) -> None:
+    def revoke(self, certificates: Iterable[IssuedCertificate], reason: int) -> None:
         now = datetime.datetime.now(datetime.UTC).timestamp()
         with self.transaction():
             for certificate in certificates:

@@ -13,7 +13,7 @@ from hlf.channel.channelconfig import BatchSettings
 from hlf.devnet.__main__ import _chaincodes
 from hlf.devnet.chaincode import ChaincodeServer
 from hlf.devnet.config import ChaincodeConfig, DevnetConfig, InvalidConfig
-from hlf.devnet.initial_chaincodes import configured_chaincodes, inside_makers
+from hlf.devnet.initial_chaincodes import configured_chaincodes, import_factories
 
 MINIMAL = {
     "schema": 1,
@@ -136,7 +136,7 @@ def test_a_chaincode_that_is_named_wrongly_shows_how(text):
         _chaincodes([text])
 
 
-OWN = ChaincodeServer.inside_devnet("fl_chaincode.server:FLChaincode", "kv_1.0")
+OWN = ChaincodeServer.in_process("fl_chaincode.server:FLChaincode", "kv_1.0")
 
 
 @pytest.mark.parametrize("address", ["inside:fl_chaincode.server:FLChaincode", "inside", {"address": "inside"}])
@@ -151,7 +151,7 @@ def test_an_address_has_devnet_execute_a_chaincode_and_alone_it_means_what_it_me
 def test_what_makes_a_chaincode_is_imported_by_its_name():
     config = read(chaincodes=[{**CHAINCODE, "addresses": {"Org1MSP": "inside:hlf.chaincode.response:Response"}}])
 
-    assert inside_makers(configured_chaincodes(config)) == {"hlf.chaincode.response:Response": Response}
+    assert import_factories(configured_chaincodes(config)) == {"hlf.chaincode.response:Response": Response}
 
 
 @pytest.mark.parametrize("address", ["inside:7052", "insider:7052", "127.0.0.1:7052"])
@@ -168,6 +168,6 @@ def test_what_devnet_cannot_import_is_named_with_a_way_out(missing):
     with pytest.raises(
         InvalidConfig, match=f"kv is to be executed by devnet, and {missing} cannot be imported"
     ) as error:
-        inside_makers(configured_chaincodes(config))
+        import_factories(configured_chaincodes(config))
 
     assert "or give the host:port of a process" in str(error.value)

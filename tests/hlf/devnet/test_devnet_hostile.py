@@ -88,8 +88,8 @@ class Services:
             channel=channel,
             endorsers={"Org1MSP": endorser(trial, put())},
             acl=acl,
-            runs=lambda _msp_id, _definition: True,
-            is_inside=lambda _definition, _msp_ids: False,
+            can_run=lambda _msp_id, _definition: True,
+            is_in_process=lambda _definition, _msp_ids: False,
             once=False,
             faults=Faults(),
         )

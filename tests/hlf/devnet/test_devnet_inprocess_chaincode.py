@@ -19,7 +19,7 @@ from hlf.devnet.deployment import Deployment
 from hlf.devnet.initial_chaincodes import ConfiguredChaincode
 from hlf.ledger.rwset import TxRWSet
 
-INSIDE = ChaincodeServer.inside_devnet("assets:Assets")
+INSIDE = ChaincodeServer.in_process("assets:Assets")
 
 
 @pytest.fixture
@@ -82,8 +82,8 @@ def test_one_execution_is_enough_only_where_devnet_executes_for_all_who_endorse(
     configured = ConfiguredChaincode(definition, servers)
     deployment = Deployment("Org1MSP", None, None, {CHAINCODE: configured}, None)
 
-    assert deployment.is_inside(definition, ["Org1MSP", "Org2MSP"])
-    assert not deployment.is_inside(definition, servers)
-    assert not deployment.is_inside(definition, ["Org1MSP", "Org4MSP"])  # which runs a package of its own
-    assert not deployment.is_inside(replace(definition, sequence=2), ["Org1MSP"])
-    assert not deployment.is_inside(replace(definition, name="other"), ["Org1MSP"])
+    assert deployment.is_in_process(definition, ["Org1MSP", "Org2MSP"])
+    assert not deployment.is_in_process(definition, servers)
+    assert not deployment.is_in_process(definition, ["Org1MSP", "Org4MSP"])  # which runs a package of its own
+    assert not deployment.is_in_process(replace(definition, sequence=2), ["Org1MSP"])
+    assert not deployment.is_in_process(replace(definition, name="other"), ["Org1MSP"])

@@ -313,8 +313,8 @@ class TestLifecycle:
         ledger = trial.ledger
         deployment = Deployment("Org1MSP", ledger, Definitions(ledger), configured, ChaincodeStore(None))
         other = Deployment("Org2MSP", ledger, Definitions(ledger), configured, ChaincodeStore(None))
-        assert deployment.runs(definition)
-        assert not other.runs(definition)
+        assert deployment.can_run(definition)
+        assert not other.can_run(definition)
         with trial.simulate() as simulator:
             assert deployment.endorsement_info(CHANNEL, CHAINCODE, simulator).server == server
             with pytest.raises(ChaincodeError, match="chaincode nothing not found"):

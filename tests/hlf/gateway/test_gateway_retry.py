@@ -13,7 +13,7 @@ from hlf.gateway.errors import (
     EvaluateError,
     SubmitError,
 )
-from hlf.gateway.retry import Backoff, PersistentContract, is_doubtful, is_outage, is_passing, submit_until_committed
+from hlf.gateway.retry import Backoff, RetryingContract, is_doubtful, is_outage, is_transient, submit_until_committed
 
 LOST = Failure(grpc.StatusCode.UNAVAILABLE, "connection lost")
 CANCELLED = Failure(grpc.StatusCode.CANCELLED, "CANCELLED")
@@ -109,14 +109,14 @@ def test_an_unknown_fate_stays_an_error_with_the_commit_to_ask_later(transaction
 def test_a_persistent_contract_executes_each_call_once(contract, server):
     server.script["Submit"].append(LOST)
     server.script["CommitStatus"].append(LOST)
-    persistent = PersistentContract(contract, patience=5)
+    persistent = RetryingContract(contract, timeout=5)
     assert persistent.submit("Put", "k", "v") == b"result of Put k v"
     assert persistent.evaluate("Get", "k") == b"result of Get k"
     assert len(server.requests["Endorse"]) == 1
 
 
 def test_an_organisation_without_the_chaincode_reads_at_the_others_and_is_warned_once(contract, server, caplog):
-    persistent = PersistentContract(contract, patience=0)
+    persistent = RetryingContract(contract, timeout=0)
     for _ in range(2):
         server.script["Evaluate"].append(NOT_INSTALLED)
         assert persistent.evaluate("Get", "k") == b"result of Get k"
@@ -125,7 +125,7 @@ def test_an_organisation_without_the_chaincode_reads_at_the_others_and_is_warned
 
 @pytest.mark.parametrize("failure", [LOST, NOT_INSTALLED], ids=["process down", "upgrade not installed"])
 def test_an_organisation_that_runs_the_chaincode_waits_for_its_own_peer(contract, server, failure):
-    persistent = PersistentContract(contract, patience=0)
+    persistent = RetryingContract(contract, timeout=0)
     persistent.evaluate("Get", "k")
     server.script["Evaluate"].append(failure)
     with pytest.raises(EvaluateError) as caught:
@@ -137,7 +137,7 @@ def test_an_organisation_that_runs_the_chaincode_waits_for_its_own_peer(contract
 def test_a_chaincode_that_nobody_has_is_named_without_a_warning(contract, server, caplog):
     server.script["Evaluate"].extend([NOT_INSTALLED, NOBODY])
     with pytest.raises(EvaluateError) as caught:
-        PersistentContract(contract, patience=0).evaluate("Get", "k")
+        RetryingContract(contract, timeout=0).evaluate("Get", "k")
     assert caught.value.remedy.startswith("No peer of your organisation runs this chaincode")
     assert "other organisations" not in caplog.text
 
@@ -179,7 +179,7 @@ def endorse_error(*messages, text="failed to endorse transaction", code=grpc.Sta
     ids=str,
 )
 def test_only_what_changed_nothing_and_passes_by_itself_is_made_anew(error, expected):
-    assert is_passing(error) is expected
+    assert is_transient(error) is expected
 
 
 @pytest.mark.parametrize(
@@ -195,7 +195,7 @@ def test_only_what_changed_nothing_and_passes_by_itself_is_made_anew(error, expe
     ids=str,
 )
 def test_whoever_is_busy_or_being_upgraded_is_asked_again(error):
-    assert is_passing(error)
+    assert is_transient(error)
 
 
 @pytest.mark.parametrize(
@@ -215,7 +215,7 @@ def test_whoever_is_busy_or_being_upgraded_is_asked_again(error):
 )
 def test_an_unknown_error_is_doubtful_and_a_decision_is_not(error, doubtful):
     assert is_doubtful(error) is doubtful
-    assert not is_passing(error)
+    assert not is_transient(error)
 
 
 @pytest.mark.parametrize(
@@ -231,7 +231,7 @@ def test_an_unknown_error_is_doubtful_and_a_decision_is_not(error, doubtful):
 def test_what_somebody_has_to_mend_is_told_at_once_with_its_own_remedy(text, code):
     error = endorse_error(text=text, code=grpc.StatusCode.UNAVAILABLE)
     assert error.code == code
-    assert not is_passing(error)
+    assert not is_transient(error)
     assert not is_doubtful(error)
 
 

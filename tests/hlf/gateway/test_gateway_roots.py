@@ -57,7 +57,7 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> Any:
                 raise EvaluateError("nobody listens", grpc_code=grpc.StatusCode.UNAVAILABLE)
             return answer
 
-        monkeypatch.setattr(roots, "ask", ask)
+        monkeypatch.setattr(roots, "query_peer", ask)
         peers = {f"Org{number + 1}MSP": (number,) for number in range(len(answers))}
         return ChannelRoots(SimpleNamespace(organisations=peers, identity=None), CHANNEL)  # type: ignore[arg-type]
 

@@ -5,15 +5,15 @@ import stat
 
 import pytest
 
-from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 
 @pytest.mark.parametrize("durable", [False, True])
 def test_a_file_is_written_in_place_of_the_old_one(tmp_path, durable):
     path = tmp_path / "record.json"
 
-    write_whole(path, "old", durable=durable)
-    write_whole(path, "neu, größer", mode=PRIVATE, durable=durable)
+    write_atomically(path, "old", durable=durable)
+    write_atomically(path, "neu, größer", mode=PRIVATE, durable=durable)
 
     assert path.read_text(encoding="utf-8") == "neu, größer"
     assert stat.S_IMODE(path.stat().st_mode) == PRIVATE
@@ -22,11 +22,11 @@ def test_a_file_is_written_in_place_of_the_old_one(tmp_path, durable):
 
 def test_a_failure_leaves_the_old_file_and_nothing_else(tmp_path, monkeypatch):
     path = tmp_path / "record.json"
-    write_whole(path, b"old")
+    write_atomically(path, b"old")
     monkeypatch.setattr(os, "fsync", lambda _: (_ for _ in ()).throw(OSError(28, "No space left on device")))
 
     with pytest.raises(OSError, match="No space left"):
-        write_whole(path, b"new", durable=True)
+        write_atomically(path, b"new", durable=True)
 
     assert path.read_bytes() == b"old"
     assert [path.name for path in tmp_path.iterdir()] == ["record.json"]

@@ -62,7 +62,7 @@ def test_who_does_not_end_in_time_is_killed() -> None:
 def test_what_waits_beside_a_program_kills_nobody_once_it_has_ended(tmp_path: Path, ended_well: bool) -> None:
     """A number is given again: here the shell's own id stands for somebody else's process."""
     victim = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)"])
-    script = child_process._WITH_US.replace("$$", str(victim.pid))
+    script = child_process._WATCHDOG_SCRIPT.replace("$$", str(victim.pid))
     process = subprocess.Popen(["/bin/sh", "-c", script, "sh", "true"], stdin=subprocess.PIPE)
     try:
         if ended_well:

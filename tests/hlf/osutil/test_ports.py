@@ -68,7 +68,7 @@ def test_a_port_with_a_listener_is_not_free():
 
 
 def test_ports_of_another_process_stay_reserved_while_it_lives(other, monkeypatch):
-    monkeypatch.setattr(ports, "_PROMISED_S", 0)
+    monkeypatch.setattr(ports, "_RESERVED_S", 0)
 
     assert not free_here() & other.ports
 
@@ -77,7 +77,7 @@ def test_ports_of_another_process_stay_reserved_while_it_lives(other, monkeypatc
 
 
 def test_a_port_reserved_by_a_live_process_cannot_be_claimed(other, monkeypatch):
-    monkeypatch.setattr(ports, "_PROMISED_S", 0)
+    monkeypatch.setattr(ports, "_RESERVED_S", 0)
     port = min(other.ports)
 
     assert not claim("localhost", port)

@@ -29,7 +29,7 @@ async def application(scope, receive, send):
 
 @pytest.fixture
 def connect(monkeypatch):
-    monkeypatch.setattr(webserver, "_PATIENCE_S", 0.5)
+    monkeypatch.setattr(webserver, "_CHECK_INTERVAL_S", 0.5)
     server = uvicorn.Server(webserver.configuration(application))
     listener = socket.create_server(("127.0.0.1", 0))
     thread = threading.Thread(target=server.run, args=([listener],), daemon=True)
@@ -71,7 +71,7 @@ def test_a_trickling_request_is_disconnected(connect):
 
 
 def test_an_answer_and_a_large_request_may_take_their_time(connect, monkeypatch):
-    monkeypatch.setattr(webserver, "_SLOWEST", 100)
+    monkeypatch.setattr(webserver, "_MIN_BYTES_PER_S", 100)
     connection = connect()
     connection.sendall(HEAD + b"Connection: close\r\nContent-Length: 10000\r\n\r\n")
     for _ in range(10):

@@ -15,7 +15,7 @@ from fabric_fl.jobs.exit_status import read_exit_status
 from fabric_fl.jobs.retry import LedgerOutage
 from fabric_fl.ledger import FLLedger, transport
 from hlf.gateway.errors import CommitStatusError, EndorseError, EvaluateError, GatewayError, SubmitError
-from hlf.gateway.retry import is_passing
+from hlf.gateway.retry import is_transient
 
 UNAVAILABLE = {"grpc_code": grpc.StatusCode.UNAVAILABLE}
 ALONE = {"trainers": ["Org1MSP"], "validators": ["Org1MSP"], "k": 1, "q": 1, "rounds": 1, "budget": 0}
@@ -176,7 +176,7 @@ def waiting(consortium):
 def test_a_transaction_with_an_unknown_outcome_is_waited_for_but_not_repeated(waiting, kind):
     error = kind("no orderers could successfully process transaction", **UNAVAILABLE)
     waiting.raise_unless_transient(error)
-    assert not is_passing(error)
+    assert not is_transient(error)
 
 
 @pytest.mark.parametrize(

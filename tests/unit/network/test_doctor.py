@@ -20,10 +20,10 @@ from fabric_fl.jobs.lock import job_lock
 from fabric_fl.network import Address, Consortium, Plan
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor import certificates, disk, jobs, ledger, policy, programs, stores
-from fabric_fl.network.doctor.run_checks import taken
+from fabric_fl.network.doctor.run_checks import check_ports
 from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric.metrics import channel_metrics
-from fabric_fl.network.plan import keep, settle
+from fabric_fl.network.plan import resolve_ports, save
 from hlf.clientfiles import write_participant_file
 from hlf.devnet.ca.authority import CertificateAuthority
 from hlf.profile import ParticipantFile
@@ -46,7 +46,7 @@ def test_missing_programs_are_named_with_where_to_get_them(tmp_path):
     for name in FABRIC_PROGRAMS[2:]:
         lay(tmp_path, name, "3.1.5")
 
-    missing = programs.missing({"PATH": str(tmp_path)})
+    missing = programs.check_installed({"PATH": str(tmp_path)})
 
     assert problems(missing) == ["the program peer was not found", "the program orderer was not found"]
     assert "`fabric-fl network install`" in missing[0].remedy
@@ -57,7 +57,7 @@ def test_programs_of_two_releases_and_too_old_ones_are_found(tmp_path):
         lay(tmp_path, name, version)
     lay(tmp_path, "fabric-ca-server", "1.5.21")
 
-    assert problems(programs.versions_apart({"PATH": f"{tmp_path}:/bin"})) == [
+    assert problems(programs.check_versions({"PATH": f"{tmp_path}:/bin"})) == [
         "configtxgen is from Fabric 2.2.0, which is too old",
         "orderer is from Fabric 2.5.12, but peer is from 3.1.5",
         "configtxgen is from Fabric 2.2.0, but peer is from 3.1.5",
@@ -70,11 +70,13 @@ def test_certificates_that_ended_or_end_within_a_month_are_found(tmp_path):
     (tmp_path / "key.pem").write_text("no certificate")
     end = authority.certificate.not_valid_after_utc
 
-    assert certificates.ending(tmp_path, NOW) == []
-    assert problems(certificates.ending(tmp_path, end - datetime.timedelta(days=29))) == [
+    assert certificates.check_certificates(tmp_path, NOW) == []
+    assert problems(certificates.check_certificates(tmp_path, end - datetime.timedelta(days=29))) == [
         f"the certificate ca.pem ends on {end:%Y-%m-%d %H:%M} UTC"
     ]
-    assert problems(certificates.ending(tmp_path, end)) == [f"the certificate ca.pem ended on {end:%Y-%m-%d %H:%M} UTC"]
+    assert problems(certificates.check_certificates(tmp_path, end)) == [
+        f"the certificate ca.pem ended on {end:%Y-%m-%d %H:%M} UTC"
+    ]
 
 
 @pytest.mark.parametrize(
@@ -87,7 +89,7 @@ def test_certificates_that_ended_or_end_within_a_month_are_found(tmp_path):
     ],
 )
 def test_satisfiable_endorsement_policies_have_no_findings(rule):
-    assert policy.unmeetable(replace(Consortium.default(2), endorsement=rule)) == []
+    assert policy.check_policy(replace(Consortium.default(2), endorsement=rule)) == []
 
 
 @pytest.mark.parametrize(
@@ -100,7 +102,7 @@ def test_satisfiable_endorsement_policies_have_no_findings(rule):
     ],
 )
 def test_unsatisfiable_endorsement_policies_are_found(rule):
-    missing = policy.unmeetable(replace(Consortium.default(2), endorsement=rule))
+    missing = policy.check_policy(replace(Consortium.default(2), endorsement=rule))
 
     assert problems(missing) == [f"no set of peers can meet the endorsement policy {rule}"]
 
@@ -110,25 +112,25 @@ def test_policy_with_two_peers_of_one_organisation_is_satisfiable_if_it_has_two(
     organisation = replace(consortium.organisations[0], peers=(Address("localhost", 1), Address("localhost", 2)))
     rule = "AND('Org1MSP.peer', 'Org1MSP.peer')"
 
-    assert policy.unmeetable(replace(consortium, organisations=(organisation,), endorsement=rule)) == []
+    assert policy.check_policy(replace(consortium, organisations=(organisation,), endorsement=rule)) == []
 
 
 def test_unparsable_endorsement_policy_is_found():
-    (problem,) = policy.unmeetable(replace(Consortium.default(1), endorsement="AND('Org1MSP')"))
+    (problem,) = policy.check_policy(replace(Consortium.default(1), endorsement="AND('Org1MSP')"))
 
     assert problem.problem.startswith("the endorsement policy cannot be read: ")
 
 
 def test_a_peer_behind_the_others_is_found():
-    assert ledger.behind({"peer0-org1": 100, "peer0-org2": 95}) == []
-    assert ledger.behind({}) == []
-    assert problems(ledger.behind({"peer0-org1": 100, "peer0-org2": 89})) == [
+    assert ledger.check_heights({"peer0-org1": 100, "peer0-org2": 95}) == []
+    assert ledger.check_heights({}) == []
+    assert problems(ledger.check_heights({"peer0-org1": 100, "peer0-org2": 89})) == [
         "the peer peer0-org2 is at height 89, others are at 100"
     ]
 
 
 def test_an_organisation_that_has_not_approved_is_found():
-    assert problems(ledger.unapproved({"Org1MSP": True, "Org2MSP": False}, "fl")) == [
+    assert problems(ledger.check_approvals({"Org1MSP": True, "Org2MSP": False}, "fl")) == [
         "Org2MSP has not approved the definition of the chaincode fl: its peers do not endorse"
     ]
 
@@ -139,11 +141,11 @@ def test_clock_skew_of_more_than_a_minute_is_found():
         "org2's CA": NOW - datetime.timedelta(seconds=61),
     }
 
-    assert problems(ledger.skewed(clocks, NOW)) == ["the clock of org2's CA is 61 s apart from this machine's"]
+    assert problems(ledger.check_clocks(clocks, NOW)) == ["the clock of org2's CA is 61 s apart from this machine's"]
 
 
 def test_a_gateway_that_does_not_endorse_is_found_with_what_it_said():
-    assert problems(ledger.silent({"org1": "", "org2": "UNAVAILABLE: no peers"})) == [
+    assert problems(ledger.check_endorsement({"org1": "", "org2": "UNAVAILABLE: no peers"})) == [
         "through the gateway of org2 not every organisation endorses: UNAVAILABLE: no peers"
     ]
 
@@ -152,8 +154,8 @@ def test_the_remedy_depends_on_whether_the_other_companys_peer_answers():
     others = Consortium.default(3).organisations[1:]
     problem = {"org1": "failed to find any endorsing peers for org(s): Org3MSP"}
 
-    (cut,) = ledger.silent(problem, None, others, {"peer0-org2"})
-    (unseen,) = ledger.silent(problem, None, others, {"peer0-org2", "peer0-org3"})
+    (cut,) = ledger.check_endorsement(problem, None, others, {"peer0-org2"})
+    (unseen,) = ledger.check_endorsement(problem, None, others, {"peer0-org2", "peer0-org3"})
 
     assert cut.remedy.startswith("peer0-org3 does not answer: check the connection to localhost:7071")
     assert unseen.remedy.endswith("and then restart peer0-org3.")
@@ -184,7 +186,7 @@ def test_a_company_compares_its_clock_with_the_other_companies_blob_servers(tmp_
 
     clocks = ledger.clocks(Home.at(tmp_path), Plan("fabric", consortium, here=("org1",)))
 
-    (problem,) = problems(ledger.skewed(clocks, datetime.datetime.now(datetime.UTC)))
+    (problem,) = problems(ledger.check_clocks(clocks, datetime.datetime.now(datetime.UTC)))
     assert problem.startswith("the clock of org2's blob server is ")
 
 
@@ -197,7 +199,7 @@ def test_an_orderer_without_a_leader_and_missing_orderers_are_found():
         f"orderer{active}": {"consensus_etcdraft_active_nodes": active, "consensus_etcdraft_cluster_size": 3}
         for active in (0, 2, 3)
     }
-    assert problems(ledger.without_quorum(metrics | {"does not answer": {}}, Home.at(".network"))) == [
+    assert problems(ledger.check_raft_quorum(metrics | {"does not answer": {}}, Home.at(".network"))) == [
         "orderer0 has no leader, so it accepts no transactions",
         "orderer2 reports that only 2 of 3 orderers are active",
     ]
@@ -227,8 +229,8 @@ def test_disk_that_is_90_percent_full_is_reported_once(tmp_path):
     places = [tmp_path, tmp_path / "org1", tmp_path / "not there"]
     places[1].mkdir()
 
-    assert disk.filling(places, lambda _: (1000, 850, 101)) == []
-    assert problems(disk.filling(places, lambda _: (10**9, 0, 10**8))) == [
+    assert disk.check_disk_space(places, lambda _: (1000, 850, 101)) == []
+    assert problems(disk.check_disk_space(places, lambda _: (10**9, 0, 10**8))) == [
         f"the disk of {tmp_path} is 90% full: 100 MB are left"
     ]
 
@@ -236,8 +238,8 @@ def test_disk_that_is_90_percent_full_is_reported_once(tmp_path):
 def test_store_without_cleanup_is_reported_from_80_percent_with_a_remedy(tmp_path):
     stores = {tmp_path / "participant.json": tmp_path, tmp_path / "other.json": tmp_path / "not there"}
 
-    assert disk.never_cleared(stores, lambda _: (1000, 700, 201)) == []
-    (finding,) = disk.never_cleared(stores, lambda _: (1000, 700, 200))
+    assert disk.check_retention(stores, lambda _: (1000, 700, 201)) == []
+    (finding,) = disk.check_retention(stores, lambda _: (1000, 700, 200))
     assert finding.problem == f"the disk of {tmp_path} is 80% full, and its blobs are never deleted"
     assert f'`"keep": "horizon",` into {tmp_path / "participant.json"}' in finding.remedy
 
@@ -253,15 +255,15 @@ def test_unconfigured_and_unreachable_stores_are_found(tmp_path):
     participants = {folder / "participant.json": ParticipantFile.load(folder / "participant.json")}
     members = [f"Org{number}MSP" for number in range(1, 6)]  # org6 has left
 
-    assert problems(stores.unnamed(participants, members, home)) == [
+    assert problems(stores.check_store_list(participants, members, home)) == [
         f"{folder / 'participant.json'} names no blob store of Org4MSP: your organisation cannot read its updates"
     ]
-    share, server = problems(stores.silent(participants, members, home))
+    share, server = problems(stores.check_stores_respond(participants, members, home))
     assert share == f"{folder / 'participant.json'}, the blob store of Org3MSP: there is no directory {tmp_path}/share"
     assert f"the blob store of Org5MSP: {nobody} cannot be read" in server
 
     (tmp_path / "share").mkdir()
-    assert len(stores.silent(participants, members, home)) == 1
+    assert len(stores.check_stores_respond(participants, members, home)) == 1
 
 
 def test_a_port_that_somebody_took_while_the_network_was_down_is_found(tmp_path):
@@ -269,16 +271,16 @@ def test_a_port_that_somebody_took_while_the_network_was_down_is_found(tmp_path)
     port = consortium.orderers[0].port
 
     with closing(socket.create_server(("127.0.0.1", port))):
-        assert problems(taken(Home.at(tmp_path), Plan("devnet", consortium))) == [
+        assert problems(check_ports(Home.at(tmp_path), Plan("devnet", consortium))) == [
             f"port {port} (orderers[0]) is taken by another process"
         ]
 
 
 def test_doctor_prints_findings_as_lines_or_json_and_exits_with_1(tmp_path, monkeypatch):
-    monkeypatch.setattr(disk, "_FULL", 101)  # whatever this machine has
+    monkeypatch.setattr(disk, "_FULL_PERCENT", 101)  # whatever this machine has
     home = Home.at(tmp_path)
     asked = Plan("devnet", Consortium.default(1).on_free_ports())
-    keep(home, asked, settle(home, asked))
+    save(home, asked, resolve_ports(home, asked))
 
     shown = CliRunner().invoke(main, ["doctor", "--home", str(tmp_path)])
     value = CliRunner().invoke(main, ["doctor", "--home", str(tmp_path), "--format", "json"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fabric_fl.network.fabric import configupdate
-from fabric_fl.network.fabric.config_signing import completed, is_signed, sign
+from fabric_fl.network.fabric.config_signing import is_signed, sign, signed_update
 from hlf.channel.channelconfig import BatchSettings, ChannelConfig
 from hlf.devnet.genesis import genesis_block, member_group
 from hlf.devnet.identity import Organization
@@ -31,7 +31,7 @@ def admission(now: ChannelConfig, guest: Organization) -> bytes:
         group = member_group(guest, ("localhost", 9051))
         config.channel_group.groups["Application"].groups[guest.msp_id].CopyFrom(group)
 
-    return configupdate.difference("fl", now.config, configupdate.changed(now.config, change))
+    return configupdate.difference("fl", now.config, configupdate.with_change(now.config, change))
 
 
 @pytest.fixture(scope="module")
@@ -43,8 +43,8 @@ def test_a_majority_of_administrators_completes_a_change(now: ChannelConfig) -> 
     change = admission(now, GUESTS[0])
     signatures = {each.msp_id: sign(change, each.admin) for each in MEMBERS[:2]}
 
-    assert completed(now, change, {"Org1MSP": signatures["Org1MSP"]}) is None
-    signed = completed(now, change, signatures)
+    assert signed_update(now, change, {"Org1MSP": signatures["Org1MSP"]}) is None
+    signed = signed_update(now, change, signatures)
     assert signed is not None
     assert (signed.config_update, len(signed.signatures)) == (change, 2)
 
@@ -61,7 +61,7 @@ def test_only_another_administrators_signature_of_the_same_change_counts(now: Ch
         "no base64": "?",
     }
 
-    assert {who: completed(now, change, own | {"Org2MSP": text}) for who, text in others.items()} == dict.fromkeys(
+    assert {who: signed_update(now, change, own | {"Org2MSP": text}) for who, text in others.items()} == dict.fromkeys(
         others
     )
 

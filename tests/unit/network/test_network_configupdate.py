@@ -74,7 +74,7 @@ def msp(group):
 
 
 def test_revocation_list_replaces_the_old_one_in_every_group_of_the_organisation(config):
-    after = configupdate.changed(config, configupdate.revoke("Org1MSP", b"new"))
+    after = configupdate.with_change(config, configupdate.revoke("Org1MSP", b"new"))
 
     for kind in ("Application", "Orderer"):
         assert list(msp(members(after, kind)["Org1MSP"]).revocation_list) == [b"new"]
@@ -87,8 +87,8 @@ def test_admit_adds_a_member_and_dismiss_removes_it(config):
     described = configtx_pb2.Config()
     described.channel_group.groups["Application"].groups["Org3MSP"].mod_policy = "Admins"
 
-    more = configupdate.changed(config, configupdate.admit("Org3MSP", described))
-    fewer = configupdate.changed(more, configupdate.dismiss("Org3MSP"))
+    more = configupdate.with_change(config, configupdate.admit("Org3MSP", described))
+    fewer = configupdate.with_change(more, configupdate.dismiss("Org3MSP"))
 
     assert set(members(more)) == {"Org1MSP", "Org2MSP", "Org3MSP"}
     assert fewer == config
@@ -96,13 +96,13 @@ def test_admit_adds_a_member_and_dismiss_removes_it(config):
 
 def test_organisation_with_orderers_cannot_be_admitted_or_dismissed_in_one_step(config):
     with pytest.raises(NetworkError, match="Org1MSP runs orderers"):
-        configupdate.changed(config, configupdate.dismiss("Org1MSP"))
+        configupdate.with_change(config, configupdate.dismiss("Org1MSP"))
     with pytest.raises(NetworkError, match="Org1MSP has orderers"):
-        configupdate.changed(configtx_pb2.Config(), configupdate.admit("Org1MSP", config))
+        configupdate.with_change(configtx_pb2.Config(), configupdate.admit("Org1MSP", config))
 
 
 def test_renew_orderer_replaces_the_consenters_certificate(config):
-    after = configupdate.changed(config, configupdate.renew_orderer("b", 7050, b"2"))
+    after = configupdate.with_change(config, configupdate.renew_orderer("b", 7050, b"2"))
 
     consensus = orderer_pb2.ConsensusType.FromString(
         after.channel_group.groups["Orderer"].values["ConsensusType"].value
@@ -124,7 +124,7 @@ def test_renew_orderer_replaces_the_consenters_certificate(config):
 )
 def test_change_of_an_unknown_member_or_orderer_is_rejected(config, change):
     with pytest.raises(NetworkError, match=r"Org9MSP is not a member|no orderer of the channel listens on b:1"):
-        configupdate.changed(config, change)
+        configupdate.with_change(config, change)
 
 
 @pytest.mark.parametrize("block", [b"", b"\xff", common_pb2.Block(data=common_pb2.BlockData(data=[b"\xff"]))])

@@ -22,7 +22,7 @@ from fabric_fl.network.doctor import examine
 from fabric_fl.network.engine import CLIENT_PROGRAMS, choose_engine
 from fabric_fl.network.fabric.containers import chaincode_image
 from fabric_fl.network.fabric.engine import FabricEngine
-from fabric_fl.network.plan import keep, load, settle
+from fabric_fl.network.plan import load, resolve_ports, save
 from fabric_fl.network.runner import runner_of
 from fabric_fl.network.supervision import Supervisor
 
@@ -233,7 +233,7 @@ def test_container_states_are_shown_like_native_process_states(home, programs, d
     assert shown["peer0-org2"].detail == "running, healthy"
     assert shown["peer0-org2"].uptime_s < 60
     assert shown["orderer1"].state == "BACKOFF"
-    assert runner.what_cannot_start() == "orderer1 ended as soon as it was started: panic: no such directory"
+    assert runner.startup_error() == "orderer1 ended as soon as it was started: panic: no such directory"
 
 
 def test_logs_use_docker_compose_and_reject_an_unknown_name(home, programs, docker):
@@ -323,7 +323,7 @@ def test_runner_is_the_one_that_the_last_up_used(home, programs, docker):
 
     assert isinstance(runner_of(home), Compose)
     asked = Plan("fabric", Consortium.default(2), runtime="docker")
-    keep(home, asked, settle(home, asked))
+    save(home, asked, resolve_ports(home, asked))
     assert load(home).runtime == "docker"
     assert network.down(home.root, wipe=True) is True
     assert docker.calls()[-1][5:] == ["down", "--timeout", "10", "--remove-orphans"]
@@ -332,7 +332,7 @@ def test_runner_is_the_one_that_the_last_up_used(home, programs, docker):
 
 def test_the_doctor_says_when_docker_does_not_answer(home, docker):
     asked = Plan("fabric", Consortium.default(2).on_free_ports(), runtime="docker")
-    keep(home, asked, settle(home, asked))
+    save(home, asked, resolve_ports(home, asked))
     assert [finding.name for finding in examine(home.root)][-2:] == ["ports", "processes"]
     docker.mark("silent")
 
@@ -344,18 +344,18 @@ def test_the_doctor_says_when_docker_does_not_answer(home, docker):
 
 def test_docker_in_place_of_a_native_network_is_another_network(home):
     asked = Plan("fabric", Consortium.default(2))
-    keep(home, asked, settle(home, asked))
+    save(home, asked, resolve_ports(home, asked))
 
     with pytest.raises(network.NetworkChangedError, match="runtime was native, now docker"):
-        settle(home, replace(asked, runtime="docker"))
+        resolve_ports(home, replace(asked, runtime="docker"))
 
 
 def test_another_version_of_fabric_is_an_upgrade_of_the_same_network(home):
     asked = Plan("fabric", replace(Consortium.default(1), fabric=Versions("3.1.4", "1.5.21")))
-    keep(home, asked, settle(home, asked))
+    save(home, asked, resolve_ports(home, asked))
     newer = replace(asked, consortium=replace(asked.consortium, fabric=Versions("3.1.5", "1.5.21")))
 
-    plan = settle(home, newer)
-    keep(home, newer, plan)
+    plan = resolve_ports(home, newer)
+    save(home, newer, plan)
 
     assert plan.consortium.fabric == load(home).consortium.fabric == Versions("3.1.5", "1.5.21")

@@ -11,11 +11,11 @@ import pytest
 
 from fabric_fl.network import Consortium, NotReadyError
 from fabric_fl.network.directory import Home
-from fabric_fl.network.fabric.channel import Admission
+from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.deployment import Deployment, package_of
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.package import package
-from fabric_fl.network.fabric.tools import ToolError, Tools, until_it_works
+from fabric_fl.network.fabric.tools import ToolError, Tools, retry_until
 from fabric_fl.network.fabric.topology import Topology, local_ports
 from fabric_fl.network.program import program_environment
 
@@ -218,7 +218,7 @@ def test_a_step_that_does_not_succeed_in_time_is_named():
         raise ToolError("peer lifecycle chaincode commit: no Raft leader", "")
 
     with pytest.raises(NotReadyError, match="commit: no Raft leader"):
-        until_it_works(fail, time.monotonic() + 0.3, lambda: "")
+        retry_until(fail, time.monotonic() + 0.3, lambda: "")
 
 
 def test_retry_stops_at_once_if_a_program_cannot_start():
@@ -227,7 +227,7 @@ def test_retry_stops_at_once_if_a_program_cannot_start():
 
     began = time.monotonic()
     with pytest.raises(NotReadyError, match="orderer1 ended as soon as it was started"):
-        until_it_works(fail, began + 60, lambda: "orderer1 ended as soon as it was started: panic")
+        retry_until(fail, began + 60, lambda: "orderer1 ended as soon as it was started: panic")
     assert time.monotonic() - began < 50
 
 
@@ -273,7 +273,7 @@ def test_orderer_joins_the_channel_only_if_it_has_not_joined(script, calls, home
     consortium = Consortium.default(1)
     topology = Topology.of(consortium, dict.fromkeys(local_ports(consortium), 20_000))
 
-    Admission(tools, "fl", home, time.monotonic() + 5, lambda: "").orderer(topology.orderers[0])
+    ChannelJoiner(tools, "fl", home, time.monotonic() + 5, lambda: "").orderer(topology.orderers[0])
 
     assert (home.root / "calls").read_text().split() == calls
 
@@ -284,7 +284,7 @@ def test_an_orderer_that_refuses_is_a_failure_although_osnadmin_ends_with_code_0
     topology = Topology.of(consortium, dict.fromkeys(local_ports(consortium), 20_000))
 
     with pytest.raises(NotReadyError, match="orderer1 does not join fl: status 400"):
-        Admission(tools, "fl", home, time.monotonic() + 0.3, lambda: "").orderer(topology.orderers[0])
+        ChannelJoiner(tools, "fl", home, time.monotonic() + 0.3, lambda: "").orderer(topology.orderers[0])
 
 
 def test_program_environment_drops_a_shells_fabric_variables():

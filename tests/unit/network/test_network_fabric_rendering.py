@@ -15,7 +15,7 @@ from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric import genesis
 from fabric_fl.network.fabric.engine import FabricEngine
 from fabric_fl.network.fabric.layout import Layout
-from fabric_fl.network.fabric.topology import Topology, local_ports, settle_ports
+from fabric_fl.network.fabric.topology import Topology, assign_ports, local_ports
 from fabric_fl.network.supervision import render
 
 
@@ -42,7 +42,7 @@ def three_orderers(consortium: Consortium) -> Consortium:
 
 
 def topology(consortium: Consortium, home: Home) -> Topology:
-    return Topology.of(consortium, settle_ports(Layout.of(home), consortium))
+    return Topology.of(consortium, assign_ports(Layout.of(home), consortium))
 
 
 def channel(consortium: Consortium, home: Home, version=(3, 1)):
@@ -271,8 +271,8 @@ def test_the_ports_file_of_a_smaller_network_is_completed_not_replaced(home):
     small, large = Consortium.default(1), Consortium.default(2)
     layout = Layout.of(home)
 
-    before = settle_ports(layout, small)
-    after = settle_ports(layout, large)
+    before = assign_ports(layout, small)
+    after = assign_ports(layout, large)
 
     assert after.items() > before.items()
     assert json.loads(layout.ports.read_text()) == after

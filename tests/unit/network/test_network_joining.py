@@ -12,8 +12,8 @@ import pytest
 from fabric_fl.network import Address, Consortium, Organisation
 from fabric_fl.network.consortiumfile import read_consortium
 from fabric_fl.network.errors import ConsortiumError, InvitationError
-from fabric_fl.network.membership.address_check import called, refuse_inside
-from fabric_fl.network.membership.consortium_writer import with_member, without_member, written
+from fabric_fl.network.membership.address_check import newcomer_addresses, reject_private_addresses
+from fabric_fl.network.membership.consortium_writer import render_consortium, with_member, without_member
 from fabric_fl.network.membership.invitation import Invitation, Request, six_words
 from fabric_fl.network.membership.joining import msp_id_of, short_name
 from hlf.devnet.identity import Organization
@@ -49,7 +49,9 @@ orderers: [localhost:7050]
 @pytest.fixture(scope="module")
 def invitation() -> Invitation:
     administrator = Organization.create("org1", "Org1MSP").admin
-    made = Invitation("St. Lukas", "St Mary", "Anna, 123", TODAY, "devnet", written(Consortium.default(3)), home="/x")
+    made = Invitation(
+        "St. Lukas", "St Mary", "Anna, 123", TODAY, "devnet", render_consortium(Consortium.default(3)), home="/x"
+    )
     return made.signed(administrator)
 
 
@@ -73,9 +75,9 @@ def test_a_changed_invitation_is_refused(invitation: Invitation, change: tuple[s
 
 
 def test_an_invitation_is_good_until_its_last_day(invitation: Invitation) -> None:
-    invitation.check_good(TODAY)
+    invitation.check_not_expired(TODAY)
     with pytest.raises(InvitationError, match="expired on Tuesday, 22 December 2026") as refused:
-        invitation.check_good(TODAY + datetime.timedelta(days=1))
+        invitation.check_not_expired(TODAY + datetime.timedelta(days=1))
     assert refused.value.remedy == "Ask St Mary for a new one."
 
 
@@ -117,20 +119,22 @@ def test_six_words_are_the_first_66_bits_of_a_slow_digest() -> None:
 )
 def test_newcomer_cannot_name_a_store_with_an_unsafe_scheme(blobs: str, why: str) -> None:
     with pytest.raises(InvitationError, match=why):
-        called(replace(ENTRY, blobs=blobs), lambda host: WORLD.get(host, []))
+        newcomer_addresses(replace(ENTRY, blobs=blobs), lambda host: WORLD.get(host, []))
 
 
 @pytest.mark.parametrize("inside", ["127.0.0.1", "10.1.2.3", "169.254.1.1", "fe80::1%eth0", "::1", "192.168.0.7"])
 def test_private_network_addresses_need_confirmation(inside: str) -> None:
-    refuse_inside(ENTRY, lambda host: WORLD.get(host, []))
+    reject_private_addresses(ENTRY, lambda host: WORLD.get(host, []))
     with pytest.raises(InvitationError, match="in your own network: peer node") as refused:
-        refuse_inside(ENTRY, lambda host: {**WORLD, "node.st-lukas.example": ["8.8.8.8", inside]}.get(host, []))
+        reject_private_addresses(
+            ENTRY, lambda host: {**WORLD, "node.st-lukas.example": ["8.8.8.8", inside]}.get(host, [])
+        )
     assert "--inside" in refused.value.remedy
 
 
 def test_a_bucket_and_a_web_server_may_be_named() -> None:
     for blobs in ("s3://st-lukas/blobs", "https://blobs.st-lukas.example/fl"):
-        listed = called(replace(ENTRY, blobs=blobs), lambda host: WORLD.get(host, []))
+        listed = newcomer_addresses(replace(ENTRY, blobs=blobs), lambda host: WORLD.get(host, []))
         assert [(each.what, each.address, each.inside) for each in listed] == [
             ("peer", "node.st-lukas.example:7051", False),
             ("blobs", blobs, False),
@@ -167,7 +171,7 @@ def test_a_consortium_file_in_flow_style_is_rewritten() -> None:
         }
     )
 
-    assert read_consortium(written(consortium)) == read_consortium(flow) == consortium
+    assert read_consortium(render_consortium(consortium)) == read_consortium(flow) == consortium
     assert read_consortium(with_member(flow, ENTRY)).organisations == (*consortium.organisations, ENTRY)
 
 

@@ -48,12 +48,12 @@ def test_two_of_three_agree_and_the_network_knows_the_newcomer(
     members: list[Members], clients: dict[str, FLLedger], tmp_path: Path
 ) -> None:
     request = answer(members[0].invite("St. Lukas", "Anna"))
-    motion = members[0].agree(members[0].asked(request.text))
-    assert members[0].waiting(motion) == "1 have agreed, 1 more must."
+    motion = members[0].agree(members[0].receive_request(request.text))
+    assert members[0].apply_motion(motion) == "1 have agreed, 1 more must."
 
     question = members[1].question("St. Lukas")
     assert (question.words, [each.address for each in question.addresses]) == (request.words, ["localhost:9051"])
-    assert members[1].waiting(members[1].agree(question)) == ""
+    assert members[1].apply_motion(members[1].agree(question)) == ""
     assert members[2].follow() == []
 
     names = [each.name for each in load_consortium(tmp_path / "network" / "consortium.yaml").organisations]
@@ -64,10 +64,10 @@ def test_two_of_three_agree_and_the_network_knows_the_newcomer(
 
 def test_invitation_can_be_used_only_once(members: list[Members]) -> None:
     invitation = members[0].invite("St. Lukas")
-    members[0].agree(members[0].asked(answer(invitation).text))
+    members[0].agree(members[0].receive_request(answer(invitation).text))
 
     with pytest.raises(InvitationError, match="has already answered this invitation") as refused:
-        members[0].asked(answer(invitation, "other", "OtherMSP").text)
+        members[0].receive_request(answer(invitation, "other", "OtherMSP").text)
     assert "Make another invitation" in refused.value.remedy
 
 
@@ -76,24 +76,28 @@ def test_an_answer_to_a_changed_or_an_old_invitation_is_refused(
 ) -> None:
     invitation = members[0].invite("St. Lukas", days=1)
     with pytest.raises(InvitationError, match="that was changed in transit"):
-        members[0].asked(answer(replace(invitation, contact="Eve")).text)
+        members[0].receive_request(answer(replace(invitation, contact="Eve")).text)
 
     late = invitation.ends + datetime.timedelta(days=1)
-    monkeypatch.setattr(Invitation, "check_good", lambda self, _, check=Invitation.check_good: check(self, late))
+    monkeypatch.setattr(
+        Invitation, "check_not_expired", lambda self, _, check=Invitation.check_not_expired: check(self, late)
+    )
     with pytest.raises(InvitationError, match="this invitation expired on"):
-        members[0].asked(answer(invitation).text)
+        members[0].receive_request(answer(invitation).text)
 
 
 def test_member_that_declines_is_named_to_the_others(members: list[Members]) -> None:
-    motion = members[0].agree(members[0].asked(answer(members[0].invite("St. Lukas")).text))
+    motion = members[0].agree(members[0].receive_request(answer(members[0].invite("St. Lukas")).text))
     members[1].refuse(members[1].question("StLukasMSP"))
 
-    assert members[0].waiting(members[0].again(motion)) == "1 have agreed, 1 more must. Against it: Org2MSP."
+    assert (
+        members[0].apply_motion(members[0].reload_motion(motion)) == "1 have agreed, 1 more must. Against it: Org2MSP."
+    )
 
 
 def test_request_with_a_members_name_and_an_unknown_motion_are_rejected(members: list[Members]) -> None:
     with pytest.raises(ConsortiumError, match="another organisation already uses it"):
-        members[0].asked(answer(members[0].invite("x"), "org2").text)
+        members[0].receive_request(answer(members[0].invite("x"), "org2").text)
     with pytest.raises(InvitationError, match="nobody has proposed to admit or to dismiss"):
         members[0].question("St. Lukas")
 
@@ -112,7 +116,7 @@ def test_two_of_three_members_dismiss_the_third(members: list[Members], clients:
     for member in members[:2]:
         motion = member.dismiss("Org3MSP")
 
-    assert members[0].waiting(motion) == ""
+    assert members[0].apply_motion(motion) == ""
     assert clients["Org1MSP"].consortium().organisations == MSP_IDS[:2]
 
 
@@ -126,7 +130,7 @@ def test_keep_following_raises_an_error_or_reports_it_once_and_continues(
         next(members[0].keep_following(told.append, 0))
     assert told == []
 
-    following = members[0].keep_following(told.append, 0, bears_errors=True)
+    following = members[0].keep_following(told.append, 0, continue_on_error=True)
     assert next(following) == next(following) == told == [f"{refused.value.message}. {refused.value.remedy}"]
     (tmp_path / "elsewhere").rename(plan)
     assert next(following) == []
@@ -140,7 +144,7 @@ def test_a_motion_that_cannot_be_read_blocks_nothing_and_dismisses_no_member(
         attachment = answer(members[2].invite("Other"), "other", "OtherMSP").text
     clients["Org3MSP"].vote_on_motion("odd", "admit", "GhostMSP", attachment=attachment)
 
-    members[0].agree(members[0].asked(answer(members[0].invite("St. Lukas")).text))
+    members[0].agree(members[0].receive_request(answer(members[0].invite("St. Lukas")).text))
     assert [question.subject for question in members[1].questions()] == ["StLukasMSP"]
     assert members[1].follow() == []
     with pytest.raises(InvitationError, match="The motion odd to admit GhostMSP cannot be used"):
@@ -150,26 +154,28 @@ def test_a_motion_that_cannot_be_read_blocks_nothing_and_dismisses_no_member(
 @pytest.mark.parametrize("named", ["../outside/forged", "a" * 300])
 def test_a_request_names_an_invitation_and_never_a_path(members: list[Members], named: str) -> None:
     with pytest.raises(InvitationError):
-        members[0].asked(replace(answer(members[0].invite("St. Lukas")), invitation=named).text, by_stranger=True)
+        members[0].receive_request(
+            replace(answer(members[0].invite("St. Lukas")), invitation=named).text, by_stranger=True
+        )
 
 
 def test_a_host_that_cannot_be_found_needs_confirmation() -> None:
     peer = Address("node.newcomer.example", 7051)
     with pytest.raises(InvitationError, match="hosts that this computer cannot find"):
-        address_check.refuse_inside(Organisation("new", "NewMSP", (peer,), peer, peer), lambda _: [])
+        address_check.reject_private_addresses(Organisation("new", "NewMSP", (peer,), peer, peer), lambda _: [])
 
 
 def test_a_member_that_has_not_voted_confirms_addresses_in_its_own_network_itself(
     members: list[Members], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    members[0].agree(members[0].asked(answer(members[0].invite("St. Lukas")).text))
+    members[0].agree(members[0].receive_request(answer(members[0].invite("St. Lukas")).text))
     motion = members[1].agree(members[1].question("St. Lukas"))
     monkeypatch.setattr(address_check, "is_private", lambda _: False)
 
     def waits() -> str:
         with monkeypatch.context() as fabric:
             fabric.setattr(members[2], "_on_fabric", True)
-            return members[2]._take_in(motion)
+            return members[2]._add_member(motion)
 
     assert "consortium agree StLukasMSP --inside" in waits()
     members[2].agree(members[2].question("St. Lukas"), inside=True)

@@ -31,7 +31,7 @@ from fabric_fl.network.devnet import Definition, DevnetEngine, render
 from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import FABRIC_PROGRAMS, choose_engine
 from fabric_fl.network.participantfile import write_participant_files
-from fabric_fl.network.plan import keep, load, settle
+from fabric_fl.network.plan import load, resolve_ports, save
 from hlf.devnet.config import DevnetConfig
 from hlf.osutil.ports import is_free
 from hlf.profile import ParticipantFile
@@ -45,7 +45,7 @@ def home(tmp_path):
 
 
 def lay(home: Home, plan: Plan) -> None:
-    keep(home, plan, settle(home, plan))
+    save(home, plan, resolve_ports(home, plan))
 
 
 def on_any_port(organisations: int = 2) -> Consortium:
@@ -64,10 +64,10 @@ def on_any_port(organisations: int = 2) -> Consortium:
 def test_the_ports_that_the_first_up_chose_stay(home):
     asked = Plan("devnet", on_any_port())
 
-    first = settle(home, asked)
-    keep(home, asked, first)
+    first = resolve_ports(home, asked)
+    save(home, asked, first)
 
-    assert settle(home, asked) == first == load(home)
+    assert resolve_ports(home, asked) == first == load(home)
     assert all(address.port for address in first.consortium.addresses().values())
 
 
@@ -75,20 +75,20 @@ def test_another_network_in_the_same_directory_is_refused_and_the_difference_nam
     lay(home, Plan("devnet", Consortium.default(2)))
 
     with pytest.raises(NetworkChangedError, match=r"another network: memory was False, now True\n"):
-        settle(home, Plan("devnet", Consortium.default(2), memory=True))
+        resolve_ports(home, Plan("devnet", Consortium.default(2), memory=True))
     moved = Consortium.default(2).on_free_ports()
     with pytest.raises(NetworkChangedError, match=r"org2.ca was localhost:7064, now localhost:\d+") as refused:
-        settle(home, Plan("devnet", moved))
+        resolve_ports(home, Plan("devnet", moved))
     assert f"`fabric-fl network up --home {home.root}-2`" in refused.value.remedy
     with pytest.raises(NetworkChangedError, match=r"org2 \(Org2MSP\) is missing"):
-        settle(home, Plan("devnet", Consortium.default(1)))
+        resolve_ports(home, Plan("devnet", Consortium.default(1)))
 
 
 def test_devnet_adds_new_organisations_and_the_others_keep_their_ports(home):
     lay(home, Plan("devnet", on_any_port(2)))
     before = load(home).consortium
 
-    grown = settle(home, Plan("devnet", on_any_port(3))).consortium
+    grown = resolve_ports(home, Plan("devnet", on_any_port(3))).consortium
 
     assert grown.organisations[:2] == before.organisations
     assert grown.orderers == before.orderers
@@ -100,9 +100,11 @@ def test_a_newcomer_brings_a_process_of_its_own_for_a_chaincode_that_others_run(
     assets = [ExternalChaincode("assets", f"org{number}", f"h:{number}") for number in (1, 2, 3)]
     lay(home, Plan("devnet", Consortium.default(2), chaincodes=tuple(assets[:2])))
 
-    assert settle(home, Plan("devnet", Consortium.default(3), chaincodes=tuple(assets))).chaincodes == tuple(assets)
+    assert resolve_ports(home, Plan("devnet", Consortium.default(3), chaincodes=tuple(assets))).chaincodes == tuple(
+        assets
+    )
     with pytest.raises(NetworkChangedError, match="chaincodes was"):
-        settle(home, Plan("devnet", Consortium.default(2), chaincodes=tuple(assets[:1])))
+        resolve_ports(home, Plan("devnet", Consortium.default(2), chaincodes=tuple(assets[:1])))
 
 
 @pytest.mark.parametrize("network", [Plan("devnet", Consortium.default(2), memory=True), Plan("fabric", CONSORTIUM)])
@@ -110,7 +112,7 @@ def test_in_memory_devnet_and_single_machine_fabric_reject_new_organisations(hom
     lay(home, network)
 
     with pytest.raises(NetworkChangedError, match=r"another network: org3 \(Org3MSP\) is new\n"):
-        settle(home, replace(network, consortium=Consortium.default(3)))
+        resolve_ports(home, replace(network, consortium=Consortium.default(3)))
 
 
 @pytest.mark.parametrize("here", [(), ("org1",)])
@@ -120,10 +122,10 @@ def test_an_organisation_gets_more_peers_and_keeps_those_that_it_has(home, here)
     lay(home, Plan("fabric", CONSORTIUM, here=here))
     asked = Plan("fabric", replace(CONSORTIUM, organisations=(two, second)), here=here)
 
-    assert settle(home, asked) == asked
-    keep(home, asked, asked)
+    assert resolve_ports(home, asked) == asked
+    save(home, asked, asked)
     with pytest.raises(NetworkChangedError, match=r"org1.peers was localhost:7051, localhost:7151, now localhost:7051"):
-        settle(home, Plan("fabric", CONSORTIUM, here=here))
+        resolve_ports(home, Plan("fabric", CONSORTIUM, here=here))
 
 
 def test_a_directory_without_a_network_has_nothing_to_show(home):

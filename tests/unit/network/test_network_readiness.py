@@ -7,7 +7,7 @@ import pytest
 from fabric_fl.network import Consortium, Plan, readiness
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
-from fabric_fl.network.fabric.channel import Admission
+from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.tools import ToolError
 
 DENIED = "Error: received bad response, status 500: access denied for [GetChainInfo][fl]"
@@ -32,7 +32,7 @@ def catch_up(tmp_path, height, *, has_metrics=True):
         return f'Blockchain info: {{"height":{height()}}}'
 
     told = []
-    admission = Admission(SimpleNamespace(run=run), "fl", Home.at(tmp_path), 0, lambda: "")
+    admission = ChannelJoiner(SimpleNamespace(run=run), "fl", Home.at(tmp_path), 0, lambda: "")
     admission.catch_up(PEER, BLOCKS, told.append, height if has_metrics else lambda: None)
     return told
 

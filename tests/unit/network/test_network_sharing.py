@@ -17,7 +17,7 @@ from fabric_fl.network.fabric import bootstrap_bundle
 from fabric_fl.network.fabric.enrolment import enrolments
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import Topology, local_ports
-from fabric_fl.network.plan import Plan, keep, settle
+from fabric_fl.network.plan import Plan, resolve_ports, save
 from hlf import protoutil
 from hlf.certificates import certificate_pem
 from hlf.devnet.ca.authority import CertificateAuthority, subject_name
@@ -93,7 +93,7 @@ class Machine:
         return bootstrap_bundle.unpack(content, self.plan, TOPOLOGY, self.layout, self.tools)
 
     def lacking(self):
-        return bootstrap_bundle.lacking(TOPOLOGY, self.layout)
+        return bootstrap_bundle.missing_organisations(TOPOLOGY, self.layout)
 
 
 @pytest.fixture
@@ -186,7 +186,7 @@ def newcomer(machines):
     def take(channel="fl", members=founders):
         anchors = {member.msp_id: ("elsewhere", 2) for member in members}
         block = genesis_block(channel, members, members[0], orderer_address=("elsewhere", 1), anchor_peers=anchors)
-        bootstrap_bundle.keep_genesis(block.SerializeToString(), machine.plan, TOPOLOGY, machine.layout, machine.tools)
+        bootstrap_bundle.store_genesis(block.SerializeToString(), machine.plan, TOPOLOGY, machine.layout, machine.tools)
 
     return take, founders, machine.layout.genesis
 
@@ -218,8 +218,8 @@ def test_a_newcomer_takes_the_members_copy_of_an_expired_orderer_certificate(mac
     monkeypatch.setattr(bootstrap_bundle, "datetime", SimpleNamespace(datetime=Later, UTC=datetime.UTC))
 
     with pytest.raises(ExchangeError, match="orderer0-org2 expired"):
-        bootstrap_bundle.keep(part, TOPOLOGY, machines[0].layout)
-    bootstrap_bundle.keep(part, TOPOLOGY, machines[0].layout, is_current=False)
+        bootstrap_bundle.store_certificates(part, TOPOLOGY, machines[0].layout)
+    bootstrap_bundle.store_certificates(part, TOPOLOGY, machines[0].layout, is_current=False)
     assert machines[0].lacking() == ["org3"]
 
 
@@ -303,18 +303,18 @@ def test_machine_runs_and_enrols_only_its_own_organisation(tmp_path):
 def test_other_organisations_may_be_added_or_removed_on_separate_machines(tmp_path):
     home = Home.at(tmp_path)
     asked = Plan("fabric", CONSORTIUM, here=("org1",))
-    keep(home, asked, settle(home, asked))
+    save(home, asked, resolve_ports(home, asked))
     fewer = replace(asked, consortium=replace(CONSORTIUM, organisations=CONSORTIUM.organisations[:2]))
 
-    assert settle(home, fewer) == fewer
-    keep(home, fewer, fewer)
-    assert settle(home, asked) == asked
+    assert resolve_ports(home, fewer) == fewer
+    save(home, fewer, fewer)
+    assert resolve_ports(home, asked) == asked
 
     moved = tuple(replace(organisation, ca=Address("elsewhere", 1)) for organisation in CONSORTIUM.organisations)
     without_itself = replace(asked, consortium=replace(CONSORTIUM, organisations=CONSORTIUM.organisations[1:]))
     for other in (replace(asked, consortium=replace(CONSORTIUM, organisations=moved)), without_itself):
         with pytest.raises(NetworkChangedError):
-            settle(home, other)
+            resolve_ports(home, other)
 
 
 @pytest.mark.parametrize(

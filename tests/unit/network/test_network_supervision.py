@@ -92,10 +92,10 @@ def test_a_program_that_takes_long_to_find_that_it_cannot_run_is_named_too(home)
     late = "import time; time.sleep(2.1); raise SystemExit('no such thing')"  # supervisord takes it for started by then
     supervisor.run([sleeper("broken", code=late), sleeper("sound")])
 
-    assert wait_for(supervisor.what_cannot_start, 60) == "broken ended as soon as it was started: no such thing"
+    assert wait_for(supervisor.startup_error, 60) == "broken ended as soon as it was started: no such thing"
 
     supervisor.run([sleeper("sound")])
-    assert supervisor.what_cannot_start() == ""
+    assert supervisor.startup_error() == ""
 
 
 def test_restart_replaces_the_process_and_refuses_an_unknown_name(home):

@@ -10,7 +10,7 @@ import pytest
 from fabric_fl import network
 from fabric_fl.network import Consortium, NetworkError, Plan
 from fabric_fl.network.directory import Home
-from fabric_fl.network.plan import keep, settle
+from fabric_fl.network.plan import resolve_ports, save
 from fabric_fl.network.systemd import UNIT, render, write_unit
 
 
@@ -19,7 +19,7 @@ def planned(folder, **fields) -> Home:
     home = Home.at(folder)
     folder.mkdir(parents=True)
     asked = Plan("devnet", Consortium.default(1), **fields)
-    keep(home, asked, settle(home, asked))
+    save(home, asked, resolve_ports(home, asked))
     return home
 
 

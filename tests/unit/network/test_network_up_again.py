@@ -10,7 +10,7 @@ from fabric_fl.network import Consortium, NetworkChangedError, NetworkError, Pla
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.package import package, rules_digest
 from fabric_fl.network.participantfile import write_participant_files
-from fabric_fl.network.plan import keep, load, settle
+from fabric_fl.network.plan import load, resolve_ports, save
 
 COMPANY = Plan("fabric", Consortium.default(3), here=("org2",))
 
@@ -44,7 +44,7 @@ def home(tmp_path, monkeypatch):
     ids=["company", "docker", "five in memory"],
 )
 def test_up_without_options_repeats_the_last_up(home, monkeypatch, plan):
-    keep(home, plan, plan)
+    save(home, plan, plan)
     monkeypatch.setattr(lifecycle, "choose_engine", lambda _, environ, __: (Engine(environ), ""))
 
     result = CliRunner().invoke(main, ["network", "up"], env={"ENGINE": None, "FABRIC_RUNTIME": None})
@@ -55,10 +55,10 @@ def test_up_without_options_repeats_the_last_up(home, monkeypatch, plan):
 
 @pytest.mark.parametrize("plan", [COMPANY, replace(COMPANY, here=()), Plan("devnet", Consortium.default(3))])
 def test_deleting_is_only_mentioned_for_a_trial_on_devnet(home, plan):
-    keep(home, plan, plan)
+    save(home, plan, plan)
 
     with pytest.raises(NetworkChangedError) as refused:
-        settle(home, replace(plan, consortium=replace(plan.consortium, channel="other")))
+        resolve_ports(home, replace(plan, consortium=replace(plan.consortium, channel="other")))
 
     assert ("--wipe" in refused.value.remedy) == (plan.engine == "devnet")
 

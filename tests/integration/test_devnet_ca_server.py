@@ -1,4 +1,4 @@
-"""devnet's CA on the network: TLS, ports, the end; and bytes that no client would send."""
+"""The server of devnet's certificate authority: TLS, ports, shutdown and malformed requests."""
 
 import asyncio
 import contextlib
@@ -41,7 +41,7 @@ def read_head(connection):
     return data
 
 
-def test_it_speaks_tls_with_the_organisations_certificate_and_nothing_else(tmp_path):
+def test_the_ca_serves_only_tls_with_the_organisations_certificate(tmp_path):
     with devnet_ca(ORG, tmp_path) as (_, where):
         with connect(where.url) as connection:
             connection.sendall(b"GET /cainfo HTTP/1.1\r\nHost: localhost\r\n\r\n")
@@ -75,7 +75,7 @@ def test_a_port_that_is_taken_is_an_error_and_the_loop_goes_on(tmp_path):
     registry.close()
 
 
-def test_the_end_waits_neither_for_idle_nor_for_half_open_connections(tmp_path):
+def test_shutdown_does_not_wait_for_idle_or_half_open_connections(tmp_path):
     with contextlib.ExitStack() as clients:
         with devnet_ca(ORG, tmp_path) as (_, where):
             idle = clients.enter_context(connect(where.url))
@@ -89,7 +89,7 @@ def test_the_end_waits_neither_for_idle_nor_for_half_open_connections(tmp_path):
         assert time.monotonic() - began < 25  # TLS would hold them for 30
 
 
-def test_who_takes_too_long_over_a_request_loses_the_connection_and_nobody_else_does(tmp_path, monkeypatch):
+def test_only_clients_with_slow_requests_are_disconnected(tmp_path, monkeypatch):
     monkeypatch.setattr("hlf.osutil.webserver._CHECK_INTERVAL_S", 0.3)
     with devnet_ca(ORG, tmp_path) as (_, where), contextlib.ExitStack() as clients:
         slow = [clients.enter_context(connect(where.url)) for _ in range(4)]
@@ -109,7 +109,7 @@ def test_who_takes_too_long_over_a_request_loses_the_connection_and_nobody_else_
                 assert connection.recv(1000) == b""
 
 
-def test_many_at_once_are_all_answered_and_issued_apart(tmp_path):
+def test_concurrent_enrolments_get_distinct_certificates(tmp_path):
     serials = []
     with devnet_ca(ORG, tmp_path) as (ca, where):
 
@@ -163,7 +163,7 @@ PATHS = st.sampled_from(
 @pytest.mark.soak
 @fuzz(80)
 @given(st.sampled_from(["GET", "POST", "PUT"]), PATHS, FIELDS)
-def test_whatever_a_registrar_sends_it_gets_an_envelope_and_never_a_crash(signed_client, method, path, fields):
+def test_arbitrary_registrar_requests_get_a_response_envelope_and_no_crash(signed_client, method, path, fields):
     client, admin, _ = signed_client
     answer = client.call(admin, method, path, fields)
     assert answer.status < 500 or answer.code == 81
@@ -186,7 +186,7 @@ def test_nothing_unsigned_changes_anything(signed_client, method, path, body, he
 @pytest.mark.soak
 @fuzz(60)
 @given(st.integers(0, 10_000), st.integers(1, 255))
-def test_a_token_with_one_changed_byte_lets_nobody_in(signed_client, position, change):
+def test_a_token_with_one_changed_byte_is_rejected(signed_client, position, change):
     client, admin, _ = signed_client
     good = token(admin, "GET", "/identities/admin", b"")
     at = position % (len(good) - 3)  # the last characters hold bits that base64 does not use

@@ -1,4 +1,4 @@
-"""Every function of the contract, called through gateways on both engines; whatever writes is called three times.
+"""Every contract function, called through gateways on both engines. Each one that writes is called three times.
 
 Twice at once, so that both transactions were endorsed on the same state, and once more afterwards: it acts once. On
 devnet the two are ordered in one block; on Fabric the orderer decides. An auditor then asks every question with

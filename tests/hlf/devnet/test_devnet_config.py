@@ -1,4 +1,4 @@
-"""The configuration file: what it may say, and how it says what is wrong."""
+"""Devnet's configuration file: its fields, defaults and error messages."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def read(**changes: object) -> DevnetConfig:
     return DevnetConfig.from_json(json.dumps({**MINIMAL, **changes}))
 
 
-def test_little_needs_to_be_said():
+def test_a_minimal_configuration_gets_defaults():
     config = read()
     assert config.channel == "fl"
     assert config.state is None
@@ -36,7 +36,7 @@ def test_little_needs_to_be_said():
     assert [each.peer_port for each in config.organizations] == [0, 0]
 
 
-def test_a_configuration_is_read_as_it_was_written():
+def test_a_configuration_round_trips_through_json():
     tls = ChaincodeServer("h:1", "kv_1.0", root_cert="ROOT", client_cert="CERT", client_key="KEY")
     config = DevnetConfig.default(
         Path("/tmp/home"),
@@ -84,12 +84,12 @@ def test_a_configuration_is_read_as_it_was_written():
         ({"client_attributes": {"a": 1}}, "client_attributes.a: expected a text, found '1'"),
     ],
 )
-def test_what_is_wrong_is_named(changes, text):
+def test_an_invalid_field_is_named_in_the_error(changes, text):
     with pytest.raises(InvalidConfig, match=text):
         read(**changes)
 
 
-def test_what_is_no_json_says_so():
+def test_a_configuration_must_be_a_json_object():
     with pytest.raises(InvalidConfig, match="no JSON"):
         DevnetConfig.from_json("{")
     with pytest.raises(InvalidConfig, match="expected fields with names"):
@@ -131,7 +131,7 @@ def test_chaincodes_are_named_on_the_command_line():
 
 
 @pytest.mark.parametrize("text", ["kv", "kv@org1", "kv@=h:1", "@org1=h:1", "kv@hospital=h:1"])
-def test_a_chaincode_that_is_named_wrongly_shows_how(text):
+def test_a_malformed_chaincode_option_shows_the_expected_form(text):
     with pytest.raises(InvalidConfig, match="NAME@ORG=ADDRESS is needed"):
         _chaincodes([text])
 
@@ -140,7 +140,7 @@ OWN = ChaincodeServer.in_process("fl_chaincode.server:FLChaincode", "kv_1.0")
 
 
 @pytest.mark.parametrize("address", ["inside:fl_chaincode.server:FLChaincode", "inside", {"address": "inside"}])
-def test_an_address_has_devnet_execute_a_chaincode_and_alone_it_means_what_it_meant(address):
+def test_the_address_inside_selects_an_in_process_chaincode(address):
     config = read(chaincodes=[{**CHAINCODE, "id": "kv_1.0", "addresses": {"Org1MSP": address}}])
 
     assert config.chaincodes[0].servers == {"Org1MSP": OWN}
@@ -148,7 +148,7 @@ def test_an_address_has_devnet_execute_a_chaincode_and_alone_it_means_what_it_me
     assert _chaincodes(["kv@org1=inside"])[0].servers["Org1MSP"].inside == OWN.inside
 
 
-def test_what_makes_a_chaincode_is_imported_by_its_name():
+def test_an_in_process_chaincodes_factory_is_imported_by_name():
     config = read(chaincodes=[{**CHAINCODE, "addresses": {"Org1MSP": "inside:hlf.chaincode.response:Response"}}])
 
     assert import_factories(configured_chaincodes(config)) == {"hlf.chaincode.response:Response": Response}
@@ -162,7 +162,7 @@ def test_a_host_may_be_called_inside(address):
 
 
 @pytest.mark.parametrize("missing", ["no_such_module:Assets", "hlf.chaincode.response:Assets"])
-def test_what_devnet_cannot_import_is_named_with_a_way_out(missing):
+def test_a_factory_that_cannot_be_imported_is_named_with_a_remedy(missing):
     config = read(chaincodes=[{**CHAINCODE, "addresses": {"Org1MSP": f"inside:{missing}"}}])
 
     with pytest.raises(

@@ -1,4 +1,4 @@
-"""Whatever bytes arrive: an answer or a refusal, never a crash, and nothing unsigned is accepted."""
+"""Arbitrary bytes get a response or an error, never a crash, and nothing unsigned is accepted."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ def call(trial: LedgerOnTrial, method: str, request: object) -> object:
 @pytest.mark.timeout(1800)
 @fuzz(150, factor=20)
 @given(data=mutations(SIGNED.proposal_bytes), method=st.sampled_from(["Evaluate", "Endorse"]))
-def test_the_gateway_answers_or_refuses_whatever_is_proposed(trial, data, method):
+def test_the_gateway_rejects_any_changed_proposal(trial, data, method):
     signed = proposal_pb2.SignedProposal(proposal_bytes=data, signature=SIGNED.signature)
     request = getattr(gateway_pb2, f"{method}Request")(proposed_transaction=signed)
     assert call(trial, method, request) is None or data == SIGNED.proposal_bytes
@@ -161,7 +161,7 @@ def test_the_gateway_submits_nothing_that_is_not_signed(trial, payload, signatur
     ),
     signature=st.binary(max_size=80),
 )
-def test_nobody_is_told_a_status_who_has_not_signed_for_it(trial, data, signature):
+def test_commit_status_and_events_need_a_signed_request(trial, data, signature):
     for method, kind in (("CommitStatus", "CommitStatus"), ("ChaincodeEvents", "ChaincodeEvents")):
         request = getattr(gateway_pb2, f"Signed{kind}Request")(request=data, signature=signature)
         assert call(trial, method, request) is None

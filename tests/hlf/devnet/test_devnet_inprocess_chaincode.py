@@ -1,4 +1,4 @@
-"""A chaincode that devnet executes itself: the same reads, writes and answers as by way of a process."""
+"""An in-process chaincode has the same reads, writes and responses as one in a separate process."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def execute(trial: LedgerOnTrial, rule: Callable[[Stub], Response]) -> tuple[Ans
     return answer, TxRWSet.parse(results)
 
 
-def test_it_reads_what_is_committed_and_writes_when_it_succeeds(trial):
+def test_an_in_process_chaincode_reads_committed_state_and_writes_on_success(trial):
     def rule(stub: Stub) -> Response:
         function, key = stub.parameters
         before = stub.get_states([key, "b"])
@@ -69,14 +69,14 @@ def test_a_refusal_is_answered_and_writes_nothing(trial):
     assert [write for part in results.namespaces for write in part.kv.writes] == []
 
 
-def test_calling_another_chaincode_fails_instead_of_standing_still(trial):
+def test_calling_another_chaincode_times_out_instead_of_deadlocking(trial):
     answer, _ = execute(trial, lambda stub: stub.invoke_chaincode("other", [b"f"]))
 
     assert answer.status == 500
     assert answer.message == "the peer did not answer INVOKE_CHAINCODE within 1 s"
 
 
-def test_one_execution_is_enough_only_where_devnet_executes_for_all_who_endorse():
+def test_is_inside_holds_only_if_every_endorser_runs_the_chaincode_in_process():
     definition = ChaincodeDefinition(CHAINCODE, "1.0", 1, b"")
     servers = {"Org1MSP": INSIDE, "Org2MSP": INSIDE, "Org3MSP": ChaincodeServer("127.0.0.1:9")}
     configured = ConfiguredChaincode(definition, servers)

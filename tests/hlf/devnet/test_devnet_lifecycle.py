@@ -63,7 +63,7 @@ class TestPackages:
         assert parsed.package_id == f"kv_1.0:{hashlib.sha256(data).hexdigest()}"
         assert parsed.server == ChaincodeServer("127.0.0.1:7052", parsed.package_id)
 
-    def test_tls_comes_with_its_certificates(self):
+    def test_a_package_carries_its_tls_certificates(self):
         tls = {"tls_required": True, "root_cert": "ROOT"}
         server = ChaincodePackage.parse(package(**tls)).server
         assert (server.root_cert, server.client_key) == ("ROOT", None)
@@ -90,7 +90,7 @@ class TestPackages:
         ],
         ids=range(13),
     )
-    def test_what_cannot_be_installed_says_why(self, data, text):
+    def test_an_invalid_package_is_rejected_with_a_reason(self, data, text):
         with pytest.raises(InvalidPackage, match=text):
             ChaincodePackage.parse(data)
 
@@ -179,7 +179,7 @@ class TestLifecycle:
     def peers(self, trial: LedgerOnTrial) -> list[Peer]:
         return [Peer(trial, number) for number in (1, 2, 3)]
 
-    def test_from_package_to_a_chaincode_that_runs(self, trial, peers):
+    def test_install_approve_and_commit_make_a_chaincode_runnable(self, trial, peers):
         one, two, three = peers
         installed = lifecycle_pb2.InstallChaincodeResult.FromString(
             one.call(
@@ -207,7 +207,7 @@ class TestLifecycle:
             with pytest.raises(ChaincodeError, match="has not yet been approved by this org"):
                 three.deployment.endorsement_info(CHANNEL, "kv", simulator)
 
-    def test_an_approval_names_its_package_to_its_own_organisation_alone(self, peers):
+    def test_an_approvals_package_is_visible_only_to_its_organisation(self, peers):
         one, two, _ = peers
         one.approve("kv_1.0:abc")
         approved = one.query(
@@ -222,7 +222,7 @@ class TestLifecycle:
             response = two.call("QueryApprovedChaincodeDefinition", argument, simulator)
         assert "could not fetch approved chaincode definition (name: 'kv', sequence: '0')" in response.message
 
-    def test_what_differs_from_an_approval_is_named(self, peers):
+    def test_commit_readiness_names_the_mismatches_with_each_approval(self, peers):
         one, *_ = peers
         one.approve()
         result = one.query("CheckCommitReadiness", readiness(version="2.0"), lifecycle_pb2.CheckCommitReadinessResult)
@@ -267,7 +267,7 @@ class TestLifecycle:
             ),
         ],
     )
-    def test_an_approval_that_makes_no_sense_is_refused(self, trial, peers, changes, text):
+    def test_an_invalid_approval_is_rejected(self, trial, peers, changes, text):
         with trial.simulate() as simulator:
             response = peers[0].call("ApproveChaincodeDefinitionForMyOrg", Peer.approval(**changes), simulator)
         assert response.status == 500
@@ -287,7 +287,7 @@ class TestLifecycle:
             response = peers[0].call("ApproveChaincodeDefinitionForMyOrg", changed, simulator)
         assert "attempted to redefine the current committed sequence (1) for namespace asset with" in response.message
 
-    def test_what_is_not_there_is_a_404(self, trial, peers):
+    def test_an_unknown_definition_or_package_is_a_404(self, trial, peers):
         with trial.simulate() as simulator:
             argument = lifecycle_pb2.QueryChaincodeDefinitionArgs(name="nothing")
             response = peers[0].call("QueryChaincodeDefinition", argument, simulator)
@@ -306,7 +306,7 @@ class TestLifecycle:
         assert "must be invoked with arguments" in invoke(peers[0].scc, []).message
         assert "require exactly two arguments but received 1" in invoke(peers[0].scc, ["CheckCommitReadiness"]).message
 
-    def test_what_the_configuration_defines_runs_without_approvals(self, trial):
+    def test_a_configured_chaincode_runs_without_approvals(self, trial):
         definition = ChaincodeDefinition(CHAINCODE, "1.0")
         server = ChaincodeServer("127.0.0.1:1")
         configured = {CHAINCODE: ConfiguredChaincode(definition, {"Org1MSP": server})}

@@ -1,4 +1,4 @@
-"""A transaction is pursued until its fate is known, and never made twice."""
+"""Retries: a transaction is resubmitted until its outcome is known, and never executed twice."""
 
 import grpc
 import pytest
@@ -61,7 +61,7 @@ def test_a_peer_that_stops_and_cancels_its_calls_is_asked_again(transaction, ser
     assert len(server.transactions) == 1
 
 
-def test_a_connection_that_was_closed_here_is_not_waited_for(transaction, server):
+def test_a_locally_closed_connection_is_not_retried(transaction, server):
     server.script["Submit"].append(Failure(grpc.StatusCode.CANCELLED, "Channel closed!"))
     with pytest.raises(SubmitError, match="Channel closed"):
         submit_until_committed(transaction, patient())
@@ -90,14 +90,14 @@ def test_a_transaction_found_invalid_is_reported_as_such(transaction, server):
     assert caught.value.status.name == "PHANTOM_READ_CONFLICT"
 
 
-def test_what_the_orderer_refused_is_not_sent_again(transaction, server):
+def test_a_transaction_that_the_orderer_rejected_is_not_resubmitted(transaction, server):
     server.script["Submit"].append(Failure(grpc.StatusCode.ABORTED, "status=FORBIDDEN"))
     with pytest.raises(SubmitError, match="FORBIDDEN"):
         submit_until_committed(transaction, patient())
     assert len(server.requests["Submit"]) == 1
 
 
-def test_an_unknown_fate_stays_an_error_with_the_commit_to_ask_later(transaction, server):
+def test_an_unknown_outcome_raises_an_error_that_carries_the_commit(transaction, server):
     server.script["CommitStatus"].extend([LOST] * 100)
     clock = Clock()
     with pytest.raises(CommitStatusError) as caught:
@@ -134,7 +134,7 @@ def test_an_organisation_that_runs_the_chaincode_waits_for_its_own_peer(contract
     assert len(server.requests["Evaluate"]) == 2
 
 
-def test_a_chaincode_that_nobody_has_is_named_without_a_warning(contract, server, caplog):
+def test_a_chaincode_that_no_peer_runs_is_an_error_without_a_warning(contract, server, caplog):
     server.script["Evaluate"].extend([NOT_INSTALLED, NOBODY])
     with pytest.raises(EvaluateError) as caught:
         RetryingContract(contract, timeout=0).evaluate("Get", "k")
@@ -142,7 +142,7 @@ def test_a_chaincode_that_nobody_has_is_named_without_a_warning(contract, server
     assert "other organisations" not in caplog.text
 
 
-def test_waits_grow_to_a_limit_are_never_equal_and_end_with_patience():
+def test_backoff_grows_to_a_limit_with_jitter_and_ends_at_the_deadline():
     clock = Clock()
     backoff = patient(clock, patience=20)
     while backoff.wait():
@@ -178,7 +178,7 @@ def endorse_error(*messages, text="failed to endorse transaction", code=grpc.Sta
     ],
     ids=str,
 )
-def test_only_what_changed_nothing_and_passes_by_itself_is_made_anew(error, expected):
+def test_only_transient_errors_without_effect_are_retried(error, expected):
     assert is_transient(error) is expected
 
 
@@ -194,7 +194,7 @@ def test_only_what_changed_nothing_and_passes_by_itself_is_made_anew(error, expe
     ],
     ids=str,
 )
-def test_whoever_is_busy_or_being_upgraded_is_asked_again(error):
+def test_a_busy_or_upgrading_service_is_a_transient_error(error):
     assert is_transient(error)
 
 
@@ -213,7 +213,7 @@ def test_whoever_is_busy_or_being_upgraded_is_asked_again(error):
     ],
     ids=str,
 )
-def test_an_unknown_error_is_doubtful_and_a_decision_is_not(error, doubtful):
+def test_an_unrecognised_error_is_doubtful_and_a_definite_rejection_is_not(error, doubtful):
     assert is_doubtful(error) is doubtful
     assert not is_transient(error)
 
@@ -228,7 +228,7 @@ def test_an_unknown_error_is_doubtful_and_a_decision_is_not(error, doubtful):
         ("request unauthorized due to incorrect timestamp 2026-01-01, peer time 2026-01-02", "FL-CLOCK"),
     ],
 )
-def test_what_somebody_has_to_mend_is_told_at_once_with_its_own_remedy(text, code):
+def test_a_configuration_error_has_its_own_code_and_is_not_retried(text, code):
     error = endorse_error(text=text, code=grpc.StatusCode.UNAVAILABLE)
     assert error.code == code
     assert not is_transient(error)
@@ -242,7 +242,7 @@ def test_a_busy_orderer_gets_the_same_transaction_again(transaction, server):
     assert first == second
 
 
-def test_what_a_chaincode_says_of_certificates_is_its_own_business():
+def test_a_chaincodes_message_about_certificates_is_not_a_configuration_error():
     error = endorse_error("chaincode response 400, the patient's certificate has expired")
     assert error.code == "FL-GATEWAY-ENDORSE"
     assert not error.misconfigured

@@ -1,4 +1,4 @@
-"""A program that another one starts ends with it, and only then."""
+"""A child process ends when its parent does, and not before."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def is_gone(pid: int) -> bool:
     return state in "ZX"
 
 
-def test_it_ends_when_the_process_that_started_it_is_killed(tmp_path: Path) -> None:
+def test_a_child_ends_when_its_parent_is_killed(tmp_path: Path) -> None:
     with subprocess.Popen([sys.executable, "-c", STARTS_ONE], cwd=tmp_path, stdout=subprocess.PIPE) as starter:
         assert starter.stdout is not None
         pid = int(starter.stdout.readline())
@@ -40,7 +40,7 @@ def test_it_ends_when_the_process_that_started_it_is_killed(tmp_path: Path) -> N
     wait_for(lambda: is_gone(pid))
 
 
-def test_it_reads_nothing_and_has_the_id_that_the_caller_knows(tmp_path: Path) -> None:
+def test_a_child_has_empty_stdin_and_the_pid_that_the_caller_sees(tmp_path: Path) -> None:
     with (tmp_path / "said").open("wb") as output:
         program = "import os, sys; print(os.getpid(), repr(sys.stdin.read()))"
         process = child_process.start([sys.executable, "-c", program], output=output)
@@ -50,7 +50,7 @@ def test_it_reads_nothing_and_has_the_id_that_the_caller_knows(tmp_path: Path) -
     assert process.returncode == 0
 
 
-def test_who_does_not_end_in_time_is_killed() -> None:
+def test_end_kills_a_child_that_does_not_exit_in_time() -> None:
     process = child_process.start([sys.executable, "-c", "import time; time.sleep(60)"])
 
     child_process.end(process)
@@ -59,7 +59,7 @@ def test_who_does_not_end_in_time_is_killed() -> None:
 
 
 @pytest.mark.parametrize("ended_well", [True, False])
-def test_what_waits_beside_a_program_kills_nobody_once_it_has_ended(tmp_path: Path, ended_well: bool) -> None:
+def test_the_watchdog_does_not_kill_a_reused_pid_after_the_child_has_ended(tmp_path: Path, ended_well: bool) -> None:
     """A number is given again: here the shell's own id stands for somebody else's process."""
     victim = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)"])
     script = child_process._WATCHDOG_SCRIPT.replace("$$", str(victim.pid))

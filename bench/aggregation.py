@@ -37,7 +37,7 @@ from fabric_fl.aggregation import (
     worker,
     write,
 )
-from fabric_fl.aggregation.block_reader import Pass
+from fabric_fl.aggregation.block_reader import UpdatePass
 from fabric_fl.aggregation.files import fingerprint
 from fabric_fl.aggregation.pipeline import Step
 from fabric_fl.aggregation.worker import messages
@@ -137,8 +137,8 @@ def inputs(folder: Path, size: int, count: int) -> RoundInputs:
 def verify_and_sum(round_: RoundInputs) -> None:
     """Hash every update, check its header and bounds, and add it up; nothing else of an aggregation."""
     rule = robust_rule({"rule": "none"})
-    with Pass(round_, round_.updates) as reading:
-        if reading.run(Step(lambda number: reading.add_up(rule, number), ordered=False)):
+    with UpdatePass(round_, round_.updates) as reading:
+        if reading.run(Step(lambda number: reading.sum_block(rule, number), ordered=False)):
             raise ValueError("all of these updates are valid")
 
 

@@ -44,7 +44,7 @@ from fabric_fl.aggregation import (
 from fabric_fl.aggregation.masking.keys import ROUND
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.self_test import MEMBERS, sample_key
-from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob
+from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob
 
 F, BOUND = 24, 1 << 30  # as `task create` sets them
 ROUNDS, BATCH, HELD_OUT = 12, 16, 497
@@ -179,7 +179,7 @@ def masked(number: int, base: Weights, updates: list[tuple[Weights, int]]) -> We
         for name, (trained, count) in zip(MEMBERS, updates, strict=True):
             others = {other: key.public for other, key in keys.items() if other != name}
             mask = PairMask.of(name, keys[name].secrets(ROUND, "t", number, name, others))
-            weighing = Weighing(count, sum(weights.values()), F, BOUND, {"rule": "none"})
+            weighing = UpdateWeighting(count, sum(weights.values()), F, BOUND, {"rule": "none"})
             header = UpdateHeader("t", number, name, model.digest, count, F)
             delta = _named([before - after for before, after in zip(base, trained, strict=True)])
             file = _file(masked_blob(header, weighing, delta, mask), folder / name)

@@ -39,11 +39,11 @@ def shares(table: str, seed: int) -> list[float]:
                     number for number in range(site, len(rows), SITES) if all(rows[number][name] for name in wanted)
                 ]
                 hashes = {
-                    name: np.array([studies.keyed.of(name, rows[number][name]) for number in mine], np.uint64)
+                    name: np.array([studies.hasher.of(name, rows[number][name]) for number in mine], np.uint64)
                     for name in wanted
                 }
                 read = RecordHashes(
-                    hashes, np.array([studies.keyed.of("patient", str(number)) for number in mine], np.uint64)
+                    hashes, np.array([studies.hasher.of("patient", str(number)) for number in mine], np.uint64)
                 )
                 try:
                     taken = studies.choose(str(study), read, 10).taken

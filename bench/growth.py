@@ -152,7 +152,7 @@ def main() -> None:
         if what == "study":  # The differencing guard, and one round's totals.
             began = time.process_time()
             studies = DifferencingGuard(folder / "private")
-            read = RecordHashes.of_table(studies.keyed, table, [column.name for column in schema.columns])
+            read = RecordHashes.of_table(studies.hasher, table, [column.name for column in schema.columns])
             studies.begin("a", "a", read.take(studies.choose("a", read, schema.least).taken), schema.least)
             round_of_analysis(table)()
         print(json.dumps({"seconds": time.process_time() - began, "bytes": peak()}))

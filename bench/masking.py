@@ -21,7 +21,7 @@ from bench.workload import SIZES, Size
 from fabric_fl.aggregation import MaskedBlob, Tensors, UpdateHeader, encode, pipeline, quantise
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
-from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob
+from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob
 
 MB = 1 << 20
 MEMBERS = 5
@@ -45,7 +45,7 @@ class Client:
 
     def mask(self) -> MaskedBlob:
         """Make the pairs' secrets and the masked update, as a round does it."""
-        weighing = Weighing(EXAMPLES, MEMBERS * EXAMPLES, F, BOUND, {"rule": "none"})
+        weighing = UpdateWeighting(EXAMPLES, MEMBERS * EXAMPLES, F, BOUND, {"rule": "none"})
         header = UpdateHeader("t", 1, "Org1MSP", "0" * 64, EXAMPLES, F)
         secrets = self._keys["Org1MSP"].secrets(ROUND, "t", 1, "Org1MSP", self._others)
         return masked_blob(header, weighing, self.delta, PairMask.of("Org1MSP", secrets))

@@ -20,9 +20,9 @@ import numpy as np
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.learning import NumpyTrainer, TFFTrainer, TrainingTask, describe_keras_model, describe_mlp
 from fabric_fl.learning.models.description import ModelDescription
-from fabric_fl.learning.privacy.noise_trial import BaselineComparison, worth_of
+from fabric_fl.learning.privacy.noise_trial import BaselineComparison, compare_with_baseline
 from fabric_fl.learning.tff.runtime import tensorflow
-from fabric_fl.tasks.dp_calibration import least_noise
+from fabric_fl.tasks.dp_calibration import calibrate_noise
 from fabric_fl.tasks.taskfields import FIELDS
 from fl_chaincode.records import PrivacySpec
 
@@ -62,20 +62,20 @@ def by_default(x: Array, y: Array, epsilon: str | None, draw: int) -> BaselineCo
     described = describe_mlp([x.shape[1], 1], seed=draw)
     training, rounds = FIELDS["training"].private, FIELDS["rounds"].private
     rate, epochs = training["learning_rate"], training["epochs"]
-    noise = None if epsilon is None else PrivacySpec(1, "1", least_noise(epsilon, "0.00001", 1, epochs, rounds))
+    noise = None if epsilon is None else PrivacySpec(1, "1", calibrate_noise(epsilon, "0.00001", 1, epochs, rounds))
     plain = TrainingTask("numpy-mlp", described.architecture, described.loss, "sgd", rate, epochs, 700, 700)
     task, model = replace(plain, privacy=noise), described.initial
     for number in range(rounds):
         deltas = [trainer.train(task, model, number).delta.flat() for trainer in trainers]
         weights = model.tensors.flat().astype(np.float64) - np.mean(deltas, axis=0)
         model = ModelBlob(model.tensors.layout.split(weights.astype(np.float32)))
-    comparison = worth_of(trainers[0], task, model)
+    comparison = compare_with_baseline(trainers[0], task, model)
     assert comparison is not None
     return comparison
 
 
 def spec(epsilon: str | None) -> PrivacySpec | None:
-    return None if epsilon is None else PrivacySpec(1, "1", least_noise(epsilon, "0.00001", 1, STEPS, ROUNDS))
+    return None if epsilon is None else PrivacySpec(1, "1", calibrate_noise(epsilon, "0.00001", 1, STEPS, ROUNDS))
 
 
 def auc(records: int, epsilon: str | None, draw: int, *, guessed: bool = False) -> float:

@@ -20,7 +20,7 @@ from fabric_fl.aggregation import Tensors, UpdateHeader, quantise
 from fabric_fl.aggregation.masking.keys import ROUND
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.self_test import MEMBERS, sample_key
-from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob
+from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob
 from fabric_fl.learning import NumpyTrainer, TrainingTask, TrainResult, describe_mlp
 
 F, BOUND = 24, 1 << 30
@@ -52,7 +52,7 @@ def masked(x: Array, y: Array, number: int) -> Tensors:
     keys = {name: sample_key(name) for name in MEMBERS}  # fixed keys, for reproducible results
     others = {name: key.public for name, key in keys.items() if name != "Org1MSP"}
     secrets = keys["Org1MSP"].secrets(ROUND, "t", number, "Org1MSP", others)
-    weighing = Weighing(1, 3, F, BOUND, {"rule": "none"})
+    weighing = UpdateWeighting(1, 3, F, BOUND, {"rule": "none"})
     delta = trained(x, y).delta
     header = UpdateHeader("t", number, "Org1MSP", "0" * 64, 1, F)
     return masked_blob(header, weighing, delta, PairMask.of("Org1MSP", secrets)).tensors

@@ -83,10 +83,10 @@ class CommittedModels:
             LedgerRefused: there is no such model.
         """
         if number not in self._records:
-            self.know(self._ledger.model(self._task.id, number))
+            self.cache_record(self._ledger.model(self._task.id, number))
         return self._records[number]
 
-    def know(self, record: Model) -> None:
+    def cache_record(self, record: Model) -> None:
         """Cache a model's record that another query returned, to save a ledger query."""
         self._records.setdefault(record.j, record)
         # Keep the cache of a long task small.
@@ -150,3 +150,5 @@ class CommittedModels:
     def _fetch(self, digest: str, size: int, authors: Iterable[str]) -> BlobFile:
         path = self._reader.fetch(digest, size, self.sources(authors))
         return BlobFile(path, digest, size, self._reader.verified(digest))
+
+    know = cache_record  # Released programs use this name.

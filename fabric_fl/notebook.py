@@ -155,7 +155,7 @@ def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | No
         FabricFLError: No model was measured by this metric.
     """
     pyplot = _pyplot()
-    if metric is None and kind_of(task.model.kind).answers:
+    if metric is None and kind_of(task.model.kind).is_analysis:
         raise FabricFLError(
             f"{task.id} is an analysis, and has no metrics to plot",
             code="FL-NOTEBOOK-METRIC",

@@ -19,7 +19,7 @@ import numpy as np
 
 from fabric_fl.aggregation import quantisation
 from fabric_fl.aggregation.blob_writer import OutputStream
-from fabric_fl.aggregation.block_reader import Pass
+from fabric_fl.aggregation.block_reader import UpdatePass
 from fabric_fl.aggregation.codec import model_header, state_header
 from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.files import BlobFile
@@ -28,7 +28,7 @@ from fabric_fl.aggregation.inner_products import Products
 from fabric_fl.aggregation.inputs import AggregationResult, RoundInputs, UpdateInput
 from fabric_fl.aggregation.pipeline import Step
 from fabric_fl.aggregation.robust import Rule, Selection, robust_rule
-from fabric_fl.aggregation.secret_shares import aggregate_pieces
+from fabric_fl.aggregation.secret_shares import aggregate_shares
 from fabric_fl.aggregation.server_optimizers import State
 from fl_chaincode import hashes
 from fl_chaincode.specification import GROUP_INCOMPLETE
@@ -57,7 +57,7 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
             FL-AGGREGATE-FLUSH-TO-ZERO, FL-AGGREGATE-THREADS.
     """
     if inputs.pieces:
-        return aggregate_pieces(inputs, directory)
+        return aggregate_shares(inputs, directory)
     require_subnormals()
     rule = robust_rule(inputs.rule)
     updates = sorted(inputs.updates, key=lambda update: update.participant)
@@ -102,11 +102,11 @@ def _select(
     refused: dict[str, str] = {}
     while True:
         _require_enough_updates(inputs, updates, rule.least, refused)
-        with Pass(inputs, updates) as reading:
+        with UpdatePass(inputs, updates) as reading:
             products = selection.products(len(reading.rows))
 
-            def measure(number: int, reading: Pass = reading, products: Products = products) -> None:
-                products.add(reading.q(number))
+            def measure(number: int, reading: UpdatePass = reading, products: Products = products) -> None:
+                products.add(reading.block_values(number))
 
             invalid = reading.run(Step(measure))
         updates = reading.updates
@@ -122,7 +122,7 @@ def _sum(
     inputs: RoundInputs, rule: Rule, updates: Sequence[UpdateInput], directory: Path
 ) -> _SumOutputs | _InvalidUpdates:
     """Sum the updates and write the next model and state, or return the updates that proved invalid."""
-    with Pass(inputs, updates) as reading, ExitStack() as stack:
+    with UpdatePass(inputs, updates) as reading, ExitStack() as stack:
         step, layout = reading.step, reading.layout
         model = OutputStream(directory / "model.safetensors", model_header(layout))
         stack.callback(model.discard)
@@ -134,21 +134,25 @@ def _sum(
         next_states: list[State] = [{}] * reading.threads
 
         def add(number: int) -> None:
-            reading.add_up(rule, number)
+            reading.sum_block(rule, number)
 
         def take_digest(number: int) -> None:
-            digest.update(reading.total(number).astype("<i8", copy=False).data)
+            digest.update(reading.block_sum(number).astype("<i8", copy=False).data)
 
         def take_step(number: int) -> None:
-            mean = quantisation.dequantise(reading.total(number), divisor, inputs.f)
-            next_states[reading.place(number)] = step.apply(reading.start.state(step, *reading.blocks[number]), mean)
+            mean = quantisation.dequantise(reading.block_sum(number), divisor, inputs.f)
+            next_states[reading.buffer_index(number)] = step.apply(
+                reading.start.state(step, *reading.blocks[number]), mean
+            )
 
         def write_model(number: int) -> None:
-            model.write(reading.blocks[number][0], next_states[reading.place(number)]["w"])
+            model.write(reading.blocks[number][0], next_states[reading.buffer_index(number)]["w"])
 
         def write_state(number: int) -> None:
             for index, slot in enumerate(sorted(step.slots)):
-                state.write(index * layout.size + reading.blocks[number][0], next_states[reading.place(number)][slot])
+                state.write(
+                    index * layout.size + reading.blocks[number][0], next_states[reading.buffer_index(number)][slot]
+                )
 
         refused = reading.run(
             Step(add, ordered=False),
@@ -178,7 +182,7 @@ def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory
     count = len(inputs.rows(updates))
     if count < 2:
         return {}
-    with Pass(inputs, updates) as reading, ExitStack() as stack:
+    with UpdatePass(inputs, updates) as reading, ExitStack() as stack:
         step = reading.step
         outputs = [
             OutputStream(directory / f"without-{index}.safetensors", model_header(reading.layout))
@@ -189,9 +193,9 @@ def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory
         start_states: list[State] = [{}] * reading.threads
 
         def prepare(number: int) -> None:
-            start_states[reading.place(number)] = reading.start.state(step, *reading.blocks[number])
+            start_states[reading.buffer_index(number)] = reading.start.state(step, *reading.blocks[number])
             if rule.trim is None:
-                reading.add_up(rule, number)
+                reading.sum_block(rule, number)
 
         def write_step(index: int) -> Step:
             counts = reading.num_examples[:index] + reading.num_examples[index + 1 :]
@@ -200,16 +204,16 @@ def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory
             same_weights = other_weights == weights[:index] + weights[index + 1 :]
 
             def write(number: int) -> None:
-                q = reading.q(number)
+                q = reading.block_values(number)
                 if rule.trim is not None:
                     total = rule.trim.total(np.delete(q, index, axis=0))
                 elif same_weights:
-                    total = reading.total(number) - np.multiply(q[index], np.int64(weights[index]), dtype=np.int64)
+                    total = reading.block_sum(number) - np.multiply(q[index], np.int64(weights[index]), dtype=np.int64)
                 else:
                     total = np.array(other_weights, np.int64) @ np.delete(q, index, axis=0)
                 mean = quantisation.dequantise(total, divisor, inputs.f)
                 outputs[index].write(
-                    reading.blocks[number][0], step.apply(start_states[reading.place(number)], mean)["w"]
+                    reading.blocks[number][0], step.apply(start_states[reading.buffer_index(number)], mean)["w"]
                 )
 
             return Step(write)

@@ -32,26 +32,26 @@ for another thread.
 SMALL_BLOCK = 1 << 16
 """Maximum block length for small models, so that threads idle less at the start and end of a pass."""
 
-FEW = 4
+FEW_BLOCKS = 4
 """A model with fewer than this many full-length blocks uses `SMALL_BLOCK`."""
 
-MOST_THREADS = 8
+MAX_THREADS = 8
 """Maximum number of threads. Each needs its own buffers, and more would only queue to hash the output."""
 
-LEAST_BLOCK = 1 << 11
+MIN_BLOCK = 1 << 11
 """Minimum block length, in elements. Below it, call overhead exceeds computing time."""
 
 BUFFER = 5 << 17
 """Elements that one thread buffers across all updates. With many updates, blocks shrink to fit."""
 
 
-class Pass:
+class UpdatePass:
     """A round's updates and its starting model or server state, opened together and read block by block.
 
     Attributes:
         layout: Names and shapes of the model's tensors.
         blocks: Offset and length of each block, in elements.
-        threads: Number of threads. That many blocks are in progress at once, each in its own buffer (see `place`).
+        threads: Number of threads. That many blocks are in progress at once, each in a buffer (see `buffer_index`).
         rows: The participants in each summand: a single participant, or a whole group in a masked round.
         num_examples: Number of training examples of each summand.
     """
@@ -79,9 +79,9 @@ class Pass:
         # Whether all updates are valid in the blocks checked so far. Once False, it stays False.
         self._usable = True
         size = self.layout.size
-        self.threads = min(pipeline.cores(), MOST_THREADS) if size > SMALL_BLOCK else 1
-        max_length = SMALL_BLOCK if size < FEW * BLOCK else BLOCK
-        self.blocks = _blocks(size, min(max_length, max(LEAST_BLOCK, BUFFER // len(updates))), self.threads)
+        self.threads = min(pipeline.cores(), MAX_THREADS) if size > SMALL_BLOCK else 1
+        max_length = SMALL_BLOCK if size < FEW_BLOCKS * BLOCK else BLOCK
+        self.blocks = _blocks(size, min(max_length, max(MIN_BLOCK, BUFFER // len(updates))), self.threads)
         longest = self.blocks[0][1]
         self._read = np.empty((self.threads, len(updates), longest), np.int32)
         self._groups = [Group([update.num_examples for update in row], inputs.bound) for row in rows if inputs.groups]
@@ -99,26 +99,26 @@ class Pass:
     ) -> None:
         self._open.close()
 
-    def place(self, number: int) -> int:
+    def buffer_index(self, number: int) -> int:
         """Return the index of a block's buffer. The pipeline never runs two blocks with the same index at once."""
         return number % self.threads
 
-    def q(self, number: int) -> Int32:
+    def block_values(self, number: int) -> Int32:
         """Return one block of every summand's quantised values, `[rows, elements]`."""
-        return self._q[self.place(number), :, : self.blocks[number][1]]
+        return self._q[self.buffer_index(number), :, : self.blocks[number][1]]
 
-    def total(self, number: int) -> Int64:
-        """Return a block of the sum, once `add_up` has written it."""
-        return self._totals[self.place(number), : self.blocks[number][1]]
+    def block_sum(self, number: int) -> Int64:
+        """Return a block of the sum, once `sum_block` has written it."""
+        return self._totals[self.buffer_index(number), : self.blocks[number][1]]
 
-    def add_up(self, rule: Rule, number: int) -> None:
-        """Sum one block of the updates under the aggregation rule; `total` returns the result."""
-        total, q = self.total(number), self.q(number)
+    def sum_block(self, rule: Rule, number: int) -> None:
+        """Sum one block of the updates under the aggregation rule; `block_sum` returns the result."""
+        total, q = self.block_sum(number), self.block_values(number)
         if rule.trim is not None:
             total[:] = rule.trim.total(q)
         else:
-            place = self.place(number)
-            self._adders[place].add(q, rule.weights(self.num_examples), total, self._largest[place])
+            buffer = self.buffer_index(number)
+            self._adders[buffer].add(q, rule.weights(self.num_examples), total, self._largest[buffer])
 
     def run(self, *steps: Step) -> dict[str, str]:
         """Read and check all updates, and run `steps` on each block for as long as every update is valid.
@@ -169,27 +169,27 @@ class Pass:
         size = len(views[0])
 
         def read(number: int) -> None:
-            view, length = views[self.place(number)], 4 * self.blocks[number][1]
+            view, length = views[self.buffer_index(number)], 4 * self.blocks[number][1]
             stream.read(view if length == size else view[:length])
 
         return Step(read)
 
     def _unmask(self, number: int) -> None:
         """Compute one block of each group's mean update. The masks cancel only if every member's update is usable."""
-        place, length, first = self.place(number), self.blocks[number][1], 0
+        buffer, length, first = self.buffer_index(number), self.blocks[number][1], 0
         for index, (group, row) in enumerate(zip(self._groups, self.rows, strict=True)):
             members = slice(first, first + len(row))
             first += len(row)
             is_complete = all(stream.usable for stream in self._streams[members])
-            if is_complete and not group.mean(self._read[place, members, :length], self._q[place, index, :length]):
+            if is_complete and not group.mean(self._read[buffer, members, :length], self._q[buffer, index, :length]):
                 self._mismasked.add(index)
                 self._usable = False
 
     def _check(self, number: int) -> None:
         if self._groups:
             self._unmask(number)
-        q = self.q(number)
-        self._largest[self.place(number)] = largest = quantisation.largest(q)
+        q = self.block_values(number)
+        self._largest[self.buffer_index(number)] = largest = quantisation.max_magnitude(q)
         if largest > self._bound and not self._groups:
             for stream, values in zip(self._streams, q, strict=True):
                 stream.check(values)
@@ -209,8 +209,8 @@ class Pass:
         return [stream.verified() for stream in self._streams]
 
 
-def _blocks(size: int, most: int, threads: int) -> list[tuple[int, int]]:
-    """Split `size` elements into (offset, length) blocks of at most `most` elements, spread evenly over the threads."""
-    count = threads * max(1, -(-size // (most * threads)))
+def _blocks(size: int, max_length: int, threads: int) -> list[tuple[int, int]]:
+    """Split `size` elements into (offset, length) blocks of at most `max_length`, spread evenly over the threads."""
+    count = threads * max(1, -(-size // (max_length * threads)))
     length = max(1, -(-size // count))
     return [(start, min(length, size - start)) for start in range(0, max(1, size), length)]

@@ -13,7 +13,7 @@ CAP = metric_digits.CAP
 NUM_EXAMPLES = "num_examples"
 """Key for the number of examples that a validator evaluated. It is stored with the metrics, also in millionths."""
 
-ERRORS = ("loss", "mae", "rmse")
+ERROR_METRICS = ("loss", "mae", "rmse")
 """Metrics that measure a model's error. All other metrics are proportions between 0 and 1."""
 
 _LONGEST_NAME = 63
@@ -26,7 +26,7 @@ def millionths(value: float) -> int:
     return round(min(max(value * 1e6, -CAP), CAP))
 
 
-def opened_metrics(values: Mapping[str, float]) -> dict[str, int]:
+def encode_metrics(values: Mapping[str, float]) -> dict[str, int]:
     """Encode metrics as a validator reveals them: in millionths, plus significant digits for tiny or huge values.
 
     Digits are added from a tenth of the cap, so that all validators have them if the median is capped.
@@ -41,8 +41,8 @@ def opened_metrics(values: Mapping[str, float]) -> dict[str, int]:
     return dict(sorted(encoded.items()))
 
 
-def with_examples(metrics: Mapping[str, int]) -> dict[str, float]:
-    """Return `metric_values`, and the number of examples if it is among the metrics."""
+def decode_metrics(metrics: Mapping[str, int]) -> dict[str, float]:
+    """Decode metrics to floats, including the number of examples if it is among them."""
     return {
         name: (metric_digits.value_of(metrics, name) or 0) / metric_digits.ONE
         for name in sorted(metrics)
@@ -55,7 +55,7 @@ def metric_values(metrics: Mapping[str, int]) -> dict[str, float]:
 
     A metric that was not finite is 1e6 or -1e6, as `is_capped` detects.
     """
-    return {name: value for name, value in with_examples(metrics).items() if name != NUM_EXAMPLES}
+    return {name: value for name, value in decode_metrics(metrics).items() if name != NUM_EXAMPLES}
 
 
 def is_capped(value: float) -> bool:

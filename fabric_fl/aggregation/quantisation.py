@@ -152,7 +152,7 @@ def check_capacity(num_examples: int, bound: int) -> None:
         )
 
 
-def largest(q: Int32) -> int:
+def max_magnitude(q: Int32) -> int:
     """Return the largest magnitude, from minimum and maximum, because the absolute value of -2^31 is not an int32."""
     if q.size == 0:
         return 0

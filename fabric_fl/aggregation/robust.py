@@ -56,10 +56,10 @@ class NormBound:
 
     def shorten(self, q: Tensors, f: int) -> Tensors:
         """Clip an update's L2 norm to the bound. Its author does this before publishing it."""
-        return shorten(q, (self.norm * 2**f) ** 2)
+        return clip_norm(q, (self.norm * 2**f) ** 2)
 
 
-def shorten(q: Tensors, limit: Fraction) -> Tensors:
+def clip_norm(q: Tensors, limit: Fraction) -> Tensors:
     """Clip the L2 norm: scale quantised values down so that their sum of squares is at most `limit`."""
     products = Products(1, pairs=False)
     for array in q.arrays():
@@ -162,7 +162,7 @@ class Rule:
         return sum(self.weights(num_examples))
 
 
-def combining(spec: Mapping[str, str | int]) -> Mapping[str, str | int]:
+def rule_without_selection(spec: Mapping[str, str | int]) -> Mapping[str, str | int]:
     """Return the specification of the rule without its selection, for summing updates that were already selected.
 
     Raises:

@@ -26,7 +26,7 @@ DIFFERENT = "FL-EXCHANGE-DIFFERS"
 UInt64 = npt.NDArray[np.uint64]
 
 
-def aggregate_pieces(inputs: RoundInputs, directory: Path) -> AggregationResult:
+def aggregate_shares(inputs: RoundInputs, directory: Path) -> AggregationResult:
     """Add up a round's secret shares, and write the model and state into `directory`.
 
     Raises:

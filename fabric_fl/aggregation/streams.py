@@ -102,7 +102,7 @@ class UpdateStream:
 
     def check(self, block: Int32) -> None:
         """Mark the update as rejected if a value in `block` exceeds the task's bound."""
-        if self.usable and quantisation.largest(block) > self._inputs.bound:
+        if self.usable and quantisation.max_magnitude(block) > self._inputs.bound:
             self.refused = BOUND
 
     def finish(self) -> None:

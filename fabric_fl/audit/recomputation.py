@@ -28,7 +28,7 @@ from fabric_fl.aggregation.header import Header
 from fabric_fl.aggregation.inputs import expected_header
 from fabric_fl.audit.finding import Finding
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
-from fabric_fl.learning.registry import imported, kind_of, pieces_of
+from fabric_fl.learning.registry import import_object, kind_of, pieces_of
 from fabric_fl.ledger.status import SubmittedUpdate
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModels
@@ -244,5 +244,5 @@ def check_by_kind(task: Task, before: Files | Finding, result: AggregationResult
     if not replay or task.data is None or isinstance(before, Finding) or isinstance(result, Finding):
         return
     models = (read_model(file.path, file.digest, file.size, file.verified) for file in (before[0], result.model))
-    if difference := imported(replay)(task, *models):
+    if difference := import_object(replay)(task, *models):
         yield Finding("model", None, difference)

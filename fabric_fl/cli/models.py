@@ -23,7 +23,7 @@ from fabric_fl.cli.support.output import Output, label, with_output
 from fabric_fl.cli.support.revocation_warning import warn_revoked
 from fabric_fl.cli.support.saved_data_args import OwnData
 from fabric_fl.cli.support.session import open_session, with_profile
-from fabric_fl.learning.registry import Export, export_forms, export_of, imported, kind_of
+from fabric_fl.learning.registry import Export, export_forms, export_of, import_object, kind_of
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
@@ -125,7 +125,7 @@ def export(task: str, number: int | None, form: str | None, target: Path, profil
         model = read_model(weights.path, weights.digest, weights.size)
         value = {"task": task, "model": wanted, "digest": weights.digest}
         step = None if state is None else read_state(state.path, state.digest, state.size)
-        written = imported(exported.write)(place, record, wanted, model, step)
+        written = import_object(exported.write)(place, record, wanted, model, step)
     value |= {"file": str(target)} if is_file else {"folder": str(target), "version": wanted}
     out.text(f"{weights.digest}  {target if is_file else written}", value)
 
@@ -181,7 +181,7 @@ def predict(
 
     from fabric_fl.data.formats.export import csv_line, write_workbook
     from fabric_fl.data.reader import numbered_rows
-    from fabric_fl.learning.models.prediction import predict_table, read_as
+    from fabric_fl.learning.models.prediction import predict_table, prediction_reading
     from fabric_fl.learning.trainer import TrainingTask
     from fabric_fl.models import CommittedModels
     from hlf.profile import ConnectionProfile
@@ -195,7 +195,7 @@ def predict(
         own = OwnData.kept(ConnectionProfile.load(profile).participant.private, task)
         usual = None if own is None else own.reading
         table, predictions = predict_table(TrainingTask.from_spec(record), model, data, reading, usual)
-        schema, reading = read_as(TrainingTask.from_spec(record), data, reading, usual)
+        schema, reading = prediction_reading(TrainingTask.from_spec(record), data, reading, usual)
         layout, header, rows = numbered_rows(data, schema, reading)
         # Spreadsheets that use decimal commas separate fields with semicolons.
         separator, mark = (";", ",") if layout.has_commas else (",", ".")

@@ -409,7 +409,9 @@ def _ask_about_spending(me: Participant, task: str) -> None:
             f"How much is spent of the privacy budget for {budget.purpose}? The ledger says {on_ledger}, "
             "which is too little if it was restored from a backup."
         )
-        me.spending.answer(budget, click.prompt(question, default=float(spent_of(budget)), type=float, err=True))
+        me.spending.set_stated_epsilon(
+            budget, click.prompt(question, default=float(spent_of(budget)), type=float, err=True)
+        )
 
 
 def _hint(task: str, ledger: FLLedger) -> str:

@@ -149,9 +149,9 @@ def privacy(
         participant = participant and session.msp_id_of(participant)
         if spent is not None:
             known = session.ledger.budget(session.msp_id, purpose or "")
-            session.spending.answer(known, spent)
+            session.spending.set_stated_epsilon(known, spent)
         if participant in (None, session.msp_id):
-            session.spending.recall()
+            session.spending.restore_ledger()
         if epsilon is None:
             budgets = session.ledger.budgets(participant or session.msp_id)
             shown = [budget for budget in budgets if purpose in (None, budget.purpose)]

@@ -44,7 +44,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
     from fabric_fl.analyses.text.related_tasks import context_of
     from fabric_fl.data.formats.export import csv_with_decimal_commas, formula_with_decimal_commas
     from fabric_fl.learning import TrainingTask
-    from fabric_fl.learning.disclosure.history_store import Notes
+    from fabric_fl.learning.disclosure.history_store import AnalysisHistory
     from fabric_fl.learning.registry import part_of
     from fabric_fl.models import CommittedModels
     from hlf.profile import ConnectionProfile
@@ -58,7 +58,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         digest = models.record(wanted).digest
         answer = headline(record, report, context_of(session.ledger, record))
         warn_revoked(session.ledger, task, wanted)
-    own = Notes(ConnectionProfile.load(profile).participant.private).flow_of(task)
+    own = AnalysisHistory(ConnectionProfile.load(profile).participant.private).flow_of(task)
     if not report.records and form in ("csv", "formula"):
         raise FabricFLError(
             report.title,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.aggregation.millionths import ERRORS, NUM_EXAMPLES, examples_in, is_capped, metric_values
+from fabric_fl.aggregation.millionths import ERROR_METRICS, NUM_EXAMPLES, examples_in, is_capped, metric_values
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.live_output import LiveLines
 from fabric_fl.cli.support.output import Output, with_decimals, with_output
@@ -154,7 +154,7 @@ def _metrics(progress: RoundProgress) -> str:
 
 def rounding_note(task: Task, names: Iterable[str]) -> str:
     """Return a note on how a masked task rounds these metrics, or "" if they are exact."""
-    exact = (*ERRORS, NUM_EXAMPLES, None if task.stop is None else task.stop.metric)
+    exact = (*ERROR_METRICS, NUM_EXAMPLES, None if task.stop is None else task.stop.metric)
     shares = sorted(name for name in names if name not in exact)
     if task.masking is None or task.masking.v is None or not shares:
         return ""

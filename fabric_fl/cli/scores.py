@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from fabric_fl._command_text import command_line
-from fabric_fl.aggregation.millionths import NUM_EXAMPLES, with_examples
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES, decode_metrics
 from fabric_fl.cli.shapley import NEWEST, show_values
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.files import require_files
@@ -220,7 +220,7 @@ def _scorer_metrics(ledger: FLLedger, task: str, settlement: Settlement) -> dict
 def _show_metrics(task: Task, j: int, measured: Mapping[str, Mapping[str, int]]) -> None:
     from fabric_fl.cli.round import metric_text, rounding_note
 
-    values = {msp_id: with_examples(metrics) for msp_id, metrics in measured.items()}
+    values = {msp_id: decode_metrics(metrics) for msp_id, metrics in measured.items()}
     names = sorted({name for metrics in values.values() for name in metrics})
     rows = [
         (msp_id, *(metric_text(name, metrics[name]) if name in metrics else "" for name in names))

@@ -270,7 +270,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
         task, state = question.current.id, question.state
         status = session.ledger.status(task)
         groups = Weights(session.ledger, task).of(status.round)
-        best = None if kind_of(status.task.model.kind).answers else best_model(session.ledger.scores(task))
+        best = None if kind_of(status.task.model.kind).is_analysis else best_model(session.ledger.scores(task))
         names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
         noise = noise_told(session.ledger, status.task)
         pending = waits_or_stop(session.ledger, status)

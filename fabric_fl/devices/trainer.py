@@ -23,7 +23,7 @@ from fabric_fl.devices.collector import Gathering
 from fabric_fl.devices.columns import columns_of
 from fabric_fl.devices.counting import DeviceTable
 from fabric_fl.devices.service import Round
-from fabric_fl.learning.datasets.examples import require_number
+from fabric_fl.learning.datasets.examples import require_max_examples
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.numpy_trainer import NumpyTrainer, require_sgd, widths_of
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
@@ -84,7 +84,7 @@ class DeviceTrainer:
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Refuse a model that devices do not train, then wait until enough of them have data that fits."""
         poll_until(lambda: self.answers_at_once(task, model), _POLL_S)
-        require_number(self.num_examples(task), task.max_examples)
+        require_max_examples(self.num_examples(task), task.max_examples)
 
     def num_examples(self, _task: TrainingTask) -> int:
         """Return the total number of examples that the devices reported, each limited by the weight cap."""

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.learning.registry import imported
+from fabric_fl.learning.registry import import_object
 from fl_chaincode.records import Task
 
 
@@ -63,6 +63,6 @@ class ApprovalPolicy:
 
 def _load(function: str) -> Any:
     try:
-        return imported(f"fabric_fl.workspace.sdk_approvals:{function}")
+        return import_object(f"fabric_fl.workspace.sdk_approvals:{function}")
     except ImportError as error:
         raise ApprovalsUnavailableError(f"your organisation's approvals cannot be checked: {error}") from error

@@ -34,7 +34,7 @@ def require_ready(context: JobContext) -> None:
     if not context.options.without_noise:
         _require_noise(member, task)
     if context.spending is not None:
-        context.spending.recall()
+        context.spending.restore_ledger()
     if member.msp_id in task.trainers and task.data is not None:
         from fabric_fl.tabular.counts_check import require_counted
         from fabric_fl.tabular.plan_check import require_plan
@@ -86,7 +86,7 @@ def _require_fitting(member: OrganisationContext, task: Task) -> None:
     if table is None or task.data is None or task.crossing is not None or task.model.kind == BENEFIT:
         return  # a benefit task sends stored totals, and reads no table
     if not member.ledger.status(task.id).finished:
-        if kind_of(task.model.kind).answers:  # an analysis needs only the values of its own columns
+        if kind_of(task.model.kind).is_analysis:  # an analysis needs only the values of its own columns
             table.require_readable(task.data)
         else:
             table.require_fitting(task.data)

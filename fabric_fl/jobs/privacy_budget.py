@@ -170,7 +170,7 @@ class Spending:
         lost = self._file.lost()
         return tuple(budget for budget in budgets if budget.purpose in lost or any(budget.spent))
 
-    def recall(self) -> None:
+    def restore_ledger(self) -> None:
         """Report spending that a restored ledger has lost. Call it before spending more.
 
         Raises:
@@ -193,7 +193,7 @@ class Spending:
         if self._file is not None:
             self._file.keep({budget.purpose: budget.spent for budget in self._ledger.budgets(self._msp_id)})
 
-    def answer(self, budget: Budget, epsilon: float) -> Budget:
+    def set_stated_epsilon(self, budget: Budget, epsilon: float) -> Budget:
         """Raise a budget's spent amount to the epsilon that the user states, if that is higher. Return the budget."""
         stated = as_told(budget, epsilon)
         if stated != budget.spent:

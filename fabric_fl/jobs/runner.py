@@ -121,7 +121,7 @@ class Job:
     def _act(self, status: TaskStatus) -> tuple[bool, bool]:
         """Let each role do what is due. Return whether any did something, and whether nothing is left to do."""
         validator = self._validator
-        self._context.models.know(status.model)
+        self._context.models.cache_record(status.model)
         self._trainer.unseal(status)  # First, because all validators wait for the file.
         has_acted = any([self._settler.act(status, validator), validator.act(status), self._trainer.act(status)])
         has_ended = status.finished and not self._settler.pending(status)

@@ -17,7 +17,7 @@ from fabric_fl.jobs.roles.masked_trainer import forget_ended_keys
 from fabric_fl.jobs.runner import Job
 from fabric_fl.jobs.table_copies import forget_ended_copies
 from fabric_fl.jobs.wait_notices import awaiting_creation_notice
-from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.learning.torch.distributed import rank, world_size
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.ledger import FLLedger
@@ -139,7 +139,7 @@ def _follow_up(member: OrganisationContext, task: Task, options: RunOptions) -> 
     if not follow_up or member.msp_id not in (*task.trainers, *task.validators) or options.is_stopped:
         return
     if task.data is not None and DataSpec.from_text(task.data).plan is not None:
-        imported(follow_up)(member, task, options)
+        import_object(follow_up)(member, task, options)
 
 
 class JoinDeadline(threading.Event):

@@ -12,9 +12,9 @@ from fabric_fl.data import ReadingOptions
 from fabric_fl.data.sources import is_table
 from fabric_fl.data.values import Mask
 from fabric_fl.learning.datasets.examples import checked_class_weight
-from fabric_fl.learning.datasets.holdout import HoldoutMemory, Share
-from fabric_fl.learning.datasets.packed import opened
-from fabric_fl.learning.disclosure.example_filter import Held, Parts
+from fabric_fl.learning.datasets.holdout import HoldoutFraction, HoldoutMemory
+from fabric_fl.learning.datasets.packed import open_packed
+from fabric_fl.learning.disclosure.example_filter import FilterableExamples, Parts
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.trainer import TrainingTask
 
@@ -40,16 +40,16 @@ class BaseTrainer(ABC):
     _data: Any
     _holdout: Any = None
     _terms: str | None = None  # The schema with which the table was last read.
-    _selected: tuple[Held, Held] | None = None  # all examples, and those that train
-    _share: Share | None = None
+    _selected: tuple[FilterableExamples, FilterableExamples] | None = None  # all examples, and those that train
+    _share: HoldoutFraction | None = None
     _unsplit: Any = None  # All examples, while their split may still depend on the organisation's memory.
 
     def __init__(
         self, data: Any, holdout: Any, reading: ReadingOptions | None, class_weight: Mapping[int, float] | None = None
     ) -> None:
         self._class_weight = checked_class_weight(class_weight)
-        data, holdout = opened(data), opened(holdout)
-        share = Share(float(holdout)) if isinstance(holdout, Real) else None
+        data, holdout = open_packed(data), open_packed(holdout)
+        share = HoldoutFraction(float(holdout)) if isinstance(holdout, Real) else None
         self.table: OwnTable | None = None
         if is_table(data):
             from fabric_fl.tabular import local_table
@@ -71,13 +71,13 @@ class BaseTrainer(ABC):
             if self._unsplit is not None:
                 self._split(self._unsplit, self._share)
 
-    def _split(self, examples: Any, share: Share) -> None:
+    def _split(self, examples: Any, share: HoldoutFraction) -> None:
         self._data, self._holdout = examples.split(share)
         self._unsplit = examples if share.has_repetitions and share.memory is None else None
         if self._data is None:
-            raise share.leaves_nothing(is_held_out=False)
+            raise share.empty_side_error(is_held_out=False)
         if self._holdout is None and self._unsplit is None:
-            logger.warning("%s, so this organisation gives no scores", share.leaves_nothing(is_held_out=True).message)
+            logger.warning("%s, so this organisation gives no scores", share.empty_side_error(is_held_out=True).message)
 
     @abstractmethod
     def _to_train_on(self, data: Any) -> Any:
@@ -90,7 +90,7 @@ class BaseTrainer(ABC):
     def select(self, choose: Callable[[Parts], Mask]) -> bool:
         """Train only on the examples that `choose` selects; return whether any is excluded."""
         known = self._selected is not None and self._selected[1] is self._data  # or they were read anew
-        everything: Held = self._selected[0] if known and self._selected is not None else self._data
+        everything: FilterableExamples = self._selected[0] if known and self._selected is not None else self._data
         chosen = choose(everything.parts())
         self._data = everything if chosen.all() else everything.only(chosen)
         self._selected = (everything, self._data)

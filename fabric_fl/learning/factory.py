@@ -13,9 +13,9 @@ import numpy as np
 from fabric_fl.data import DataSpec
 from fabric_fl.learning.errors import DataError, OptionError
 from fabric_fl.learning.no_data import NoData
-from fabric_fl.learning.registry import imported, kind_of, make_trainer, require_trainer
+from fabric_fl.learning.registry import import_object, kind_of, make_trainer, require_trainer
 from fabric_fl.learning.trainer import Trainer
-from fabric_fl.learning.way_out import WAY_OUT
+from fabric_fl.learning.way_out import OWN_CODE_HINT
 from fl_chaincode.records import Task
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ def trainer_for_task(
         OptionError: The trainer does not have one of the options.
     """
     if own_code := kind_of(task.model.kind).own_code:
-        trainer: Trainer = imported(own_code)(task, site(), data, holdout, options)
+        trainer: Trainer = import_object(own_code)(task, site(), data, holdout, options)
         return trainer
     if data is None and "client" not in options:
         if holdout is not None or options:
@@ -46,14 +46,14 @@ def trainer_for_task(
 
         _require_options([LogTrainer], options)
         return LogTrainer(data, holdout)
-    _require_options([imported(name) for name in require_trainer(task.model.kind).trainers], options)
-    trainer = make_trainer(task.model.kind, loaded(data), loaded(holdout, held_out=True), **options)
+    _require_options([import_object(name) for name in require_trainer(task.model.kind).trainers], options)
+    trainer = make_trainer(task.model.kind, load_npz(data), load_npz(holdout, held_out=True), **options)
     if "fit" in options:
         trainer.site = site()  # type: ignore[attr-defined]  # A trainer that takes `fit` has it.
     return trainer
 
 
-def loaded(data: Any, *, held_out: bool = False) -> Any:
+def load_npz(data: Any, *, held_out: bool = False) -> Any:
     """Return the arrays of an .npz file, and anything else as it is: a table is read when its task is known.
 
     Raises:
@@ -97,5 +97,5 @@ def _require_options(trainers: list[type], options: Mapping[str, Any]) -> None:
             f"{trainers[0].__name__} has no option {unknown[0]}",
             remedy=f"Its options are: {', '.join(known) or 'none'}. Rounds, epochs, batch size and optimizer are "
             "arguments of `create_task`, because all organisations train alike."
-            + (f"\n{WAY_OUT}" if unknown[0] in ("model", "fit", "evaluate", "client", "examples") else ""),
+            + (f"\n{OWN_CODE_HINT}" if unknown[0] in ("model", "fit", "evaluate", "client", "examples") else ""),
         )

@@ -9,7 +9,7 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 
-APART = 1e-3
+OUTPUT_TOLERANCE = 1e-3
 """Two models differ from this distance on, which is relative to the largest expected output."""
 
 _PERIOD = 65_521  # a prime, so that no two rows of a matrix begin alike
@@ -35,7 +35,7 @@ class Probe:
         drawn = fixed_numbers((2, *self.shape), 0)
         return drawn if self.high is None else ((drawn + 1) / 2 * self.high).astype(np.int64)
 
-    def kept(self, outputs: Array) -> tuple[float, ...]:
+    def sample_outputs(self, outputs: Array) -> tuple[float, ...]:
         """Return those of a module's outputs that are compared."""
         flat = outputs.reshape(-1)
         chosen = flat[np.linspace(0, len(flat) - 1, min(_COMPARED_OUTPUTS, len(flat))).astype(np.int64)]
@@ -43,7 +43,7 @@ class Probe:
 
     def distance(self, outputs: Array) -> float:
         """Return the largest absolute difference from `answers`, divided by the largest magnitude in `answers`."""
-        given, expected = np.array(self.kept(outputs)), np.array(self.answers)
+        given, expected = np.array(self.sample_outputs(outputs)), np.array(self.answers)
         if given.shape != expected.shape or not np.isfinite(given).all():
             return float("inf")
         return float(np.abs(given - expected).max() / max(np.abs(expected).max(), 1e-30))

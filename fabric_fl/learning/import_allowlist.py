@@ -23,6 +23,6 @@ def allowing(*names: str) -> Iterator[None]:
         _names.reset(token)
 
 
-def allowed(given: Collection[str] = ()) -> frozenset[str]:
+def allowed_factories(given: Collection[str] = ()) -> frozenset[str]:
     """Return the currently allowed factory names together with `given`, which may be a single string."""
     return _names.get() | frozenset((given,) if isinstance(given, str) else given)

@@ -11,7 +11,7 @@ from fabric_fl.learning.trainer import Trainer, TrainingTask, training_seed
 from fabric_fl.learning.trainer_checks import train_and_validate
 
 
-def train_alone(
+def train_local_model(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
 ) -> ModelBlob:
     """Train a local model for comparison, from the common model's initial weights and for as many rounds.

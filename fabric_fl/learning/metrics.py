@@ -80,7 +80,7 @@ def measure(loss: str, predictions: Array, labels: Array, wanted: Iterable[str] 
         error = predictions.astype(np.float64) - labels
         errors = {"mae": float(np.abs(error).mean()), "rmse": float(np.sqrt((error * error).mean()))}
         return {name: errors[name] for name in wanted if name in errors}
-    answers = Answers(loss, predictions, labels)
+    answers = Classification(loss, predictions, labels)
     values: dict[str, float | None] = {"accuracy": answers.accuracy}
     for name in wanted:
         if name in _CLASS_METRICS:
@@ -102,7 +102,7 @@ def to_probabilities(loss: str, predictions: Array) -> Array:
     return np.asarray(exponentials / exponentials.sum(axis=-1, keepdims=True))
 
 
-def truth_of(loss: str, labels: Array, outputs: int) -> Array:
+def targets_of(loss: str, labels: Array, outputs: int) -> Array:
     """Return the labels as targets `[n, outputs]`, with class numbers one-hot encoded."""
     if loss.startswith("sparse_"):
         return np.asarray(labels.reshape(-1, 1).astype(np.int64) == np.arange(outputs), np.float64)
@@ -112,10 +112,10 @@ def truth_of(loss: str, labels: Array, outputs: int) -> Array:
 def squared_errors(loss: str, predictions: Array, labels: Array) -> Array:
     """Return each example's squared error; for a classifier, that of its probabilities (Brier score)."""
     predicted = to_probabilities(loss, predictions).reshape(len(labels), -1)
-    return np.asarray(((predicted - truth_of(loss, labels, predicted.shape[1])) ** 2).sum(axis=1))
+    return np.asarray(((predicted - targets_of(loss, labels, predicted.shape[1])) ** 2).sum(axis=1))
 
 
-class Answers:
+class Classification:
     """True and predicted classes of a classifier, single-label or multi-label.
 
     Attributes:

@@ -17,7 +17,7 @@ class NoData:
     """
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse any other task."""
+        """Reject the task, because training in it needs data."""
         raise no_data_error(task)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:

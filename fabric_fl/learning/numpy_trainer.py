@@ -16,11 +16,11 @@ import numpy.typing as npt
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
 from fabric_fl.learning.base_trainer import BaseTrainer
-from fabric_fl.learning.datasets.examples import Examples, require_number, require_weighted_classes
+from fabric_fl.learning.datasets.examples import Examples, require_max_examples, require_weighted_classes
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.models.description import ModelDescription
-from fabric_fl.learning.privacy.dp_sgd import DPSGD, Float64, Weights, trained_with_noise
+from fabric_fl.learning.privacy.dp_sgd import DPSGD, Float64, Weights, train_dp_sgd
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
 from fl_device import network
 
@@ -80,7 +80,7 @@ class NumpyTrainer(BaseTrainer):
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Check that the data fit the task and its model."""
         self._read(task)
-        require_number(len(self._data), task.max_examples)
+        require_max_examples(len(self._data), task.max_examples)
         for examples in (self._data, self._holdout):
             if examples is not None:
                 _require_compatible(task, model, examples)
@@ -138,7 +138,7 @@ class NumpyTrainer(BaseTrainer):
                     total = [a + b for a, b in zip(total, part, strict=True)]
             return total
 
-        return trained_with_noise(
+        return train_dp_sgd(
             weights,
             len(self._data),
             noise,

@@ -23,7 +23,7 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
-from fabric_fl.learning.trainer_checks import slope, train_and_validate
+from fabric_fl.learning.trainer_checks import train_and_validate, validate_gradient
 from fl_chaincode.records import Task
 
 _MEASURING = ("evaluate", "holdout_answers")
@@ -88,7 +88,9 @@ class OwnLayers:
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._trainer, name)
         if name == "holdout_gradient":
-            return lambda task, model: self._shared(slope(self._trainer, self._on(method, task, model), model.tensors))
+            return lambda task, model: self._shared(
+                validate_gradient(self._trainer, self._on(method, task, model), model.tensors)
+            )
         return partial(self._on, method) if name in _MEASURING else method
 
     def _on(self, method: Callable[[TrainingTask, ModelBlob], Any], task: TrainingTask, model: ModelBlob) -> Any:

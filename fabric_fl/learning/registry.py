@@ -127,7 +127,7 @@ class Kind:
     own_code: str = ""
 
     @property
-    def answers(self) -> bool:
+    def is_analysis(self) -> bool:
         """Whether the result is a table of statistics, with no held-out records to measure a loss on."""
         return bool(self.results) and not self.holds_out
 
@@ -188,7 +188,7 @@ class _Kinds(MutableMapping[str, Kind]):
     def __getitem__(self, name: str) -> Kind:
         known = self._known[name]
         if known is None:
-            known = self._known[name] = imported(_KIND_OF_ANALYSIS)(name)
+            known = self._known[name] = import_object(_KIND_OF_ANALYSIS)(name)
         return known
 
     def __setitem__(self, name: str, kind: Kind) -> None:
@@ -211,7 +211,7 @@ _BUILT_IN_KINDS: Mapping[str, Kind] = {
     "keras": Kind(
         trainers=("fabric_fl.learning.tff.trainer:TFFTrainer", "fabric_fl.learning.keras.trainer:KerasTrainer"),
         describe="fabric_fl.learning.models.defaults:describe_requested",
-        architecture="fabric_fl.learning.keras.convert:for_a_task",
+        architecture="fabric_fl.learning.keras.convert:task_architecture",
         fields=_HIDDEN,
         metrics=True,
         optimizers="fabric_fl.learning.tff.model:OPTIMIZERS",
@@ -250,7 +250,7 @@ _BUILT_IN_KINDS: Mapping[str, Kind] = {
         metrics=True,
         outputs="fabric_fl.learning.models.prediction:torch_outputs",
         module="fabric_fl.learning.torch.model:committed_module",
-        arrays="fabric_fl.learning.torch.model:answers_of",
+        arrays="fabric_fl.learning.torch.model:module_outputs",
         exports=FILE_EXPORT
         | {
             "torch": Export("fabric_fl.learning.torch.export:save_state", ".safetensors", code=True),
@@ -331,7 +331,7 @@ def kind_of(name: str) -> Kind:
 
 def _added_kind(name: str, made: Any) -> Kind | None:
     """Return the kind that a package's entry point leads to; None if it is neither a `Kind` nor an analysis."""
-    return made if isinstance(made, Kind) else imported(_KIND_OF_ANALYSIS)(name, made)
+    return made if isinstance(made, Kind) else import_object(_KIND_OF_ANALYSIS)(name, made)
 
 
 def require_kind(name: str, architecture: str = "") -> None:
@@ -354,7 +354,7 @@ def require_kind(name: str, architecture: str = "") -> None:
         )
 
 
-def imported(text: str) -> Any:
+def import_object(text: str) -> Any:
     """Import what ``module:name`` names."""
     module, _, name = text.partition(":")
     return getattr(import_module(module), name)
@@ -373,7 +373,7 @@ def part_of(kind: str, part: str, architecture: str = "") -> Any:
         AddedKindError: Another package adds the kind, and is not installed here.
     """
     if text := getattr(kind_of(kind), part):
-        return imported(text)
+        return import_object(text)
     require_kind(kind, architecture)
     raise _missing_part_error(kind, part)
 
@@ -387,7 +387,7 @@ def require_optimizer(kind: str, optimizer: str, *, noise: bool = False) -> None
         noise: Whether the task uses DP-SGD, which supports fewer optimizers.
 
     Raises:
-        ModelError: Its message names those that there are (FL-MODEL-OPTION).
+        ModelError: The message lists the supported ones (FL-MODEL-OPTION).
     """
     known = kind_of(kind)
     text = "fabric_fl.learning.privacy.dp_sgd:OPTIMIZERS" if noise and known.trainers else known.optimizers
@@ -398,19 +398,19 @@ def require_loss(kind: str, loss: str) -> None:
     """Refuse, before a task is created, a loss that no trainer of this kind computes.
 
     Raises:
-        ModelError: Its message names those that there are (FL-MODEL-OPTION).
+        ModelError: The message lists the supported ones (FL-MODEL-OPTION).
     """
     _require_one_of(kind_of(kind).losses, loss, f"a model of the kind {kind} has the loss")
 
 
 def _require_one_of(text: str, name: str, begins: str, everywhere: bool = False) -> None:
     """Reject a name that is not in the list that `text` names. Unless `everywhere`, suggest kinds that support it."""
-    known: tuple[str, ...] = imported(text) if text else (name,)
+    known: tuple[str, ...] = import_object(text) if text else (name,)
     if name in known:
         return
     trained = () if everywhere else (other for other in KINDS if other not in STUDIES)
     tables = {other: (KINDS[other].optimizers, KINDS[other].losses) for other in trained}
-    others = [other for other, lists in tables.items() if any(name in imported(own) for own in lists if own)]
+    others = [other for other, lists in tables.items() if any(name in import_object(own) for own in lists if own)]
     raise ModelError(
         f"{begins} {' or '.join(known)}, not {name}",
         code="FL-MODEL-OPTION",
@@ -448,7 +448,7 @@ def make_trainer(kind: str, data: Any, holdout: Any = None, **options: Any) -> T
     known = require_trainer(kind)
 
     def made(text: str) -> Trainer:
-        trainer: Trainer = imported(text)(data, holdout if known.holds_out else None, **options)
+        trainer: Trainer = import_object(text)(data, holdout if known.holds_out else None, **options)
         return trainer
 
     *preferred, last = known.trainers
@@ -463,14 +463,14 @@ def trainer_in(kind: str, trainer: Trainer, private: Path) -> Trainer:
     adapter = kind_of(kind).adapter
     if not adapter:
         return trainer
-    adapted: Trainer = imported(adapter)(trainer, private)
+    adapted: Trainer = import_object(adapter)(trainer, private)
     return adapted
 
 
 def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
     """Return the sizes of the secret shares in each organisation's update; nothing if the task's kind has none."""
     pieces = kind_of(task.model.kind).pieces
-    return imported(pieces)(task, round_) if pieces else {}
+    return import_object(pieces)(task, round_) if pieces else {}
 
 
 def export_forms() -> dict[str, Export]:

@@ -20,17 +20,17 @@ class TrainingFolder:
     It is locked while this process lives, so that a later process can distinguish it from a killed one's leftovers.
 
     Args:
-        beside: The parent folder; None for the temporary directory.
+        parent: The parent folder; None for the temporary directory.
     """
 
-    def __init__(self, beside: Path | None) -> None:
-        if beside is None:
+    def __init__(self, parent: Path | None) -> None:
+        if parent is None:
             self.path = Path(tempfile.mkdtemp(prefix="fabric-fl-training-"))
             self._lock: IO[str] | None = None
             return
-        beside.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with _parent_lock(beside):
-            self.path = Path(tempfile.mkdtemp(dir=beside))
+        parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with _parent_lock(parent):
+            self.path = Path(tempfile.mkdtemp(dir=parent))
             self._lock = (self.path / _LOCK).open("w")
             with suppress(OSError):  # a file system without locks: then nobody takes the folder for a killed one's
                 lock(self._lock, wait=False)
@@ -42,12 +42,12 @@ class TrainingFolder:
             self._lock.close()
 
 
-def clear_left_behind(beside: Path) -> None:
+def remove_stale_folders(parent: Path) -> None:
     """Remove the training folders of processes that were killed."""
-    if not beside.is_dir():
+    if not parent.is_dir():
         return
-    with _parent_lock(beside):
-        for folder in [path for path in beside.iterdir() if path.is_dir()]:
+    with _parent_lock(parent):
+        for folder in [path for path in parent.iterdir() if path.is_dir()]:
             try:
                 with (folder / _LOCK).open("a") as file:
                     lock(file, wait=False)
@@ -57,9 +57,9 @@ def clear_left_behind(beside: Path) -> None:
 
 
 @contextmanager
-def _parent_lock(beside: Path) -> Iterator[None]:
+def _parent_lock(parent: Path) -> Iterator[None]:
     """Lock the parent folder, because a new scratch folder exists briefly before its own lock is taken."""
-    with (beside / _LOCK).open("a") as file:
+    with (parent / _LOCK).open("a") as file:
         with suppress(OSError):
             lock(file, wait=True)
         yield

@@ -10,14 +10,14 @@ from contextlib import ExitStack, contextmanager
 
 import numpy as np
 
-TURN = threading.RLock()
+GLOBAL_RNG_LOCK = threading.RLock()
 """Held while code runs that may use these generators. Organisations in one process take turns with it."""
 
 
 @contextmanager
 def seeded(seed: int) -> Iterator[None]:
     """Seed Python, numpy and, if it is loaded, PyTorch for a block, and restore their generators afterwards."""
-    with TURN, ExitStack() as restore:
+    with GLOBAL_RNG_LOCK, ExitStack() as restore:
         restore.callback(random.setstate, random.getstate())
         restore.callback(np.random.set_state, np.random.get_state())
         random.seed(seed)

@@ -69,12 +69,12 @@ def enlarged(weights: Sequence[Array], factor: float) -> list[Array]:
     return [np.asarray(factor * (array + fixed_numbers(array.shape, n) / 20)) for n, array in enumerate(weights)]
 
 
-def made_up_gradient(shape: Sequence[int], step: int, factor: float) -> Array:
+def synthetic_gradient(shape: Sequence[int], step: int, factor: float) -> Array:
     """Return a gradient with numbers from -factor to factor, which differs from step to step."""
     return np.asarray(factor * fixed_numbers(tuple(shape), 7 + step))
 
 
-def made_up_labels(loss: str, shape: Sequence[int], class_axis: int) -> Array:
+def synthetic_labels(loss: str, shape: Sequence[int], class_axis: int) -> Array:
     """Return labels that a loss takes beside outputs of a shape. Numbers reach beyond the limit of Huber's loss."""
     numbers = fixed_numbers(tuple(shape), 3)
     if loss.startswith("sparse_"):

@@ -164,7 +164,7 @@ class Trainer(Protocol):
         """
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Train from these weights. The same arguments give the same result.
+        """Train from these weights. The same arguments give the same result, unless the task asks for noise.
 
         Raises:
             LearningError: The data or the model cannot be used, or training diverged.
@@ -235,7 +235,10 @@ class OptionalMethods(Protocol):
         """
 
     def module(self, task: TrainingTask, model: ModelBlob) -> Any:
-        """Return a new `torch.nn.Module` with a model's weights. Without this method, callers get a `SavedModel`."""
+        """Return a new model object with a model's weights, such as a `torch.nn.Module`.
+
+        Without this method, callers get what the kind of model builds, or else a `SavedModel`.
+        """
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
         """Return how many examples `evaluate` measures on.
@@ -343,7 +346,7 @@ def require_kind(task: TrainingTask, kind: str) -> None:
     """Refuse a task whose model is of another kind.
 
     Raises:
-        ModelError: It is.
+        ModelError: The kinds differ (FL-MODEL-KIND).
     """
     if task.kind != kind:
         raise ModelError(

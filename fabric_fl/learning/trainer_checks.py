@@ -71,18 +71,18 @@ def require_change(trainer: Trainer, task: TrainingTask, result: TrainResult) ->
     )
 
 
-def require_count(count: Any, told: str) -> int:
+def require_count(count: Any, prefix: str) -> int:
     """Return a number of examples.
 
     Raises:
-        TrainerError: It is not a number, or below 1. The message begins with `told`.
+        TrainerError: It is not a number, or below 1. The message begins with `prefix`.
     """
     try:
         number = int(count)
     except (TypeError, ValueError, OverflowError):
         number = 0
     if number < 1 or isinstance(count, str):
-        raise TrainerError(f"{told} {_short_repr(count)}; expected the number of examples, 1 or more")
+        raise TrainerError(f"{prefix} {_short_repr(count)}; expected the number of examples, 1 or more")
     return number
 
 
@@ -97,7 +97,7 @@ class Metrics(dict[str, float]):
         raise TrainerError(f"{self._method} returned no {name}, by which models are compared; {_METRICS}")
 
 
-def measured(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Metrics:
+def evaluate_and_validate(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Metrics:
     """Measure a model on the holdout, for others to read.
 
     Raises:
@@ -138,7 +138,7 @@ def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob
     if not hasattr(trainer, "evaluate"):
         raise TrainerError(f"there is no {method}(task, model), with which this organisation validates; {_METRICS}")
     try:
-        metrics = measured(trainer, task, model)
+        metrics = evaluate_and_validate(trainer, task, model)
     except LearningError as error:
         if error.code == "FL-DATA-HOLDOUT":  # An organisation without a holdout reports no metrics.
             return
@@ -157,7 +157,7 @@ def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob
             )
 
 
-def slope(trainer: Trainer, gradient: Any, weights: Tensors) -> Tensors:
+def validate_gradient(trainer: Trainer, gradient: Any, weights: Tensors) -> Tensors:
     """Validate the result of `holdout_gradient`, and return it as tensors.
 
     Raises:
@@ -171,7 +171,7 @@ def slope(trainer: Trainer, gradient: Any, weights: Tensors) -> Tensors:
     return align_to_weights(TrainResult(gradient, 1).delta, weights, method)
 
 
-def held_out(trainer: Trainer, answers: Any) -> tuple[Array, Array]:
+def validate_predictions(trainer: Trainer, answers: Any) -> tuple[Array, Array]:
     """Validate the result of `holdout_answers`, and return predictions and labels as arrays.
 
     Raises:

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.errors import ModelError
 
-WAY_OUT = """\
+OWN_CODE_HINT = """\
 Or keep your own training code, which works with any model, loss and optimizer (see `fabric-fl docs own-code`):
     me.create_task(id, fl.weights_of(model), rounds=…)
     me.train(id, data, holdout=…, model=model, fit=fit, evaluate=evaluate)"""
@@ -16,13 +16,13 @@ Or keep your own training code, which works with any model, loss and optimizer (
 
 @contextmanager
 def offering_own_code() -> Iterator[None]:
-    """End the remedy of a `ModelError` from this block with `WAY_OUT`, and that of an error that reports one."""
+    """End the remedy of a `ModelError` from this block with `OWN_CODE_HINT`, and that of an error that reports one."""
     try:
         yield
     except FabricFLError as error:
-        if _is_about_model(error) and not error.remedy.endswith(WAY_OUT):
-            error.remedy = f"{error.remedy}\n{WAY_OUT}"
-            error.add_note(WAY_OUT)
+        if _is_about_model(error) and not error.remedy.endswith(OWN_CODE_HINT):
+            error.remedy = f"{error.remedy}\n{OWN_CODE_HINT}"
+            error.add_note(OWN_CODE_HINT)
         raise
 
 

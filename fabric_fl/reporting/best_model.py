@@ -52,7 +52,7 @@ def number_to_use(ledger: FLLedger, task: str) -> int:
     Raises:
         LedgerRefused: There is no such task.
     """
-    best = None if kind_of(ledger.task(task).model.kind).answers else best_model(ledger.scores(task))
+    best = None if kind_of(ledger.task(task).model.kind).is_analysis else best_model(ledger.scores(task))
     return ledger.latest_model(task).j if best is None else best.number
 
 

@@ -7,7 +7,7 @@ from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from fabric_fl.aggregation.millionths import with_examples
+from fabric_fl.aggregation.millionths import decode_metrics
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import joined
 from fabric_fl.ledger.refusals import refusals
@@ -47,7 +47,7 @@ class RoundProgress:
     @property
     def values(self) -> dict[str, float]:
         """The `metrics` as ordinary numbers."""
-        return with_examples(self.metrics)
+        return decode_metrics(self.metrics)
 
     def to_json(self) -> dict[str, Any]:
         return {name: list(value) if isinstance(value, tuple) else value for name, value in vars(self).items()}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from fabric_fl._text import count_of
-from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.reporting.actions import learns_from_logs
 from fabric_fl.reporting.validators import together
@@ -21,7 +21,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         readers: Whether to say who reads updates.
     """
     k, trainers, validators = task["k"], len(task["trainers"]), len(task["validators"])
-    answers = kind_of(task["model"]["kind"]).answers
+    answers = kind_of(task["model"]["kind"]).is_analysis
     who = (
         f"All {trainers} {'organisations' if answers else 'trainers'} take part in each round."
         if k >= trainers
@@ -55,7 +55,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         from fabric_fl.reporting.model_quality import terms_of  # It loads numpy, for which `task show` should not wait.
 
         terms = terms_of(task["data"])
-        analysis = terms and imported(known.analysis)(task["model"]["kind"], task["model"]["architecture"], terms)
+        analysis = terms and import_object(known.analysis)(task["model"]["kind"], task["model"]["architecture"], terms)
     if kind_of(task["model"]["kind"]).results:
         work = [f"Each adds up its own records ({task['model']['kind']}). The result follows from the combined totals."]
     if task.get("crossing"):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.ledger import LedgerFormatError
 from fabric_fl.ledger.display_names import organisations
 from fabric_fl.ledger.masked_weights import MaskedTasks
@@ -43,7 +43,9 @@ def _clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Itera
             yield TWO, two
     else:
         describe, terms = kind_of(task.model.kind).analysis, terms_of(task.data)
-        analysis = imported(describe)(task.model.kind, task.model.architecture, terms) if describe and terms else None
+        analysis = (
+            import_object(describe)(task.model.kind, task.model.architecture, terms) if describe and terms else None
+        )
         what = "counts" if counts and analysis is None else "totals"
         yield ALONE, f"members read only the combined {what} of " + organisations(task.trainers)
         yield from ((ALONE, clause) for clause in (analysis.reveals() if analysis else ()))

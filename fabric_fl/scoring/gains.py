@@ -31,12 +31,12 @@ from typing import NamedTuple
 import numpy as np
 
 from fabric_fl.aggregation import AggregationResult, ModelBlob, RoundInputs, Tensors, UpdateInput
-from fabric_fl.aggregation.millionths import millionths, opened_metrics
+from fabric_fl.aggregation.millionths import encode_metrics, millionths
 from fabric_fl.aggregation.tensors import Array
 from fabric_fl.scoring.leave_one_out import Scores
 from fabric_fl.scoring.updates import Float64, Held, Row, Updates
 
-LONGEST = 1.5
+CLIP_MULTIPLE = 1.5
 """Updates are clipped to this multiple of the median L2 norm."""
 
 _RANK_TOLERANCE = 1e-5
@@ -100,7 +100,7 @@ def score_gains(
     with ThreadPoolExecutor(1) as reader:
         reading = reader.submit(held.updates, [] if has_one_group else [*rows, *known], base.layout.size, bound)
         after = held.next_model(result.model)
-        metrics = opened_metrics(evaluate(after))
+        metrics = encode_metrics(evaluate(after))
     if has_one_group:
         return Scores({}, metrics)
     movements = Movements(reading.result(), len(rows), inputs.f, base, model_is_known=merit, origins=origins)
@@ -224,7 +224,7 @@ def _with_aborted(
 def clipped_movements(products: Float64, count: int) -> Float64:
     """Return every update's d as multiples of the updates, `[updates, updates]`; `count` are of this round."""
     lengths = np.sqrt(products.diagonal())
-    longest = LONGEST * np.median(lengths[:count])
+    longest = CLIP_MULTIPLE * np.median(lengths[:count])
     return -np.diag(np.minimum(1.0, np.divide(longest, lengths, out=np.ones(len(lengths)), where=lengths > 0)) / count)
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.aggregation import AggregationResult, AggregationWorker, BlobFile, ModelBlob, RoundInputs, read_model
-from fabric_fl.aggregation.millionths import millionths, opened_metrics
+from fabric_fl.aggregation.millionths import encode_metrics, millionths
 
 
 @dataclass(frozen=True)
@@ -100,7 +100,7 @@ def score_round(
     finally:
         for file in without.values():
             file.path.unlink(missing_ok=True)
-    return Scores(scores, opened_metrics(whole))
+    return Scores(scores, encode_metrics(whole))
 
 
 def _read(file: BlobFile) -> ModelBlob:

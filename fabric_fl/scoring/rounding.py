@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 
-from fabric_fl.aggregation.millionths import ERRORS, metric_values, opened_metrics
+from fabric_fl.aggregation.millionths import ERROR_METRICS, encode_metrics, metric_values
 from fl_chaincode.training.metric_digits import SUFFIX
 
 MIN_EXAMPLES = 10
@@ -36,9 +36,9 @@ def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str
         value = metrics[name]
         if name == exact:
             continue
-        if name in ERRORS or not 0 <= value <= _ONE:
+        if name in ERROR_METRICS or not 0 <= value <= _ONE:
             if name + SUFFIX in metrics:
-                published |= opened_metrics({name: float(f"{number:.{_DIGITS}g}")})
+                published |= encode_metrics({name: float(f"{number:.{_DIGITS}g}")})
             else:
                 published[name] = round(value, _DIGITS - len(str(abs(value)))) if abs(value) >= 10**_DIGITS else value
         elif examples is None or examples >= MIN_EXAMPLES:

@@ -22,7 +22,7 @@ from pathlib import Path
 
 from fabric_fl.aggregation import AggregationResult, BlobFile, Layout, ModelBlob, RoundInputs, UpdateInput, read_model
 from fabric_fl.aggregation.millionths import millionths
-from fabric_fl.aggregation.robust import combining
+from fabric_fl.aggregation.robust import rule_without_selection
 from fabric_fl.errors import FabricFLError
 
 MAX_PLAYERS = 10
@@ -100,7 +100,9 @@ def shapley_round(
     require_few_players(len(rows))
     layout = _read(inputs.model).layout
     zeros = {name: tuple(_zero(inputs, update, layout, directory) for update in row) for name, row in rows.items()}
-    combined = replace(inputs, rule=combining(inputs.rule))  # a zero must not change which updates are chosen
+    combined = replace(
+        inputs, rule=rule_without_selection(inputs.rule)
+    )  # a zero must not change which updates are chosen
 
     def worth(coalition: frozenset[str]) -> int:
         chosen = (row if name in coalition else zeros[name] for name, row in rows.items())

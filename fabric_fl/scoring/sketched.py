@@ -21,7 +21,7 @@ import numpy as np
 from fabric_fl.aggregation import AggregationResult, ModelBlob, RoundInputs
 from fabric_fl.aggregation.masking.sketch import Projection
 from fabric_fl.aggregation.masking.sums import scale_shift
-from fabric_fl.aggregation.millionths import millionths, opened_metrics
+from fabric_fl.aggregation.millionths import encode_metrics, millionths
 from fabric_fl.aggregation.quantisation import Int32
 from fabric_fl.aggregation.tensors import Array
 from fabric_fl.scoring.gains import Gradient, Loss, Measured, clipped_movements, finite_scores, without_known
@@ -68,7 +68,7 @@ def score_sketches(
     held = held or Held()
     base = held.model(inputs.model)
     (row,) = inputs.rows([update for update in inputs.updates if update.participant in result.included])
-    metrics = opened_metrics(evaluate(held.next_model(result.model)))
+    metrics = encode_metrics(evaluate(held.next_model(result.model)))
     totals = held.updates([row, *earlier], base.layout.size, inputs.bound)
     means = [totals.combined(2.0**-inputs.f * chosen) for chosen in np.eye(1 + len(earlier))]
     members = [update.participant for update in row]

@@ -28,7 +28,7 @@ Row = tuple[UpdateInput, ...]
 BLOCK = 1 << 13
 """Columns per block: few enough to fit a core's cache, and to be summed accurately in float32."""
 
-HELD = 1 << 24
+MAX_CACHED_ELEMENTS = 1 << 24
 """Elements of all updates together that are kept in memory, 64 MB of float32."""
 
 _PIECE = 1 << 16  # elements that are read at a time where they are kept
@@ -90,7 +90,7 @@ class Held:
     def next_model(self, file: BlobFile) -> ModelBlob:
         """Read a model and cache it instead of the previous one."""
         model = self.model(file)
-        self._model = (file.digest, model) if model.tensors.size <= HELD else None
+        self._model = (file.digest, model) if model.tensors.size <= MAX_CACHED_ELEMENTS else None
         return model
 
     def updates(self, rows: Sequence[Row], size: int, bound: int | None = None) -> Updates:
@@ -102,7 +102,7 @@ class Held:
             bound: The largest magnitude of a quantised update, if they are masked.
         """
         reading = _FileBlocks(tuple(rows), size, bound)
-        if sum(map(len, rows)) * size > HELD:
+        if sum(map(len, rows)) * size > MAX_CACHED_ELEMENTS:
             self._values = {}
             return Updates(reading)
         matrix = np.empty((len(rows), size), np.float32)

@@ -79,13 +79,13 @@ def _for_all(option: str, value: Any, trainers: Sequence[str]) -> Any:
 
 def _warning_of_equal_data(fit: Callable[[Any, Any], object]) -> Callable[[Any, Any], object]:
     """Wrap a shared `fit` so that it warns once if it reads neither `job.data` nor `job.organisation`."""
-    from fabric_fl.learning.own_code.job import watched
+    from fabric_fl.learning.own_code.job import track_reads
 
     is_checked = False
 
     def checked(model: Any, job: Any) -> object:
         nonlocal is_checked
-        job, read = watched(job)
+        job, read = track_reads(job)
         returned = fit(model, job)
         if not is_checked and read.isdisjoint({"data", "organisation"}):
             logger.warning(

@@ -38,7 +38,7 @@ def declare(
         declared = declare_examples(ledger, msp_id, purpose, data, member.private)
     if limits[0] is not None:
         set_privacy_budget(ledger, msp_id, purpose, limits[0], limits[1])
-        member.spending.recall()  # The ledger may be older than the first budget.
+        member.spending.restore_ledger()  # The ledger may be older than the first budget.
     return declared
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from fabric_fl.learning import ModelError, Trainer, TrainingTask
-from fabric_fl.learning.models.prediction import like_input, predict, predict_arrays, predict_table, takes_arrays
+from fabric_fl.learning.models.prediction import in_input_form, predict, predict_arrays, predict_table, takes_arrays
 from fabric_fl.learning.registry import kind_of, part_of
 from fabric_fl.learning.torch.module_spec import KIND as TORCH
 from fabric_fl.learning.trainer import abilities
@@ -29,7 +29,7 @@ def predictions(model: CommittedModel, record: Any, trainer: Trainer, module: Ca
     if isinstance(record, Mapping):
         return predict(task, model.weights, record, reading)
     records, predicted = predict_table(task, model.weights, record, usual=reading)
-    return like_input(record, records, predicted)
+    return in_input_form(record, records, predicted)
 
 
 def best_action(model: CommittedModel, state: Any) -> int:

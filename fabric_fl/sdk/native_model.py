@@ -7,9 +7,9 @@ from copy import deepcopy
 from typing import Any
 
 from fabric_fl.learning import Trainer, TrainingTask, allowing
-from fabric_fl.learning.import_allowlist import allowed
+from fabric_fl.learning.import_allowlist import allowed_factories
 from fabric_fl.learning.models.model_file import SavedModel
-from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.learning.torch.module_spec import KIND as TORCH
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.models import CommittedModel
@@ -27,17 +27,17 @@ def module_builder(task: Task, trainer: Trainer, brought: Any = None) -> Callabl
         trainer: The organisation's trainer.
         brought: The PyTorch module from which the task was created, if that happened in this process.
     """
-    kind, factories = task.model.kind, allowed()
+    kind, factories = task.model.kind, allowed_factories()
     of_trainer = abilities(trainer).module if kind == TORCH or not kind_of(kind).trainers else None
 
     def build(model: CommittedModel) -> Any:
         with allowing(*factories):
             if brought is not None:
-                return imported(kind_of(kind).module)(task, model.weights, deepcopy(brought))
+                return import_object(kind_of(kind).module)(task, model.weights, deepcopy(brought))
             if of_trainer is not None:
                 return of_trainer(TrainingTask.from_spec(task), model.weights)
             if kind_of(kind).module:
-                return imported(kind_of(kind).module)(task, model.weights)
+                return import_object(kind_of(kind).module)(task, model.weights)
             return SavedModel(task, model.number, model.weights)
 
     return build

@@ -12,7 +12,7 @@ from typing import Any
 
 from fabric_fl.blobs.errors import BlobMissingError, BlobUnavailableError
 from fabric_fl.learning.errors import OptionError
-from fabric_fl.learning.seeding import TURN
+from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 from fabric_fl.ledger.status import TaskStatus
 
 logger = logging.getLogger(__name__)
@@ -124,7 +124,7 @@ class CallerThread:
             on_round, round_, done = self._calls.get(timeout=seconds)
         except queue.Empty:
             return
-        with TURN:  # It may use the random numbers on which another organisation's `fit` depends.
+        with GLOBAL_RNG_LOCK:  # It may use the random numbers on which another organisation's `fit` depends.
             _call(on_round, round_)
         done.set()
 

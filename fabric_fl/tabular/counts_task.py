@@ -18,7 +18,7 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import DataSpec, Schema, TableError
 from fabric_fl.data.counts import Counts, count, count_in_threes, join, split, width
 from fabric_fl.data.random_rounding import chance_of
-from fabric_fl.learning.disclosure.history_store import Notes
+from fabric_fl.learning.disclosure.history_store import AnalysisHistory
 from fabric_fl.learning.disclosure.populations import patients_of
 from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.models.description import ModelDescription
@@ -125,7 +125,7 @@ class CountsTrainer:
         """
         table, terms = self._own_table(task), DataSpec.from_text(task.data or "")
         if terms.population is not None:
-            patients = patients_of(terms, table, Notes(self._private))
+            patients = patients_of(terms, table, AnalysisHistory(self._private))
             patients.require_answers()
             patients.remember(self._private)
         self._counts(task)

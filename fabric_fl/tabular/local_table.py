@@ -21,8 +21,8 @@ from fabric_fl.data.subject_ids import HIGHEST
 from fabric_fl.data.values import Integers, Mask, missing_in
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
-from fabric_fl.learning.datasets.holdout import HoldoutMemory, Share
-from fabric_fl.learning.datasets.lazy_array import Rows
+from fabric_fl.learning.datasets.holdout import HoldoutFraction, HoldoutMemory
+from fabric_fl.learning.datasets.lazy_array import LazyRows
 from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.errors import DataError
 from fabric_fl.tabular.holdout_registry import FirstSchemas
@@ -198,7 +198,7 @@ class OwnTable:
             return self._whole, None
         if self._parts is None:
             if isinstance(self._holdout, float):
-                kept = _holdout_mask(self._as_first_read(self._whole), Share(self._holdout, self.memory))
+                kept = _holdout_mask(self._as_first_read(self._whole), HoldoutFraction(self._holdout, self.memory))
                 self._parts = self._whole.take(~kept), self._whole.take(kept)
             else:
                 other = None if self._holdout is None else read_table(self._holdout, schema, self.reading)
@@ -250,7 +250,7 @@ def _examples(terms: DataSpec, table: Table) -> Examples:
     if not table.is_packed:
         return Examples(terms.inputs(table), terms.labels(table))
     labels = np.concatenate([terms.labels(stretch) for stretch in table.stretches()])
-    return Examples(Rows(_LazyInputs(terms, table)), labels)
+    return Examples(LazyRows(_LazyInputs(terms, table)), labels)
 
 
 class _LazyInputs:
@@ -265,7 +265,7 @@ class _LazyInputs:
         return self._terms.inputs(self._table.take(chosen).in_memory())
 
 
-def _holdout_mask(table: Table, share: Share) -> Mask:
+def _holdout_mask(table: Table, share: HoldoutFraction) -> Mask:
     """Return a mask of the held-out records: chosen by patient or machine if that is known, else by their values.
 
     Raises:
@@ -291,7 +291,7 @@ def _holdout_mask(table: Table, share: Share) -> Mask:
     return np.asarray(chosen)
 
 
-def _holdout_mask_by_values(table: Table, share: Share) -> Mask:
+def _holdout_mask_by_values(table: Table, share: HoldoutFraction) -> Mask:
     """Return a mask of the held-out records, chosen by a hash of their values."""
     is_target = np.array([column.name == table.schema.target for column in table.schema.columns])
     rows = (_canonical_values(stretch) for stretch in table.stretches())

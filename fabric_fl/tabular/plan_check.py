@@ -8,7 +8,7 @@ from typing import Any
 from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.errors import FabricFLError
-from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import date_in_words, organisations
 from fabric_fl.tasks.taskgroup import BENEFIT, COUNTS, CURVES, counted_task, follows_result, name_of
@@ -90,4 +90,4 @@ def _is_planned(model: Mapping[str, Any], task: Task, terms: DataSpec) -> bool:
         return False
     is_planned = kind_of(task.model.kind).is_planned
     options = {name: value for name, value in model.items() if name != "kind"}
-    return not is_planned or bool(imported(is_planned)(task, options, terms))
+    return not is_planned or bool(import_object(is_planned)(task, options, terms))

@@ -19,7 +19,7 @@ from fabric_fl.learning.framework_names import loss_name, metric_names, optimize
 from fabric_fl.learning.metrics import is_known
 from fabric_fl.learning.tff.model import describe_keras_model
 from fabric_fl.learning.tff.unwrap import Unwrapped, is_from, require_no_process, unwrapped
-from fabric_fl.learning.way_out import WAY_OUT
+from fabric_fl.learning.way_out import OWN_CODE_HINT
 from fabric_fl.tasks.taskfields import ARGUMENTS, FIELDS, LEDGER_NAMES, PARTS, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import OPTIONAL_FEATURES, TaskDraft, TaskFileError, read_task
 from fabric_fl.tasks.warm_start import Fetch
@@ -229,7 +229,7 @@ def _to_json_value(name: str, value: Any) -> Any:
 
 def _incomplete(sentence: str) -> TaskFileError:
     """Return the error for a missing part of the description, which own code would not need."""
-    return TaskFileError(f"{_CALL}: {sentence}", remedy=f"{_REMEDY}\n{WAY_OUT}")
+    return TaskFileError(f"{_CALL}: {sentence}", remedy=f"{_REMEDY}\n{OWN_CODE_HINT}")
 
 
 def _error(sentence: str) -> TaskFileError:

@@ -6,13 +6,13 @@ from collections.abc import Collection
 from typing import Any
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Head, Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 
-def next_task(  # noqa: D417 - the rest says itself
+def next_task(
     task: Task,
     head: Head,
     newest: bytes,
@@ -25,6 +25,8 @@ def next_task(  # noqa: D417 - the rest says itself
     """Return the draft of a task for the remaining rounds, or for an analysis the draft of its repetition.
 
     Args:
+        task: The task that is continued.
+        head: Its head record, which names the newest model.
         newest: The blob of the newest committed model, from which the new task starts.
         name: The new task's id.
         without: Organisations that no longer train or validate.
@@ -88,7 +90,7 @@ def _repeat_analysis(task: Task, name: str, without: Collection[str], including:
             code="FL-TASK-FEW",
             remedy="Name others: --with ORG.",
         )
-    model, blob = imported(kind_of(task.model.kind).again)(task, len(trainers)).encoded()
+    model, blob = import_object(kind_of(task.model.kind).again)(task, len(trainers)).encoded()
     spec: dict[str, Any] = task.to_json()
     spec |= {
         "id": name,

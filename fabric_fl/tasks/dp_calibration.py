@@ -43,10 +43,10 @@ def read_privacy(given: Field, spec: Mapping[str, Any], earlier: PrivacySpec | N
         raise given.error("noise follows from `rounds` and `training.epochs`, which are whole numbers")
     if not privacy_accountant.is_valid_budget(epsilon, delta):
         raise given.error("0 < epsilon <= 100 with six decimals, 0 < delta <= 0.001, and some noise must fit them")
-    return privacy | {"noise": least_noise(epsilon, delta, privacy["batches"], epochs, rounds)}
+    return privacy | {"noise": calibrate_noise(epsilon, delta, privacy["batches"], epochs, rounds)}
 
 
-def least_noise(epsilon: str, delta: str, batches: int, epochs: int, rounds: int) -> str:
+def calibrate_noise(epsilon: str, delta: str, batches: int, epochs: int, rounds: int) -> str:
     """Return the smallest noise multiplier, to three decimals, with which all rounds fit a privacy budget.
 
     Raises:
@@ -76,14 +76,14 @@ def set_privacy_budget(ledger: FLLedger, msp_id: str, purpose: str, epsilon: str
     """Set an organisation's privacy budget for a purpose. Without `delta`, it keeps its own or gets `DELTA`.
 
     Raises:
-        FabricFLError: As `require_noise_alone`, or the contract rejects the numbers.
+        FabricFLError: As `require_no_task_without_noise`, or the contract rejects the numbers.
     """
-    require_noise_alone(ledger, msp_id)
+    require_no_task_without_noise(ledger, msp_id)
     deltas = {budget.purpose: budget.delta for budget in ledger.budgets(msp_id)}
     ledger.declare_budget(purpose, epsilon, delta or deltas.get(purpose, DELTA))
 
 
-def require_noise_alone(ledger: FLLedger, msp_id: str) -> None:
+def require_no_task_without_noise(ledger: FLLedger, msp_id: str) -> None:
     """Reject a privacy budget while the organisation trains without noise in a running task, which it cannot bound.
 
     Raises:

@@ -8,7 +8,7 @@ from copy import deepcopy
 from dataclasses import dataclass
 from typing import Any
 
-from fabric_fl.aggregation.millionths import ERRORS
+from fabric_fl.aggregation.millionths import ERROR_METRICS
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.specification import CUMULATIVE, FEDPROX, RULES, STEPS
 
@@ -214,7 +214,7 @@ def _aggregation(given: Mapping[str, Any]) -> dict[str, Any]:
 
 def _stop(given: Mapping[str, Any]) -> dict[str, Any]:
     metric = given.get("metric", "loss")
-    return {"metric": metric, "direction": "min" if metric in (*ERRORS, "step") else "max"}
+    return {"metric": metric, "direction": "min" if metric in (*ERROR_METRICS, "step") else "max"}
 
 
 PARTS: Mapping[str, Callable[[Mapping[str, Any]], dict[str, Any]]] = {

@@ -27,7 +27,7 @@ from fabric_fl.learning.registry import (
     KINDS,
     STUDIES,
     Kind,
-    imported,
+    import_object,
     kind_of,
     require_kind,
     require_loss,
@@ -97,7 +97,7 @@ class TaskDraft:
         if self.request is None:
             return replace(self, spec=spec)
         request = replace(self.request, terms=terms)
-        described = imported(kind_of(request.kind).describe)(request)
+        described = import_object(kind_of(request.kind).describe)(request)
         model, initial = described.encoded()
         return replace(self, spec={**spec, **described.task, "model": model}, initial=initial, request=request)
 
@@ -246,7 +246,7 @@ def _read_task(
     else:
         (model, initial), request, follows = described.encoded(), None, described.task
     if terms is not None and (review := kind_of(model["kind"]).review):
-        notes = (*notes, *imported(review)(model, terms, fields.get("plan", model_field)))
+        notes = (*notes, *import_object(review)(model, terms, fields.get("plan", model_field)))
     if terms is not None and terms.plan is not None and terms.plan.impossible and model["kind"] not in STUDIES:
         raise fields["plan"].error(f"a task of the kind {model['kind']} cannot exclude people: leave out `impossible`")
     if terms is not None and terms.policy is not None:
@@ -373,7 +373,7 @@ def _model(
         own_fields = {name: fields[name] for name in fields if name != "kind"}
         request = ModelRequest(kind, own_fields, terms, trainers, private)
         try:
-            described = imported(known.describe)(request)
+            described = import_object(known.describe)(request)
         except KindOptionError as error:
             raise given.error(error.message) from error
         return *described.encoded(), request, described.task
@@ -393,7 +393,7 @@ def _model(
     architecture = _text(model["architecture"], path)
     if known.architecture:
         with _errors_at(model["architecture"]):
-            architecture = imported(known.architecture)(architecture)
+            architecture = import_object(known.architecture)(architecture)
     with _errors_at(model["loss"]):
         require_loss(kind, model["loss"].string(r".+", "the name of a loss"))
     files = {"architecture": architecture, "initial": digest(initial), "size": len(initial)}
@@ -426,7 +426,7 @@ def _with_plan(place: Field, terms: DataSpec | None, model: Field) -> DataSpec:
         raise place.error(f"`about` names {plan.about!r}, which is not a column that predicts the target")
     if plan.curves:
         try:
-            imported(kind_of(CURVES).options)(CURVES, {"organisations": 1, **plan.curves}, terms)
+            import_object(kind_of(CURVES).options)(CURVES, {"organisations": 1, **plan.curves}, terms)
         except KindOptionError as error:
             raise place.error(f"`curves`: {error.message}") from error
     return replace(terms, plan=replace(plan, model=model.json()))

@@ -214,7 +214,7 @@ class _AnalysisLookup:
         for other in self._ledger.tasks():
             if other.id == task.id or other.data is None or not set(other.trainers) & set(task.trainers):
                 continue
-            if not kind_of(other.model.kind).answers or other.model.kind == BENEFIT:
+            if not kind_of(other.model.kind).is_analysis or other.model.kind == BENEFIT:
                 continue
             if self.written_ms(Task.key_of(other.id)) < created and self._has_read(other):
                 yield other

@@ -16,7 +16,7 @@ from fabric_fl.analyses.text.related_tasks import context_of, look_of
 from fabric_fl.analyses.text.validation_text import checked_by_others
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import TrainingTask
-from fabric_fl.learning.models.model_file import example_record, predicts
+from fabric_fl.learning.models.model_file import can_predict, example_record
 from fabric_fl.learning.registry import kind_of, part_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
@@ -143,8 +143,8 @@ def usage(ledger: FLLedger, task: Task) -> Usage | None:
     record, model = task.to_json(), ledger.model(task.id, number_to_use(ledger, task.id))
     return Usage(
         command=use_command(record),
-        file=file_name(task.id, model.j) if predicts(record) else "",
-        example=example_record(record) if predicts(record) else None,
+        file=file_name(task.id, model.j) if can_predict(record) else "",
+        example=example_record(record) if can_predict(record) else None,
         validated=checked_by_others(task, model.digest, ledger.validations(task.id)) if can_be_checked(record) else "",
     )
 
@@ -152,9 +152,11 @@ def usage(ledger: FLLedger, task: Task) -> Usage | None:
 def use_command(task: Mapping[str, Any]) -> str:
     """Return the command that predicts with a task's model, or that exports it."""
     name, kind = task["id"], kind_of(task["model"]["kind"])
-    if predicts(task) and not kind.results:
+    if can_predict(task) and not kind.results:
         return f"fabric-fl models predict {name} --data FILE.csv --out predictions.csv"
-    useful = {name: form for name, form in kind.exports.items() if not form.code and (name != "file" or predicts(task))}
+    useful = {
+        name: form for name, form in kind.exports.items() if not form.code and (name != "file" or can_predict(task))
+    }
     suffix = next((form.suffix for form in useful.values() if form.suffix), "")
     if suffix:
         return f"fabric-fl models export {name} --out {name}{suffix}"

@@ -434,7 +434,7 @@ def set_budget(
 
     ledger, msp_id = connection.ledger, connection.msp_id
     set_privacy_budget(ledger, msp_id, purpose, epsilon, delta)
-    connection.spending.recall()  # the ledger may be older than the first budget
+    connection.spending.restore_ledger()  # the ledger may be older than the first budget
     budget = ledger.budget(msp_id, purpose)
     return ActionResult(f"{budget.purpose}: {spent_of(budget)} of {budget.epsilon} spent. {meaning(budget)}.", budget)
 

@@ -103,7 +103,7 @@ def preview_disclosure(
         else:
             table.require_fitting(terms.to_text())
         for part in parts:
-            table.rules.require_alone(part.alone, name_of(task))
+            table.rules.require_max_unique(part.alone, name_of(task))
     except DataError as error:
         obstacle = error.message, error.code, error.remedy
         warnings.append(f"You could not join: {error.message}.")

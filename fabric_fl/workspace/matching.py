@@ -11,7 +11,7 @@ from fabric_fl.analyses.text.headline import analysis_in
 from fabric_fl.data import DataSpec, ReadingOptions, Schema
 from fabric_fl.data.mapping.build_preview import Known, look
 from fabric_fl.data.mapping.preview import Need, TablePreview
-from fabric_fl.learning.disclosure.history_store import Notes
+from fabric_fl.learning.disclosure.history_store import AnalysisHistory
 from fabric_fl.learning.disclosure.populations import patients_of
 from fabric_fl.tabular.local_table import OwnTable
 
@@ -50,7 +50,7 @@ def preview_table(
     if not preview.is_ready or terms.crossing is not None:
         return preview
     table = OwnTable(file, reading=preview.reading)
-    questions = [*patients_of(terms, table, Notes(settings.private)).questions] if terms.population else []
+    questions = [*patients_of(terms, table, AnalysisHistory(settings.private)).questions] if terms.population else []
     if task is not None and (analysis := analysis_in(task)):
         questions += analysis.table_questions(table.records(terms.schema, held_out=False)[0])
     return replace(preview, needs=[Need.of(question) for question in questions if question.key not in reading.answers])

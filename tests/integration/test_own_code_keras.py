@@ -8,7 +8,7 @@ from own_keras import DATA, OwnKerasChecks, X
 from own_tasks import EXAMPLES, OwnTask
 
 from fabric_fl.learning import DataError
-from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.own_code.examples import count_examples, split
 from fabric_fl.learning.tff.runtime import tensorflow
 
@@ -38,7 +38,7 @@ def test_data_sets_are_counted_by_examples_and_not_by_batches(keras):
     assert {count_examples(data) for data in (*forms, examples.batch(5).unbatch(), Batches())} == {32}
     assert count_examples(examples.repeat()) is None
     with pytest.raises(DataError, match="a share cannot be held out"):
-        split(examples, Share(0.2))
+        split(examples, HoldoutFraction(0.2))
 
 
 def test_jax_gets_its_own_arrays_and_may_sort_the_keys(tmp_path):

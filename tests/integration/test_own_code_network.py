@@ -15,7 +15,7 @@ import fabric_fl as fl
 from fabric_fl.cli import main
 from fabric_fl.learning import ModelError, describe_mlp
 from fabric_fl.learning.errors import OptionError
-from fabric_fl.learning.way_out import WAY_OUT
+from fabric_fl.learning.way_out import OWN_CODE_HINT
 from fabric_fl.models import CommittedModels
 from fabric_fl.tasks.taskfile import TaskFileError
 from fabric_fl.workspace.approval_text import statement
@@ -186,8 +186,8 @@ def test_a_rejected_model_optimizer_or_fit_suggests_own_code_as_the_remedy(netwo
     ):
         with pytest.raises(kind) as raised:
             call()
-        assert raised.value.remedy.endswith(WAY_OUT)
-        assert raised.value.__notes__[-1].endswith(WAY_OUT)
+        assert raised.value.remedy.endswith(OWN_CODE_HINT)
+        assert raised.value.__notes__[-1].endswith(OWN_CODE_HINT)
 
 
 def test_calls_that_need_predictions_say_that_only_own_code_has_them(network, trained):

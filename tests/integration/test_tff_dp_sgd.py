@@ -11,7 +11,7 @@ from tff_tasks import FEATURES, data, keras_model, task_of
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning import ModelError, NumpyTrainer, TFFTrainer, describe_keras_model, describe_mlp
-from fabric_fl.learning.tff.dp_sgd import PrivateWork, kernel_layers
+from fabric_fl.learning.tff.dp_sgd import DPSGDRunner, kernel_layers
 from fabric_fl.learning.tff.io_spec import Interface
 from fabric_fl.learning.tff.runtime import libraries
 from fl_chaincode.records import PrivacySpec
@@ -36,7 +36,7 @@ def private_work(*layers, loss="binary_crossentropy", clip="0.3", **options):
     model = keras_model(*layers, **options)
     described = describe_keras_model(model, loss)
     task = task_of(described, privacy=PrivacySpec(batches=1, clip=clip, noise="1"))
-    return PrivateWork(task, model, Interface.of(model, loss), weighted=True)
+    return DPSGDRunner(task, model, Interface.of(model, loss), weighted=True)
 
 
 def dense() -> list:

@@ -26,7 +26,7 @@ from fabric_fl.learning import (
     describe_keras_model,
     describe_mlp,
 )
-from fabric_fl.learning.local_training import train_alone
+from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.learning.tff.client_update import descend
 from fabric_fl.learning.tff.runtime import WORKER, libraries
 from fabric_fl.tabular.benefit.comparison import compare
@@ -386,7 +386,7 @@ def test_a_local_comparison_model_is_trained_without_another_process(description
 def test_a_common_model_is_compared_with_one_that_was_trained_alone(description):
     x, y = data(60, seed=9)
     trainer, task = TFFTrainer(data(), holdout=(x, y), path="in-process"), task_of(description)
-    own = train_alone(trainer, task, "sugar", "Org1MSP", description.initial, 3)
+    own = train_local_model(trainer, task, "sugar", "Org1MSP", description.initial, 3)
     comparison = compare(trainer, task, "sugar", 3, description.initial, own)
 
     predicted = build_keras_model(description.architecture, own)(x).numpy()[:, 0]

@@ -21,7 +21,7 @@ from fabric_fl.learning import (
     describe_keras_model,
     describe_mlp,
 )
-from fabric_fl.learning.keras.fingerprint import require_same_answers
+from fabric_fl.learning.keras.fingerprint import require_same_outputs
 from fabric_fl.learning.keras.model import build_keras_3_model
 from fabric_fl.learning.models.export import save_keras
 from fl_chaincode.records import PrivacySpec
@@ -126,7 +126,7 @@ def test_dp_sgd_matches_numpy_trainer_and_draws_fresh_noise():
 def test_a_keras_2_task_gives_the_same_predictions_in_keras_3(name):
     built, architecture = task_of_keras_2(name)
     np.testing.assert_allclose(built(WORDS), np.load(BY_TFF / name / "answers.npy"), atol=1e-5)
-    require_same_answers(architecture, built)
+    require_same_outputs(architecture, built)
 
 
 def test_check_rejects_a_model_that_keras_3_computes_differently():

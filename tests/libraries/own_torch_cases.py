@@ -14,11 +14,11 @@ from torch_network import LOSS, task_of
 import fabric_fl as fl
 from fabric_fl.aggregation import Tensors
 from fabric_fl.learning import DataError, ModelError, TorchTrainer, TrainerError
-from fabric_fl.learning.datasets.holdout import Share
-from fabric_fl.learning.local_training import train_alone
+from fabric_fl.learning.datasets.holdout import HoldoutFraction
+from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.learning.own_code.examples import count_examples, split
 from fabric_fl.learning.torch.model import describe_torch_model
-from fabric_fl.learning.way_out import WAY_OUT
+from fabric_fl.learning.way_out import OWN_CODE_HINT
 
 X = torch.randn(48, 4, generator=torch.Generator().manual_seed(0))
 Y = (X[:, 0] > 0).long()
@@ -172,7 +172,7 @@ def test_training_for_a_comparison_leaves_the_logged_metrics_of_the_task(tmp_pat
     trainer.site = OwnTask(tmp_path, network()).site
 
     trainer.train(task_of(described), described.initial, 1)
-    train_alone(trainer, task_of(described), "own", "Org1MSP", described.initial, 1)
+    train_local_model(trainer, task_of(described), "own", "Org1MSP", described.initial, 1)
 
     trainer.site.metrics.add_to(rows)
     assert (rows[0]["figure"], figures) == (1, [])
@@ -197,14 +197,14 @@ def test_loaders_are_counted_by_what_they_draw_and_split_with_their_settings():
     examples = TensorDataset(X, Y)
     some = DataLoader(examples, 5, sampler=SubsetRandomSampler(range(20)))
 
-    trained, held_out = split(DataLoader(examples, 5, shuffle=True, drop_last=True), Share(0.25))
+    trained, held_out = split(DataLoader(examples, 5, shuffle=True, drop_last=True), HoldoutFraction(0.25))
 
     assert count_examples(some) == 20
     assert count_examples(trained) + sum(len(y) for _, y in held_out) == 48
     assert {len(y) for _, y in trained} == {5}
     assert set(trained.dataset.indices).isdisjoint(held_out.dataset.indices)
     with pytest.raises(DataError, match="a share cannot be held out"):
-        split(some, Share(0.25))
+        split(some, HoldoutFraction(0.25))
 
 
 @pytest.mark.parametrize("data", [(X, Y), TensorDataset(X, Y), DataLoader(TensorDataset(X, Y), 5)])
@@ -260,7 +260,7 @@ def test_unsupported_settings_are_rejected_with_own_code_as_the_remedy():
         ):
             with pytest.raises(fl.FabricFLError) as raised:
                 local["North"].create_task("task", **usual | changed)
-            assert raised.value.remedy.endswith(WAY_OUT)
+            assert raised.value.remedy.endswith(OWN_CODE_HINT)
     assert "class_weight" in raised.value.remedy
 
 

@@ -21,7 +21,7 @@ from torch_network import LOSS, task_of
 import fabric_fl as fl
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning import DataError, ModelError, NumpyTrainer, TorchTrainer, TrainerError, describe_mlp
-from fabric_fl.learning.local_training import train_alone
+from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.learning.torch.model import describe_torch_model, trained_patterns
 from fabric_fl.tasks.arguments import draft_of
 
@@ -131,7 +131,7 @@ def test_a_schedule_outside_of_fit_begins_again_for_a_comparison(caplog):
     schedule = torch.optim.lr_scheduler.CosineAnnealingLR(optimizer, 4)
     trainer = TorchTrainer((X, Y), model=net, fit=lambda net, job: (steps(net, job, optimizer), schedule.step()))
 
-    first, second = (train_alone(trainer, TASK, "task", "Org1MSP", LINE.initial, 3) for _ in range(2))
+    first, second = (train_local_model(trainer, TASK, "task", "Org1MSP", LINE.initial, 3) for _ in range(2))
 
     assert first.tensors == second.tensors
     assert caplog.text.count("a restart would begin it again") == 1
@@ -212,7 +212,7 @@ def test_a_peft_model_is_accepted_and_returned_with_merged_adapters():
     described = describe_torch_model(network(), LOSS, (4,), lora=lora)
     wrapped = get_peft_model(network(), LoraConfig(**lora))
     trainer, task = TorchTrainer((X, Y), (X, Y), model=wrapped), task_of(described)
-    model = train_alone(trainer, task, "task", "Org1MSP", described.initial, 2)
+    model = train_local_model(trainer, task, "task", "Org1MSP", described.initial, 2)
 
     plain = network()
     plain.load_state_dict(trainer.module(task, model).state_dict())
@@ -243,7 +243,7 @@ def test_a_task_trains_what_requires_gradients_in_the_module():
 
     described = describe_torch_model(adapted(1), LOSS, (4,), trained=trained_patterns(adapted(1)))
     trainer, task = TorchTrainer((X, Y), (X, Y), model=adapted(2)), task_of(described)
-    model = train_alone(trainer, task, "task", "Org1MSP", described.initial, 2)
+    model = train_local_model(trainer, task, "task", "Org1MSP", described.initial, 2)
     plain = network(3)
     plain.load_state_dict(trainer.module(task, model).state_dict())
 

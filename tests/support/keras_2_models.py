@@ -7,7 +7,7 @@ import numpy as np
 
 from fabric_fl.aggregation import encode
 from fabric_fl.learning import describe_keras_model
-from fabric_fl.learning.models.export import write_for_both
+from fabric_fl.learning.models.export import make_portable
 from fabric_fl.learning.tff.runtime import tensorflow
 
 UNLIKE = "one side masked"
@@ -60,5 +60,5 @@ def write_models(folder: Path):
         (place / "initial.safetensors").write_bytes(encode(described.initial))
         np.save(place / "answers.npy", model(WORDS).numpy())
         model.save(place / "export.keras")
-        write_for_both(place / "export.keras")
+        make_portable(place / "export.keras")
         assert "probe" in json.loads(described.architecture), name

@@ -12,7 +12,7 @@ import numpy as np
 from fabric_fl.aggregation import Blob, BlobFile, ModelBlob, RoundInputs, Tensors, UpdateHeader, UpdateInput, encode
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
-from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob
+from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob
 from fl_chaincode.training import mask_groups as groups
 
 F = 20
@@ -60,9 +60,9 @@ class MaskedRound:
         weight = {member.name: member.num_examples for member in self.members}
         return tuple({name: weight[name] for name in group} for group in self.groups)
 
-    def weighing(self, member: Member) -> Weighing:
+    def weighing(self, member: Member) -> UpdateWeighting:
         (group,) = (weights for weights in self.weights() if member.name in weights)
-        return Weighing(member.num_examples, sum(group.values()), F, self.bound, self.rule)
+        return UpdateWeighting(member.num_examples, sum(group.values()), F, self.bound, self.rule)
 
     def mask(self, member: Member) -> PairMask:
         (group,) = (group for group in self.groups if member.name in group)

@@ -37,7 +37,7 @@ from fabric_fl.aggregation.masking import self_test
 from fabric_fl.aggregation.masking.keys import ROUND
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.sums import Group
-from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob
+from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob
 from fl_chaincode import hashes
 from fl_chaincode.training import mask_groups, selection
 
@@ -156,7 +156,7 @@ def _masked_round(number: int, examples: tuple[int, ...], bound: int, opened: st
         others = {other: key.public for other, key in keys.items() if other != member}
         secrets = key.secrets(ROUND, TASK, number, member, others, opened)
         delta = _tensors(list(2 * bound * 2.0**-F * generator.standard_normal(6)), np.float32)
-        weighing = Weighing(weight, sum(examples), F, bound, {"rule": "none"})
+        weighing = UpdateWeighting(weight, sum(examples), F, bound, {"rule": "none"})
         header = UpdateHeader(TASK, number, member, "ab" * 32, weight, F)
         x = weighing.weigh(delta)
         blob = masked_blob(header, weighing, delta, PairMask.of(member, secrets))

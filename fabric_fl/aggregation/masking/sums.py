@@ -43,7 +43,7 @@ class Group:
         np.copyto(update, rows[0])
         for row in rows[1:]:
             np.add(update, row, out=update)  # wraps around: the masks cancel modulo 2^32
-        if quantisation.largest(update) > self._most:
+        if quantisation.max_magnitude(update) > self._most:
             return False
         mean = update.astype(np.float64)
         np.divide(mean, np.float64(self.num_examples) * np.float64(2.0**-self._shift), out=mean)

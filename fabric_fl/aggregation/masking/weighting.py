@@ -14,12 +14,12 @@ from fabric_fl.aggregation.codec import MaskedBlob, UpdateHeader
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.sums import scale_shift
 from fabric_fl.aggregation.quantisation import Finish
-from fabric_fl.aggregation.robust import NormBound, robust_rule, shorten
+from fabric_fl.aggregation.robust import NormBound, clip_norm, robust_rule
 from fabric_fl.aggregation.tensors import Tensors
 
 
 @dataclass(frozen=True)
-class Weighing:
+class UpdateWeighting:
     """The parameters with which a member weights and quantises its updates, fixed for all rounds of a task.
 
     Attributes:
@@ -68,7 +68,7 @@ class Weighing:
         """Clip this member's L2 norm, so that the group's mean stays within the norm bound even after rounding."""
         rounding_error = isqrt(x.size) // 2 + 1  # each element of the mean is off by at most half a unit
         max_norm = max(Fraction(0), bound.norm * 2**self.f - rounding_error) * self.num_examples / 2**self.shift
-        return shorten(x, max_norm**2)
+        return clip_norm(x, max_norm**2)
 
 
 def _apply_mask(x: Tensors, mask: PairMask) -> Tensors:
@@ -77,7 +77,7 @@ def _apply_mask(x: Tensors, mask: PairMask) -> Tensors:
     return x.layout.split(values)
 
 
-def masked_blob(header: UpdateHeader, weighting: Weighing, delta: Tensors, mask: PairMask) -> MaskedBlob:
+def masked_blob(header: UpdateHeader, weighting: UpdateWeighting, delta: Tensors, mask: PairMask) -> MaskedBlob:
     """Return a member's weighted, quantised and masked update as a blob.
 
     Raises:

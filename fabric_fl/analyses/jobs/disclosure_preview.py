@@ -24,7 +24,7 @@ from fabric_fl.data.random_rounding import chance_of
 from fabric_fl.data.schema import Category, Number, YesNo
 from fabric_fl.data.values import Mask, missing_in
 from fabric_fl.data.words import heading
-from fabric_fl.learning.disclosure.cohort_difference import Choice, Difference
+from fabric_fl.learning.disclosure.cohort_difference import CohortDifference, RecordChoice
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.populations import Patients, patients_of
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
@@ -90,12 +90,12 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Differ
     except TableError as error:
         raise DataError(error.message, code=error.code, remedy=error.remedy) from error
     available, whole, notices = whole, study.eligible(whole), list[str]()
-    begun, has_begun = studies.begun(name_of(task)), _legacy_digest(task, private)
+    begun, has_begun = studies.find(name_of(task)), _legacy_digest(task, private)
     patients = patients_of(study.terms, table, studies)
     if begun is None:
         patients.require_answers()
     studies = studies.about(patients)
-    choice: Choice | None = None
+    choice: RecordChoice | None = None
     if begun is not None:
         whole, changed = _original_records(begun.read, whole, study, columns, studies, name_of(task))
         notices += [changed] if changed else []
@@ -112,7 +112,7 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Differ
         whole, choice = _apply_differencing_guard(task, whole, study, columns, studies)
     study = study.at_home(whole, chance_of(own_key(private)))
     records = study.usable(whole)
-    read = RecordHashes.of_table(studies.keyed, records, columns)
+    read = RecordHashes.of_table(studies.hasher, records, columns)
     flow = None
     if study.has_flow:
         flow = (begun and begun.flow) or study.own_flow(available, records, held_out)
@@ -161,12 +161,12 @@ def _columns(study: Study) -> tuple[str, ...]:
 
 def _apply_differencing_guard(
     task: TrainingTask, whole: Table, study: Study, columns: Sequence[str], studies: DifferencingGuard
-) -> tuple[Table, Choice]:
+) -> tuple[Table, RecordChoice]:
     """Return the records without those that a comparison with earlier analyses could expose, and the reason."""
-    first: Choice | None = None
+    first: RecordChoice | None = None
     while True:  # Repeat, because one exclusion can make the analysis exclude further records.
         records = study.usable(whole)
-        read = RecordHashes.of_table(studies.keyed, records, columns)
+        read = RecordHashes.of_table(studies.hasher, records, columns)
         choice = studies.choose(name_of(task), read, study.terms.schema.least)
         first = first or choice
         if choice.taken.all():
@@ -183,7 +183,7 @@ def _original_records(
         DataError: The table has changed, and no copy of it was kept (FL-DATA-CHANGED).
     """
     records = study.usable(whole)
-    same = RecordHashes.of_table(studies.keyed, records, columns).again(begun)
+    same = RecordHashes.of_table(studies.hasher, records, columns).original_records(begun)
     if same is not None:
         return whole.take(~np.isin(whole.rows, records.rows[~same])), ""
     copy = studies.copy(name)
@@ -203,8 +203,8 @@ def _defer_corrections(whole: Table, studies: DifferencingGuard) -> tuple[Table,
         return whole, ""
     known = {column.name: column for column in before.schema.columns}
     common = [column.name for column in whole.schema.columns if known.get(column.name) == column]
-    now, then = (RecordHashes.of_table(studies.keyed, table, common) for table in (whole, before))
-    difference = Difference.of(now, then)
+    now, then = (RecordHashes.of_table(studies.hasher, table, common) for table in (whole, before))
+    difference = CohortDifference.of(now, then)
     whole, corrected = whole.in_memory(), 0
     values = dict(whole.values)
     for name in common:
@@ -226,7 +226,7 @@ def _defer_corrections(whole: Table, studies: DifferencingGuard) -> tuple[Table,
     )
 
 
-def _why_excluded(study: Study, choice: Choice | None, count: int) -> str:
+def _why_excluded(study: Study, choice: RecordChoice | None, count: int) -> str:
     """Return the end of the sentence that says how many records take part."""
     if choice is None:
         return ": those with which the analysis began."
@@ -236,7 +236,7 @@ def _why_excluded(study: Study, choice: Choice | None, count: int) -> str:
     return f". {_protection(choice)}" + (f" {others[0].upper()}{others[1:]}." if len(choice.taken) < count else "")
 
 
-def _protection(choice: Choice | None) -> str:
+def _protection(choice: RecordChoice | None) -> str:
     """Return which earlier analysis causes exclusions, and how to avoid them; "" if none does."""
     if choice is None:
         return ""
@@ -273,7 +273,7 @@ def _newcomer_warnings(
     earlier = studies.newest(name_of(task))
     if earlier is None or not len(read):
         return
-    difference = Difference.of(read, earlier.read)
+    difference = CohortDifference.of(read, earlier.read)
     new, count = difference.new, difference.count(difference.new)
     if not count or not difference.both.any():  # No patient is new, or none is in both analyses.
         return

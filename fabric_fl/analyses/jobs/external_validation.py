@@ -18,15 +18,15 @@ from fabric_fl.data.reader import read_new_records, reading_as_usual
 from fabric_fl.data.schema import Schema, YesNo
 from fabric_fl.data.table import Table
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.models.model_file import predicts
+from fabric_fl.learning.models.model_file import can_predict
 from fabric_fl.learning.models.prediction import predict_table, terms_of_records
-from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.learning.trainer import TrainingTask
 
 
 def can_be_checked(task: Mapping[str, Any]) -> bool:
     """Return whether a task's models can be validated on records, which requires a yes-no outcome."""
-    if not predicts(task):
+    if not can_predict(task):
         return False
     schema = DataSpec.from_text(task["data"]).schema
     return isinstance(schema.column(schema.target), YesNo)
@@ -36,7 +36,7 @@ def schema_to_check(task: TrainingTask) -> Schema:
     """Return the schema of a table for validating a task's model: the columns that it reads, and the outcome."""
     schema = DataSpec.from_text(task.data or "").schema
     reads = kind_of(task.kind).reads
-    read = imported(reads)(task) if reads else [column.name for column in schema.features]
+    read = import_object(reads)(task) if reads else [column.name for column in schema.features]
     wanted = {*read, schema.target, _time_of(task)}
     return replace(schema, columns=tuple(column for column in schema.columns if column.name in wanted), group=None)
 

@@ -118,12 +118,12 @@ class CrossingTrainer:
                 an earlier study (FL-DATA-EARLIER).
         """
         study, least = name_of(task), records.schema.least
-        read = RecordHashes.of_table(self._studies.keyed, records, [column.name for column in records.schema.columns])
+        read = RecordHashes.of_table(self._studies.hasher, records, [column.name for column in records.schema.columns])
         assert self.table is not None
         terms = DataSpec(records.schema, plan=DataSpec.from_text(task.data or "").plan)
         with self._studies.locked():
-            if (begun := self._studies.begun(study)) is not None:
-                same = read.again(begun.read)
+            if (begun := self._studies.find(study)) is not None:
+                same = read.original_records(begun.read)
                 if same is None:
                     raise changed_since()
                 return records.take(same)

@@ -127,8 +127,8 @@ class SumsTrainer:
                 remedy="Name the table: `--data FILE.csv`, or NumpyTrainer('FILE.csv') in a program.",
             )
         part = own_part(task, self.table, self._private, self._studies)
-        if self._studies.begun(name_of(task)) is None:
-            self.table.rules.require_alone(part.alone, task.id or "this study")
+        if self._studies.find(name_of(task)) is None:
+            self.table.rules.require_max_unique(part.alone, task.id or "this study")
             part.patients.remember(self._private)
         for sentence in part.told:
             if sentence not in self._told:

@@ -12,7 +12,7 @@ from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.clarifications import SAME_PATIENTS
 from fabric_fl.data.mapping.preview import Need, Option
 from fabric_fl.data.population import Population
-from fabric_fl.learning.disclosure.history_store import Notes
+from fabric_fl.learning.disclosure.history_store import AnalysisHistory
 from fabric_fl.learning.disclosure.populations import NEW, patients_of, propose
 from fabric_fl.tabular.local_table import OwnTable
 
@@ -65,5 +65,7 @@ def patients(path: Path, schema: Schema, reading: ReadingOptions, said: Question
             reading = replace(reading, answers={**others, **reading.answers})
     if population is not None:
         terms = DataSpec(schema, plan=Plan("", population=population))
-        needs += map(Need.of, patients_of(terms, OwnTable(path, reading=reading), Notes(history.private)).questions)
+        needs += map(
+            Need.of, patients_of(terms, OwnTable(path, reading=reading), AnalysisHistory(history.private)).questions
+        )
     return Patients(needs, population, reading)

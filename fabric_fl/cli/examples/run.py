@@ -26,7 +26,7 @@ from fabric_fl.data.schema import Number
 from fabric_fl.errors import FabricFLError
 from fabric_fl.examples.datasets import TRADES, Site, Trade
 from fabric_fl.learning import TrainingTask
-from fabric_fl.learning.local_training import train_alone
+from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.learning.registry import part_of
 from fabric_fl.models import CommittedModels
 from fabric_fl.network import Consortium
@@ -315,7 +315,7 @@ def require_running(processes: Processes) -> None:
 
 def _local_model_loss(file: Path, task: TrainingTask, name: str, member: str, initial: ModelBlob) -> float:
     with closing(trainer_alone(task.kind, file, HOLDOUT)) as trainer:
-        return trainer.evaluate(task, train_alone(trainer, task, name, member, initial, times=1))["loss"]
+        return trainer.evaluate(task, train_local_model(trainer, task, name, member, initial, times=1))["loss"]
 
 
 def training_of(example: Trade) -> dict[str, Any]:

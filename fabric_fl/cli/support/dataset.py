@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fabric_fl.learning.factory import loaded
+from fabric_fl.learning.factory import load_npz
 from fabric_fl.learning.registry import make_trainer
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ def trainer_for(kind: str, data: Path, holdout: Path | float | None, reading: Re
         DataError: A file is missing, or holds something else than two arrays of numbers.
         ModelError: No trainer is known for the kind (FL-MODEL-KIND).
     """
-    examples, held_out = loaded(data), loaded(holdout, held_out=True)
+    examples, held_out = load_npz(data), load_npz(holdout, held_out=True)
     return make_trainer(kind, examples, held_out, **({"reading": reading} if isinstance(examples, Path) else {}))
 
 
@@ -36,4 +36,4 @@ def devices_trainer(
     """
     from fabric_fl.devices import DeviceTrainer
 
-    return DeviceTrainer(folder, listen, loaded(holdout, held_out=True), reading=reading, **rules)
+    return DeviceTrainer(folder, listen, load_npz(holdout, held_out=True), reading=reading, **rules)

@@ -165,7 +165,7 @@ def _decimal(part: Any) -> Any:
     if not isinstance(part, dict):
         return part / 1e6
     if all(isinstance(number, int) for number in part.values()):
-        from fabric_fl.aggregation.millionths import with_examples
+        from fabric_fl.aggregation.millionths import decode_metrics
 
-        return with_examples(part)
+        return decode_metrics(part)
     return {name: _decimal(number) for name, number in part.items()}

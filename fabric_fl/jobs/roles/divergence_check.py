@@ -12,7 +12,7 @@ import math
 from fabric_fl.aggregation import BlobFile, read_model
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.learning import DataError
-from fabric_fl.learning.trainer_checks import measured
+from fabric_fl.learning.trainer_checks import evaluate_and_validate
 from fabric_fl.ledger import LedgerRefused
 from fl_chaincode.records import Round
 
@@ -63,7 +63,7 @@ class DivergenceCheck:
             return self._losses[file.digest]
         context = self._context
         model = read_model(file.path, file.digest, file.size, file.verified)
-        loss = measured(context.trainer, context.training, model)["loss"]
+        loss = evaluate_and_validate(context.trainer, context.training, model)["loss"]
         return math.inf if math.isnan(loss) else loss
 
     def _ask_for_the_end(self, number: int) -> None:

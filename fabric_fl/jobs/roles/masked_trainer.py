@@ -13,7 +13,7 @@ from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.self_test import require_reference_masks
-from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob, replace_mask
+from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob, replace_mask
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import Journal, MaskingEntry, Member, UpdateEntry, tasks_with_keys
 from fabric_fl.jobs.roles.publisher import ModelPublisher
@@ -200,7 +200,7 @@ class MaskedRole:
                 entry = self._mask(round_, masking, opened)
         self._publisher.sync()
         if context.spending is not None:
-            context.spending.recall()
+            context.spending.restore_ledger()
         context.ledger.publish_update(context.task.id, round_.number, digest=entry.digest, size=entry.size)
         context.done("submitted", round_.number)
         return True
@@ -311,7 +311,7 @@ class MaskedRole:
         header = UpdateHeader(
             context.task.id, round_.number, context.msp_id, round_.base, masking.num_examples, quantisation.f
         )
-        weighting = Weighing(
+        weighting = UpdateWeighting(
             masking.num_examples,
             sum(member.num_examples for member in masking.members.values()),
             quantisation.f,

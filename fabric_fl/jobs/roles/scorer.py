@@ -17,7 +17,7 @@ from fabric_fl.jobs.roles.aborted_updates import aborted_updates
 from fabric_fl.learning import DataError
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import abilities
-from fabric_fl.learning.trainer_checks import measured, slope
+from fabric_fl.learning.trainer_checks import evaluate_and_validate, validate_gradient
 from fabric_fl.scoring import Scores, score_gains, score_round
 from fabric_fl.scoring.leave_one_out import score_scale
 from fabric_fl.scoring.rounding import rounded_metrics
@@ -46,7 +46,7 @@ class Scorer:
         self._scored: dict[int, tuple[Row, ...]] = {}  # the latest round's updates, for comparison with the next
         self._held = Held()
         self._examples: int | None = None  # of the holdout, which stays the same
-        self._scale: float | None = 1.0 if kind_of(context.task.model.kind).answers else None
+        self._scale: float | None = 1.0 if kind_of(context.task.model.kind).is_analysis else None
         self.is_cumulative = context.task.scoring.is_cumulative
         self.seconds = 0.0
 
@@ -88,7 +88,7 @@ class Scorer:
 
         def gradient(model: ModelBlob) -> Tensors:
             assert method is not None  # Without it, the scorer uses losses.
-            return slope(trainer, method(task, model), model.tensors)
+            return validate_gradient(trainer, method(task, model), model.tensors)
 
         earlier = self._earlier(self._context.models.record(round_.j - 1))
         self._scored = {
@@ -135,7 +135,7 @@ class Scorer:
         return self._examples
 
     def _evaluate(self, model: ModelBlob) -> dict[str, float]:
-        return measured(self._context.trainer, self._context.training, model)
+        return evaluate_and_validate(self._context.trainer, self._context.training, model)
 
     def _earlier(self, model: Model) -> tuple[Row, ...]:
         """Return the updates that were included in `model`, omitting those that no store has any more."""

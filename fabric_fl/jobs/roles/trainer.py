@@ -17,10 +17,10 @@ from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.update_file import hand_over, own_update
 from fabric_fl.learning import DataError, ModelError, TrainResult, make_update, training_seed
-from fabric_fl.learning.disclosure.example_filter import Selection
+from fabric_fl.learning.disclosure.example_filter import ExampleFilter
 from fabric_fl.learning.personalisation import inherit_own_layers, tasks_with_own_layers
-from fabric_fl.learning.privacy.noise_trial import BaselineComparison, rehearse_noise, worth_of
-from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.learning.privacy.noise_trial import BaselineComparison, compare_with_baseline, run_noise_trial
+from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import check_trainer_outputs, require_change, train_and_validate
 from fabric_fl.ledger.status import TaskStatus
@@ -73,7 +73,7 @@ class TrainerRole:
         self._scaffold = _scaffold(context)
         self._masked = MaskedRole(context, publisher, self._trained, self._scaffold)
         role = kind_of(context.task.model.kind).role
-        self._custom: CustomRole | None = imported(role)(context, self._masked) if role else None
+        self._custom: CustomRole | None = import_object(role)(context, self._masked) if role else None
 
     def act(self, status: TaskStatus) -> bool:
         """Take the steps that the round waits for from this organisation; return whether there was one."""
@@ -180,7 +180,7 @@ class TrainerRole:
         context, task = self._context, self._context.task
         if task.privacy is None or context.msp_id != task.sponsor or NOISY_MODEL in waived(context.options.accept):
             return
-        comparison = rehearse_noise(
+        comparison = run_noise_trial(
             context.trainer,
             context.training,
             task.id,
@@ -216,7 +216,8 @@ class TrainerRole:
         if self._comparisons is None:
             tried = range(1, _TRIAL_MODELS + 1)
             self._comparisons = [
-                worth_of(context.trainer, context.training, context.models.read(number)) for number in tried
+                compare_with_baseline(context.trainer, context.training, context.models.read(number))
+                for number in tried
             ]
         if any(comparison is None or comparison.is_better for comparison in self._comparisons):
             return False
@@ -362,7 +363,7 @@ class TrainerRole:
         context = self._context
         self._publisher.sync()
         if context.spending is not None:
-            context.spending.recall()
+            context.spending.restore_ledger()
         if round_.sending is None:
             commitment = update_commitment(
                 context.task.id,
@@ -423,7 +424,7 @@ def _inherit_own_layers(context: JobContext) -> None:
             return
 
 
-def _selection(context: JobContext) -> Selection | None:
+def _selection(context: JobContext) -> ExampleFilter | None:
     """Return the record selection that protects single patients from differencing with earlier masked tasks.
 
     Returns None if it is not needed: analyses have their own guard, noise hides single records, and unmasked updates
@@ -432,4 +433,4 @@ def _selection(context: JobContext) -> Selection | None:
     task = context.task
     if task.masking is None or task.privacy is not None or kind_of(task.model.kind).adapter:
         return None
-    return Selection(context.training, context.trainer, context.private)
+    return ExampleFilter(context.training, context.trainer, context.private)

@@ -11,13 +11,13 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array, array_of
-from fabric_fl.learning.datasets.holdout import Share
-from fabric_fl.learning.datasets.lazy_array import Rows, is_lazy_array, part_size, parts_of, read_size
+from fabric_fl.learning.datasets.holdout import HoldoutFraction
+from fabric_fl.learning.datasets.lazy_array import LazyRows, chunks_of, is_lazy_array, read_size, rows_per_chunk
 from fabric_fl.learning.errors import DataError
 from fl_device.network import batches_of
 
 
-class Read(NamedTuple):
+class LoadedBatches(NamedTuple):
     """Several batches in memory: their concatenated examples, and each batch's indices into them."""
 
     x: Array
@@ -31,7 +31,7 @@ class Examples:
     """An organisation's examples, finite numbers.
 
     Attributes:
-        x: Features `[n, …]`: an array, or `Rows`, which are read when they are asked for.
+        x: Features `[n, …]`: an array, or `LazyRows`, which are read when they are asked for.
         y: Labels `[n, …]`, likewise.
         weights: How much each example counts in training `[n]`; None where all count the same.
     """
@@ -47,7 +47,7 @@ class Examples:
                 continue
             if values.ndim == 0 or values.dtype.kind not in "fiub":
                 raise DataError(f"the {name} are {values.dtype} values, not an array of numbers", code="FL-DATA-TYPE")
-            if values.dtype.kind == "f" and (bad := sum(map(_count_non_finite_rows, parts_of(values)))):
+            if values.dtype.kind == "f" and (bad := sum(map(_count_non_finite_rows, chunks_of(values)))):
                 raise DataError(f"the {name} of {bad} examples hold NaN or infinity", code="FL-DATA-NOT-FINITE")
         if len(self.x) != len(self.y):
             message = f"there are {len(self.x)} examples with features and {len(self.y)} with labels"
@@ -109,14 +109,14 @@ class Examples:
 
         Labels are class numbers, or one-hot.
         """
-        weights = np.concatenate([class_weights(part, classes) for part in parts_of(self.y)])
+        weights = np.concatenate([class_weights(part, classes) for part in chunks_of(self.y)])
         return replace(self, weights=weights if self.weights is None else weights * self.weights)
 
     def require_features(self, shape: tuple[int | None, ...]) -> None:
         """Refuse features of another shape than the model takes; None stands for any length.
 
         Raises:
-            DataError: They are.
+            DataError: The shapes differ (FL-DATA-SHAPE).
         """
         given = self.x.shape[1:]
         if len(given) != len(shape) or any(want not in (None, have) for want, have in zip(shape, given, strict=True)):
@@ -127,7 +127,7 @@ class Examples:
         """Refuse labels that are not integers from 0 to `classes` - 1, one an example.
 
         Raises:
-            DataError: They are not.
+            DataError: A label is not such an integer, or an example has several.
         """
         each = int(np.prod(self.y.shape[1:], dtype=np.int64))
         if each != 1:
@@ -142,7 +142,7 @@ class Examples:
         """Return the indices of each batch, as `batches_of` does."""
         return batches_of(len(self), size, seed, epochs)
 
-    def read(self, batches: Iterable[npt.NDArray[np.int64]]) -> Iterator[Read]:
+    def read(self, batches: Iterable[npt.NDArray[np.int64]]) -> Iterator[LoadedBatches]:
         """Yield the examples of these batches, of as many at once as fit into memory."""
         size, some, count = read_size(self.x), list[npt.NDArray[np.int64]](), 0
         for batch in batches:
@@ -161,26 +161,26 @@ class Examples:
     def only(self, chosen: npt.NDArray[np.bool_]) -> Examples:
         """Return the examples that a boolean mask selects, without loading lazy arrays."""
         places = np.flatnonzero(chosen)
-        x, y = (part.take(places) if isinstance(part, Rows) else part[places] for part in (self.x, self.y))
+        x, y = (part.take(places) if isinstance(part, LazyRows) else part[places] for part in (self.x, self.y))
         return Examples(x, y, None if self.weights is None else self.weights[places])
 
-    def split(self, share: Share) -> tuple[Examples | None, Examples | None]:
+    def split(self, share: HoldoutFraction) -> tuple[Examples | None, Examples | None]:
         """Return the examples to train on and, without weights, those that are held out; None for an empty side."""
-        is_held_out = share.chosen(self.parts())
+        is_held_out = share.holdout_mask(self.parts())
         if not is_held_out.any():
             return self, None
         return None if is_held_out.all() else self.only(~is_held_out), replace(self, weights=None).only(is_held_out)
 
     def parts(self) -> Iterator[tuple[Array, Array]]:
         """Yield features and labels of all examples in their order, some at a time."""
-        size = part_size(self.x)
+        size = rows_per_chunk(self.x)
         for start in range(0, len(self), size):
             yield self.x[start : start + size], self.y[start : start + size]
 
-    def _read(self, batches: list[npt.NDArray[np.int64]]) -> Read:
+    def _read(self, batches: list[npt.NDArray[np.int64]]) -> LoadedBatches:
         places = np.concatenate(batches)
         ends = list(accumulate(map(len, batches), initial=0))
-        return Read(
+        return LoadedBatches(
             self.x[places],
             self.y[places],
             None if self.weights is None else self.weights[places],
@@ -189,10 +189,10 @@ class Examples:
 
 
 def _array_or_rows(values: Any, what: str) -> Any:
-    """Return a numeric array, or `Rows` for a lazy array with more than one number per row."""
+    """Return a numeric array, or `LazyRows` for a lazy array with more than one number per row."""
     if not is_lazy_array(values):
         return array_of(values, what)
-    rows = Rows(values)
+    rows = LazyRows(values)
     return rows if np.prod(rows.shape[1:], dtype=np.int64) > 1 else np.asarray(rows)
 
 
@@ -226,7 +226,7 @@ def require_weighted_classes(class_weight: Mapping[int, float] | None, loss: str
     """Reject a weight for a class that a model with this loss and so many outputs does not have.
 
     Raises:
-        DataError: There is one.
+        DataError: `class_weight` names such a class (FL-DATA-WEIGHTS).
     """
     if class_weight and outputs and "crossentropy" in loss and max(class_weight) >= (classes := max(2, outputs)):
         raise DataError(
@@ -246,7 +246,7 @@ def class_weights(labels: Array, classes: Mapping[int, float]) -> Array:
     return weights
 
 
-def require_number(count: int, max_examples: int) -> None:
+def require_max_examples(count: int, max_examples: int) -> None:
     """Refuse more examples than the task allows an update to claim.
 
     Raises:

@@ -86,7 +86,7 @@ class HoldoutMemory:
 
 
 @dataclass
-class Share:
+class HoldoutFraction:
     """The fraction of examples to hold out, such as 0.2.
 
     A hash of each example decides its side. So equal examples are on one side, and an example stays on its side when
@@ -112,7 +112,7 @@ class Share:
                 remedy="Give a share such as 0.2, or the held-out data themselves.",
             )
 
-    def chosen(self, parts: Iterable[tuple[Array, Array]]) -> npt.NDArray[np.bool_]:
+    def holdout_mask(self, parts: Iterable[tuple[Array, Array]]) -> npt.NDArray[np.bool_]:
         """Return for each example whether it is held out, given features and labels, some at a time."""
         features, whole = [], []
         for x, y in parts:
@@ -144,7 +144,7 @@ class Share:
         held[is_repeated] = self.memory.with_earlier(self.value, numbered, held[is_repeated])
         return held
 
-    def leaves_nothing(self, *, is_held_out: bool) -> DataError:
+    def empty_side_error(self, *, is_held_out: bool) -> DataError:
         """Return the error for a side of the share that has no examples."""
         return DataError(
             f"a share of {self.value:g} holds out {'none' if is_held_out else 'all'} of the examples",
@@ -153,7 +153,7 @@ class Share:
         )
 
 
-def hashes_of(parts: Iterable[tuple[Array, Array]]) -> Iterator[int]:
+def example_hashes(parts: Iterable[tuple[Array, Array]]) -> Iterator[int]:
     """Yield 64 bits of a hash of each example's features and labels."""
     for x, y in parts:
         for features, label in zip(x, y, strict=True):

@@ -11,13 +11,13 @@ from fabric_fl.data import TableError
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
 
-PART = 8192
+MAX_CHUNK_ROWS = 8192
 """Maximum number of examples in one chunk."""
-_PART_BYTES = 1 << 28  # fewer, where so many would take more than this as float64
+_CHUNK_BYTES = 1 << 28  # fewer, where so many would take more than this as float64
 _READ_BYTES = 1 << 22
 
 
-class Rows:
+class LazyRows:
     """A lazy view of rows of an array in a numpy, HDF5 or Zarr file.
 
     Args:
@@ -68,9 +68,9 @@ class Rows:
         rows = self[:]
         return rows if dtype is None else rows.astype(dtype)
 
-    def take(self, places: np.ndarray[Any, Any]) -> Rows:
+    def take(self, places: np.ndarray[Any, Any]) -> LazyRows:
         """Return a view of the rows with these indices, without reading them."""
-        return Rows(self._source, places if self._places is None else self._places[places])
+        return LazyRows(self._source, places if self._places is None else self._places[places])
 
 
 def _as_indices(chosen: Any) -> np.ndarray[Any, Any]:
@@ -92,7 +92,7 @@ def is_lazy_array(values: Any) -> bool:
     )
 
 
-def part_size(values: Array | Rows, most: int = _PART_BYTES) -> int:
+def rows_per_chunk(values: Array | LazyRows, most: int = _CHUNK_BYTES) -> int:
     """Return the number of rows in a chunk, which is the same for arrays in memory and on disk.
 
     Args:
@@ -100,15 +100,15 @@ def part_size(values: Array | Rows, most: int = _PART_BYTES) -> int:
         most: Maximum size of a chunk in bytes, as float64.
     """
     row = 8 * int(np.prod(values.shape[1:], dtype=np.int64))
-    return max(1, min(PART, most // max(1, row)))
+    return max(1, min(MAX_CHUNK_ROWS, most // max(1, row)))
 
 
-def read_size(values: Array | Rows) -> int:
+def read_size(values: Array | LazyRows) -> int:
     """Return how many rows to read at once for training. The number does not affect the result."""
-    return part_size(values, _READ_BYTES)
+    return rows_per_chunk(values, _READ_BYTES)
 
 
-def parts_of(values: Array | Rows) -> Iterator[Array]:
+def chunks_of(values: Array | LazyRows) -> Iterator[Array]:
     """Yield all rows in their order, some at a time."""
-    size = part_size(values)
+    size = rows_per_chunk(values)
     return (values[start : start + size] for start in range(0, len(values), size))

@@ -11,7 +11,7 @@ from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.errors import DataError
 
 
-def opened(data: Any) -> Any:
+def open_packed(data: Any) -> Any:
     """Return the examples of a packed folder of arrays; anything else as it is.
 
     Raises:

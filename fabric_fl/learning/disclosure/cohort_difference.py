@@ -11,39 +11,39 @@ import numpy.typing as npt
 
 from fabric_fl._text import count_of, in_words
 from fabric_fl.data.values import Mask
-from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes, numbered
+from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes, make_unique
 
 
 @dataclass(frozen=True)
-class Difference:
+class CohortDifference:
     """The patients in whom two analyses differ, judged by the columns that both have read.
 
     Attributes:
         patients: A patient identifier for each record of the later analysis.
         new: Mask of the later analysis's records whose patient was not in the earlier one.
         both: Mask of the later analysis's records whose patient has as many records in the earlier one.
-        apart: Number of patients who are in only one analysis, or have more records in one.
+        differing: Number of patients who are in only one analysis, or have more records in one.
         gone: Number of patients who are missing from the later analysis.
         changed: For each column, a mask of the records whose value has changed.
-        names: Whether both analyses have patient numbers.
+        has_patient_numbers: Whether both analyses have patient numbers.
         pairs: For each record of the later analysis, its index in the earlier one; -1 if it is not there.
     """
 
     patients: Hashes
     new: Mask
     both: Mask
-    apart: int
+    differing: int
     gone: int
     changed: Mapping[str, Mask]
-    names: bool
+    has_patient_numbers: bool
     pairs: npt.NDArray[np.int64]
 
     @classmethod
     def of(cls, now: RecordHashes, before: RecordHashes) -> Self:
         """Compare two analyses."""
         common = sorted(now.columns.keys() & before.columns.keys())
-        names = now.names and before.names
-        if not names:
+        has_patient_numbers = now.has_patient_numbers and before.has_patient_numbers
+        if not has_patient_numbers:
             now, before = (replace(read, people=np.zeros_like(read.people)) for read in (now, before))
         pairs = _match_records(now, before, common)
         paired = pairs >= 0
@@ -54,23 +54,25 @@ class Difference:
         lost = np.ones(len(before), np.bool_)
         lost[pairs[paired]] = False
         here, there = now.patients, before.patients
-        if not names:  # A missing and a new record may be one patient, several of whose values were corrected.
+        if (
+            not has_patient_numbers
+        ):  # A missing and a new record may be one patient, several of whose values were corrected.
             gone = int(np.count_nonzero(lost))
             differing = max(int(np.count_nonzero(~paired)), gone)
-            return cls(here, ~paired, paired, differing, gone, changed, names, pairs)
+            return cls(here, ~paired, paired, differing, gone, changed, has_patient_numbers, pairs)
         others = np.union1d(here[~paired], there[lost])
         new = ~np.isin(here, there)
         both = ~new & ~np.isin(here, others)
-        return cls(here, new, both, len(others), len(np.setdiff1d(there, here)), changed, names, pairs)
+        return cls(here, new, both, len(others), len(np.setdiff1d(there, here)), changed, has_patient_numbers, pairs)
 
     def count(self, records: Mask) -> int:
         """Return how many patients have one of these records."""
         return len(np.unique(self.patients[records]))
 
-    def few(self, least: int) -> bool:
+    def is_too_small(self, least: int) -> bool:
         """Return whether the difference of both analyses would describe fewer than `least` patients."""
-        if self.apart:
-            return self.apart < least  # in as many patients every column differs, too
+        if self.differing:
+            return self.differing < least  # in as many patients every column differs, too
         return any(0 < self.count(records) < least for records in self.changed.values() if records.any())
 
 
@@ -81,19 +83,19 @@ def _match_records(now: RecordHashes, before: RecordHashes, common: Sequence[str
     """
     pairs = np.full(len(now), -1, np.int64)
     left, right = np.arange(len(now)), np.arange(len(before))
-    own, others = now.together(common), before.together(common)
+    own, others = now.combined_hashes(common), before.combined_hashes(common)
 
     def keys() -> Iterator[tuple[Hashes, Hashes]]:
         yield own, others
         for name in common:
             yield own - now.columns[name], others - before.columns[name]
-        if now.names:
+        if now.has_patient_numbers:
             yield now.people, before.people
 
     for mine, theirs in keys():
         if not len(left) or not len(right):
             break
-        here, there = numbered(mine[left]), numbered(theirs[right])
+        here, there = make_unique(mine[left]), make_unique(theirs[right])
         if mine is now.people:  # two records that name nobody are not of one patient
             here, there = np.where(mine[left] == 0, 0, here), np.where(theirs[right] == 0, 1, there)
         _, i, j = np.intersect1d(here, there, return_indices=True)
@@ -102,7 +104,7 @@ def _match_records(now: RecordHashes, before: RecordHashes, common: Sequence[str
     return pairs
 
 
-def lots(patients: Hashes, seed: int) -> Hashes:
+def random_sort_keys(patients: Hashes, seed: int) -> Hashes:
     """Return a pseudo-random sort key per patient (SplitMix64). Only the organisation knows hashes and seed."""
     mixed = patients ^ np.uint64(seed)
     for shift, factor in ((30, 0xBF58476D1CE4E5B9), (27, 0x94D049BB133111EB)):
@@ -111,7 +113,7 @@ def lots(patients: Hashes, seed: int) -> Hashes:
 
 
 @dataclass(frozen=True)
-class Choice:
+class RecordChoice:
     """The records that an analysis may use.
 
     Attributes:
@@ -132,11 +134,11 @@ class Choice:
     corrected: int = 0
     study: str = ""
 
-    def then(self, step: Choice) -> Choice:
+    def then(self, step: RecordChoice) -> RecordChoice:
         """Return the choice after further records were excluded."""
         taken = self.taken.copy()
         taken[taken] = step.taken
-        return Choice(
+        return RecordChoice(
             taken,
             max(self.least, step.least),
             self.waiting + step.waiting,
@@ -169,19 +171,21 @@ class Choice:
         return " ".join(sentences)
 
 
-def exclusion(apart: Difference, task: str, least: int, draws: Hashes) -> Choice:
+def exclusion(difference: CohortDifference, task: str, least: int, draws: Hashes) -> RecordChoice:
     """Return whom to exclude because an analysis differs from an earlier one in too few patients.
 
     Args:
-        apart: The difference between the two analyses.
+        difference: The difference between the two analyses.
         task: Task ID of the earlier analysis.
         least: Minimum number of patients in which they must differ.
-        draws: The records' random sort keys, from `lots`.
+        draws: The records' random sort keys, from `random_sort_keys`.
     """
-    new = apart.count(apart.new)
-    if new and new == apart.apart and not apart.gone:
-        return Choice(~apart.new, least, waiting=new)
-    lacking = least - (apart.apart if apart.names else apart.gone)
-    drawn = np.unique(draws[apart.both])[:lacking]
-    corrected = sum(int(np.count_nonzero(records)) for records in apart.changed.values())
-    return Choice(~np.isin(draws, drawn), least, left_out=len(drawn), gone=apart.gone, corrected=corrected, study=task)
+    new = difference.count(difference.new)
+    if new and new == difference.differing and not difference.gone:
+        return RecordChoice(~difference.new, least, waiting=new)
+    lacking = least - (difference.differing if difference.has_patient_numbers else difference.gone)
+    drawn = np.unique(draws[difference.both])[:lacking]
+    corrected = sum(int(np.count_nonzero(records)) for records in difference.changed.values())
+    return RecordChoice(
+        ~np.isin(draws, drawn), least, left_out=len(drawn), gone=difference.gone, corrected=corrected, study=task
+    )

@@ -41,7 +41,7 @@ class PatientNumbers:
     hashes: Hashes = field(repr=False)
 
 
-def by_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -> Verdict:
+def compare_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -> Verdict:
     """Compare patient numbers: they match if half of the smaller table's are in the other one."""
     if now is None or before is None:
         return Verdict.UNKNOWN
@@ -50,7 +50,7 @@ def by_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -> Ver
     return Verdict.OTHERS if now.kind == before.kind else Verdict.UNKNOWN  # One patient has many case numbers.
 
 
-def by_columns(now: RecordHashes, before: RecordHashes) -> Verdict:
+def compare_columns(now: RecordHashes, before: RecordHashes) -> Verdict:
     """Compare the shared columns, also without any one or two of them.
 
     The people are the same if one of these comparisons finds them, clearly more often than it would find strangers.
@@ -86,7 +86,7 @@ def _records(now: RecordHashes, before: RecordHashes, shared: list[str]) -> Iter
     """Yield how many columns are ignored, and a hash of each record of both tables without them."""
     for ignored in range(min(_MAX_IGNORED_COLUMNS + 1, len(shared))):
         for names in combinations(shared, len(shared) - ignored):
-            yield ignored, now.together(names) - now.people, before.together(names) - before.people
+            yield ignored, now.combined_hashes(names) - now.people, before.combined_hashes(names) - before.people
 
 
 def _occurrences(wanted: Hashes, hashes: Hashes) -> npt.NDArray[np.int64]:

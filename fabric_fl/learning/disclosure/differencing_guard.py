@@ -19,9 +19,9 @@ import numpy as np
 from fabric_fl._text import in_words
 from fabric_fl.data import Table
 from fabric_fl.data.participant_flow import OwnFlow
-from fabric_fl.learning.disclosure.cohort_difference import Choice, Difference, exclusion, lots
+from fabric_fl.learning.disclosure.cohort_difference import CohortDifference, RecordChoice, exclusion, random_sort_keys
 from fabric_fl.learning.disclosure.cohort_match import Verdict
-from fabric_fl.learning.disclosure.history_store import Earlier, Notes
+from fabric_fl.learning.disclosure.history_store import AnalysisHistory, PastAnalysis
 from fabric_fl.learning.disclosure.populations import Patients
 from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes
 from fabric_fl.learning.errors import DataError
@@ -30,7 +30,7 @@ _MAX_EXCLUSION_STEPS = 50
 """How often further patients are excluded before the organisation cannot join with this table."""
 
 
-class DifferencingGuard(Notes):
+class DifferencingGuard(AnalysisHistory):
     """Compare a new analysis with the organisation's earlier ones, and choose the records that it may use."""
 
     _patients = Patients()
@@ -41,7 +41,7 @@ class DifferencingGuard(Notes):
         studies._patients = patients
         return studies
 
-    def choose(self, study: str, read: RecordHashes, least: int) -> Choice:
+    def choose(self, study: str, read: RecordHashes, least: int) -> RecordChoice:
         """Return the records with which an analysis differs from each earlier one in enough patients, or in none.
 
         Args:
@@ -52,8 +52,8 @@ class DifferencingGuard(Notes):
         Raises:
             DataError: The organisation cannot take part with this table (FL-DATA-EARLIER).
         """
-        choice = Choice(np.ones(len(read), np.bool_))
-        draws = lots(read.patients, self.keyed.of("draw", study))
+        choice = RecordChoice(np.ones(len(read), np.bool_))
+        draws = random_sort_keys(read.patients, self.hasher.of("draw", study))
         for _ in range(_MAX_EXCLUSION_STEPS):
             step = self._step(study, read.take(choice.taken), least, draws[choice.taken])
             if step is None:
@@ -69,12 +69,12 @@ class DifferencingGuard(Notes):
             remedy=f"Use the earlier table again, or wait until {in_words(choice.least)} patients are new.",
         )
 
-    def _step(self, study: str, read: RecordHashes, least: int, draws: Hashes) -> Choice | None:
+    def _step(self, study: str, read: RecordHashes, least: int, draws: Hashes) -> RecordChoice | None:
         """Return whom to exclude because of the newest analysis that is too similar; None if there is none."""
         for earlier in self.others(study):
             if self._patients.can_be_subtracted(read, earlier):
-                difference, needed = Difference.of(read, earlier.read), max(least, earlier.least)
-                if difference.few(needed) and not self._patients.are_strangers(read, earlier):
+                difference, needed = CohortDifference.of(read, earlier.read), max(least, earlier.least)
+                if difference.is_too_small(needed) and not self._patients.are_strangers(read, earlier):
                     return exclusion(difference, earlier.task, needed, draws)
         return None
 
@@ -107,10 +107,10 @@ class DifferencingGuard(Notes):
             if compare and not self.choose(study, read, least).taken.all():
                 return False
             patients = self._patients
-            self.add(study, Earlier(task, least, read, patients.population, patients.numbers, flow), table)
+            self.add(study, PastAnalysis(task, least, read, patients.population, patients.numbers, flow), table)
         return True
 
-    def newest(self, study: str) -> Earlier | None:
+    def newest(self, study: str) -> PastAnalysis | None:
         """Return the newest other analysis, except those of other populations."""
         return next((each for each in self.others(study) if not self._patients.is_other_population(each)), None)
 
@@ -132,10 +132,10 @@ class DifferencingGuard(Notes):
             is_repeated = read.columns.keys() == earlier.read.columns.keys()
             if not (is_repeated or patients.shares_properties(read, earlier)):
                 continue
-            difference = Difference.of(read, earlier.read)
+            difference = CohortDifference.of(read, earlier.read)
             if (
                 is_repeated
-                or difference.names
+                or difference.has_patient_numbers
                 or patients.verdict(read, earlier) in (Verdict.SAME, Verdict.SAME_NUMBERS)
             ):
                 for name in new:
@@ -144,7 +144,7 @@ class DifferencingGuard(Notes):
                     return number
             elif patients.are_strangers(read, earlier):
                 continue
-            elif difference.apart < least:  # The columns do not show who is new, but it may be the same table.
+            elif difference.differing < least:  # The columns do not show who is new, but it may be the same table.
                 return number
             elif difference.count(difference.new) < least:
                 continue

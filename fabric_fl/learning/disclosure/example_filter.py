@@ -26,7 +26,7 @@ Parts = Iterable[tuple[Array, Array]]
 """Features and labels of all examples in their order, some at a time."""
 
 
-class Held(Protocol):
+class FilterableExamples(Protocol):
     """An organisation's examples, as trainers hold them."""
 
     def parts(self) -> Parts:
@@ -36,7 +36,7 @@ class Held(Protocol):
         """Return some of them."""
 
 
-class Selection:
+class ExampleFilter:
     """Choose and record the examples with which an organisation trains in a masked task.
 
     Args:
@@ -51,7 +51,7 @@ class Selection:
         self._table = None if task.data is None else abilities(trainer).table
         self._terms = None if self._table is None else DataSpec.from_text(task.data or "")
         self._least = LEAST if self._terms is None else self._terms.schema.least
-        self._name, self._told = "", ""
+        self._name, self._last_notice = "", ""
         self._read: RecordHashes | None = None
 
     def choose(self) -> bool:
@@ -73,18 +73,18 @@ class Selection:
                 self._studies.begin(self._name, self._task.id, self._read, self._least, compare=False)
 
     def _chosen(self, parts: Parts) -> Mask:
-        keyed, patients = self._studies.keyed, Patients()
+        hasher, patients = self._studies.hasher, Patients()
         if self._table is None or self._terms is None:
-            read = RecordHashes.of_arrays(keyed, parts)
+            read = RecordHashes.of_arrays(hasher, parts)
         else:
             schema, patients = self._terms.schema, patients_of(self._terms, self._table, self._studies)
             read = RecordHashes.of_table(
-                keyed, self._table.parts(schema)[0], [column.name for column in schema.columns]
+                hasher, self._table.parts(schema)[0], [column.name for column in schema.columns]
             )
         self._studies = self._studies.about(patients)
         name, again, edition = self._name_of(0), None, 0
-        while (begun := self._studies.begun(name)) is not None:  # each table with which it went on has a file
-            again, edition = read.again(begun.read), edition + 1
+        while (begun := self._studies.find(name)) is not None:  # each table with which it went on has a file
+            again, edition = read.original_records(begun.read), edition + 1
             if again is not None:
                 break
             name = self._name_of(edition)
@@ -93,9 +93,9 @@ class Selection:
             patients.remember(self._studies.private)
             choice = self._studies.choose(name, read, self._least)
             again, notice = choice.taken, f"{choice.taken.sum():,} of {len(read):,} records take part. {choice.why}"
-            if choice.why and notice != self._told:
+            if choice.why and notice != self._last_notice:
                 logger.warning("%s", notice)
-                self._told = notice
+                self._last_notice = notice
         self._name, self._read = name, read.take(again)
         return again
 

@@ -21,7 +21,7 @@ from fabric_fl.data.population import Population
 from fabric_fl.data.values import Mask
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.disclosure.cohort_match import PatientNumbers
-from fabric_fl.learning.disclosure.record_hashes import Keyed, RecordHashes
+from fabric_fl.learning.disclosure.record_hashes import RecordHasher, RecordHashes
 from fabric_fl.learning.errors import DataError
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.osutil.portability import lock
@@ -31,7 +31,7 @@ _MAX_CACHED_FILE_BYTES = 1 << 26
 
 
 @dataclass(frozen=True)
-class Earlier:
+class PastAnalysis:
     """An analysis that has begun.
 
     Attributes:
@@ -51,7 +51,7 @@ class Earlier:
     flow: OwnFlow | None = None
 
 
-class Notes:
+class AnalysisHistory:
     """The store of earlier analyses. In all methods, `study` is a text that identifies one analysis.
 
     Args:
@@ -61,12 +61,12 @@ class Notes:
     def __init__(self, private: Path) -> None:
         self.private = private
         self._folder = private / "studies" / "earlier"
-        self._known: dict[Path, Earlier] = {}
+        self._known: dict[Path, PastAnalysis] = {}
 
     @cached_property
-    def keyed(self) -> Keyed:
+    def hasher(self) -> RecordHasher:
         """The keyed hash function for the organisation's records."""
-        return Keyed(self.private)
+        return RecordHasher(self.private)
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -77,12 +77,12 @@ class Notes:
                 lock(file, wait=True)
             yield
 
-    def begun(self, study: str) -> Earlier | None:
+    def find(self, study: str) -> PastAnalysis | None:
         """Return an analysis that has begun; None if it has not."""
         file = self._file(study)
         return None if file is None else self._load(file)
 
-    def others(self, study: str = "") -> Iterator[Earlier]:
+    def others(self, study: str = "") -> Iterator[PastAnalysis]:
         """Yield all analyses but this one, the newest first."""
         return (self._load(file) for file in self._files() if not file.stem.endswith(_study_digest(study)))
 
@@ -90,7 +90,7 @@ class Notes:
         """Return the organisation's exact numbers in the analysis with this task ID; None if there are none."""
         return next((earlier.flow for earlier in self.others() if earlier.task == task), None)
 
-    def add(self, study: str, earlier: Earlier, table: Table | None) -> None:
+    def add(self, study: str, earlier: PastAnalysis, table: Table | None) -> None:
         """Record an analysis, with a copy of its table if one is given."""
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         number = 1 + max((int(file.stem.partition("-")[0]) for file in self._files()), default=0)
@@ -137,7 +137,7 @@ class Notes:
         """
         if not self._folder.exists():
             return ()
-        (own,) = self.keyed.patients(np.array([patient], np.int64))
+        (own,) = self.hasher.patients(np.array([patient], np.int64))
         with self.locked():
             notes = {file: _load(file) for file in self._files()}
             tasks = tuple(earlier.task for earlier in notes.values() if own in earlier.read.people)
@@ -168,7 +168,7 @@ class Notes:
                 for copy in self._folder.glob(f"*{_COPY}"):
                     copy.unlink(missing_ok=True)
 
-    def _load(self, file: Path) -> Earlier:
+    def _load(self, file: Path) -> PastAnalysis:
         if file in self._known:
             return self._known[file]
         earlier = _load(file)
@@ -210,7 +210,7 @@ def _with_records_randomised(read: RecordHashes, forgotten: Mask) -> RecordHashe
     return RecordHashes(columns, np.where(forgotten, drawn(), read.people))
 
 
-def _save_earlier(file: Path, earlier: Earlier) -> None:
+def _save_earlier(file: Path, earlier: PastAnalysis) -> None:
     read = earlier.read
     about: dict[str, Any] = {"v": 1, "task": earlier.task, "least": earlier.least, "columns": list(read.columns)}
     arrays = {_HASHES: np.stack([read.people, *read.columns.values()])}
@@ -234,10 +234,10 @@ def _load_table(file: Path) -> Table:
     return Table(schema, values, arrays["rows"], groups=arrays.get(_PEOPLE))
 
 
-def _load(file: Path) -> Earlier:
+def _load(file: Path) -> PastAnalysis:
     about, arrays = _read(file)
     people, *columns = arrays[_HASHES]
-    return Earlier(
+    return PastAnalysis(
         about["task"],
         about["least"],
         RecordHashes(dict(zip(about["columns"], columns, strict=True)), people),

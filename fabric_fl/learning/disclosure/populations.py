@@ -20,8 +20,8 @@ from fabric_fl.data.clarifications import SAME_PATIENTS, Question
 from fabric_fl.data.population import Population
 from fabric_fl.data.schema import LEAST
 from fabric_fl.data.words import heading
-from fabric_fl.learning.disclosure.cohort_match import PatientNumbers, Verdict, by_columns, by_numbers
-from fabric_fl.learning.disclosure.history_store import Earlier, Notes
+from fabric_fl.learning.disclosure.cohort_match import PatientNumbers, Verdict, compare_columns, compare_numbers
+from fabric_fl.learning.disclosure.history_store import AnalysisHistory, PastAnalysis
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
@@ -105,13 +105,13 @@ class Patients:
         if changed:
             write_atomically(_file(private), json.dumps(stored, ensure_ascii=False), mode=PRIVATE, durable=True)
 
-    def is_other_population(self, earlier: Earlier) -> bool:
+    def is_other_population(self, earlier: PastAnalysis) -> bool:
         """Return whether both analyses name populations that are kept apart."""
         if self.population is None or earlier.population is None:
             return False
         return earlier.population.id not in {self.population.id, *self.same_populations}
 
-    def can_be_subtracted(self, read: RecordHashes, earlier: Earlier) -> bool:
+    def can_be_subtracted(self, read: RecordHashes, earlier: PastAnalysis) -> bool:
         """Return whether the difference of both analyses could describe people."""
         if self.is_other_population(earlier):
             return False
@@ -119,9 +119,9 @@ class Patients:
             return True
         return self.shares_properties(read, earlier)
 
-    def shares_properties(self, read: RecordHashes, earlier: Earlier) -> bool:
+    def shares_properties(self, read: RecordHashes, earlier: PastAnalysis) -> bool:
         """Return whether both analyses have patient numbers, or more in common than one column such as `sex`."""
-        if read.names and earlier.read.names:
+        if read.has_patient_numbers and earlier.read.has_patient_numbers:
             return True
         shared = read.columns.keys() & earlier.read.columns.keys()
         if len(shared) != 1:
@@ -130,23 +130,23 @@ class Patients:
         is_incidental = name != self.outcome and min(len(read.columns), len(earlier.read.columns)) > 1
         return not is_incidental or len(np.unique(read.columns[name])) >= LEAST
 
-    def are_strangers(self, read: RecordHashes, earlier: Earlier) -> bool:
-        """Return whether the tables show that their people are different ones, unless people have said otherwise."""
+    def are_strangers(self, read: RecordHashes, earlier: PastAnalysis) -> bool:
+        """Return whether the tables show that their people are different ones, unless both name a population."""
         return not self._are_both_named(earlier) and self.verdict(read, earlier) == Verdict.OTHERS
 
-    def verdict(self, read: RecordHashes, earlier: Earlier) -> Verdict:
+    def verdict(self, read: RecordHashes, earlier: PastAnalysis) -> Verdict:
         """Return what patient numbers and shared columns show. People with matching numbers never count as others."""
-        numbers = by_numbers(self.numbers or _numbers_in(read), earlier.numbers or _numbers_in(earlier.read))
-        columns = by_columns(read, earlier.read)  # Each export may have its own pseudonyms.
+        numbers = compare_numbers(self.numbers or _numbers_in(read), earlier.numbers or _numbers_in(earlier.read))
+        columns = compare_columns(read, earlier.read)  # Each export may have its own pseudonyms.
         if numbers == Verdict.SAME_NUMBERS and columns != Verdict.SAME:
             return numbers
         return numbers if columns == Verdict.UNKNOWN else columns
 
-    def _are_both_named(self, earlier: Earlier) -> bool:
+    def _are_both_named(self, earlier: PastAnalysis) -> bool:
         return self.population is not None and earlier.population is not None
 
 
-def patients_of(terms: DataSpec, table: OwnTable, notes: Notes) -> Patients:
+def patients_of(terms: DataSpec, table: OwnTable, history: AnalysisHistory) -> Patients:
     """Return the people of a new analysis, with the questions that the data manager still has to answer.
 
     Nothing is written. The answers are those of earlier tasks, and those in the table's reading options.
@@ -154,15 +154,15 @@ def patients_of(terms: DataSpec, table: OwnTable, notes: Notes) -> Patients:
     Raises:
         DataError: The table does not fit.
     """
-    patients = Patients.as_answered(terms.population, notes.private, terms.schema.target)
+    patients = Patients.as_answered(terms.population, history.private, terms.schema.target)
     if terms.population is None:
         return patients
-    patients = replace(patients, numbers=_patient_numbers(table, terms.schema, notes))
-    others = _by_population(notes.others())
+    patients = replace(patients, numbers=_patient_numbers(table, terms.schema, history))
+    others = _by_population(history.others())
     others = {other: analyses for other, analyses in others.items() if other.id != terms.population.id}
     if not others:
         return patients
-    read, answers, questions = _hash_all_records(table, terms.schema, notes), dict(patients.answers), []
+    read, answers, questions = _hash_all_records(table, terms.schema, history), dict(patients.answers), []
     given = {} if table.reading is None else table.reading.answers
     for other, analyses in others.items():
         key, known = f"{SAME_PATIENTS}:{other.id}", answers.get(other.id)
@@ -214,11 +214,14 @@ def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Popu
     choices = {each.id: f"Yes, all or some of them: {each.name}" for each in known}
     choices[NEW] = "No, these are other patients"
     question = Question("Are these patients also in an earlier question?", "", choices, option="population")
-    notes = Notes(private)
-    named = [(each, earlier) for earlier in notes.others() for each in known if _is_about(earlier, each)]
+    history = AnalysisHistory(private)
+    named = [(each, earlier) for earlier in history.others() for each in known if _is_about(earlier, each)]
     if not named:
         return Proposal(question)
-    patients, read = Patients(numbers=_patient_numbers(table, schema, notes)), _hash_all_records(table, schema, notes)
+    patients, read = (
+        Patients(numbers=_patient_numbers(table, schema, history)),
+        _hash_all_records(table, schema, history),
+    )
     similar = Proposal(question)
     for population, earlier in named:
         verdict, which = patients.verdict(read, earlier), f"your table for “{population.name}”"
@@ -232,36 +235,36 @@ def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Popu
     return similar
 
 
-def _is_about(earlier: Earlier, population: Population) -> bool:
+def _is_about(earlier: PastAnalysis, population: Population) -> bool:
     return earlier.population is not None and earlier.population.id == population.id
 
 
-def _by_population(analyses: Iterable[Earlier]) -> dict[Population, list[Earlier]]:
+def _by_population(analyses: Iterable[PastAnalysis]) -> dict[Population, list[PastAnalysis]]:
     """Return the analyses that name a population. It has the name that it has in the newest one."""
     newest: dict[str, Population] = {}
-    grouped: dict[Population, list[Earlier]] = {}
+    grouped: dict[Population, list[PastAnalysis]] = {}
     for earlier in analyses:
         if earlier.population is not None:
             grouped.setdefault(newest.setdefault(earlier.population.id, earlier.population), []).append(earlier)
     return grouped
 
 
-def _hash_all_records(table: OwnTable, schema: Schema, notes: Notes) -> RecordHashes:
+def _hash_all_records(table: OwnTable, schema: Schema, history: AnalysisHistory) -> RecordHashes:
     """Return all records with all columns of the schema, also those that the analysis will not use."""
     records, _ = table.records(schema, held_out=False)
-    return RecordHashes.of_table(notes.keyed, records, [column.name for column in schema.columns])
+    return RecordHashes.of_table(history.hasher, records, [column.name for column in schema.columns])
 
 
-def _patient_numbers(table: OwnTable, schema: Schema, notes: Notes) -> PatientNumbers | None:
+def _patient_numbers(table: OwnTable, schema: Schema, history: AnalysisHistory) -> PatientNumbers | None:
     try:
         numbers = table.patient_numbers(schema)
     except TableError as error:
         raise DataError(error.message, code=error.code, remedy=error.remedy) from error
-    return None if numbers is None else PatientNumbers(numbers[0], notes.keyed.patients(numbers[1]))
+    return None if numbers is None else PatientNumbers(numbers[0], history.hasher.patients(numbers[1]))
 
 
 def _numbers_in(read: RecordHashes) -> PatientNumbers | None:
-    return PatientNumbers(0, np.unique(read.people[read.people != 0])) if read.names else None
+    return PatientNumbers(0, np.unique(read.people[read.people != 0])) if read.has_patient_numbers else None
 
 
 def _file(private: Path) -> Path:

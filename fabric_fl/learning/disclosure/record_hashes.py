@@ -27,7 +27,7 @@ _ODD = np.uint64(0x9E3779B97F4A7C15)
 _RECORD = "record"
 
 
-class Keyed:
+class RecordHasher:
     """HMAC-SHA256 of record values, with a key that never leaves the private folder.
 
     Args:
@@ -81,16 +81,16 @@ class RecordHashes:
     people: Hashes
 
     @classmethod
-    def of_table(cls, keyed: Keyed, table: Table, columns: Sequence[str]) -> Self:
+    def of_table(cls, hasher: RecordHasher, table: Table, columns: Sequence[str]) -> Self:
         """Hash these columns of a table."""
-        read = {heading(name): keyed.column(table.schema.column(name), table) for name in columns}
-        return cls(read, np.zeros(len(table), np.uint64) if table.groups is None else keyed.patients(table.groups))
+        read = {heading(name): hasher.column(table.schema.column(name), table) for name in columns}
+        return cls(read, np.zeros(len(table), np.uint64) if table.groups is None else hasher.patients(table.groups))
 
     @classmethod
-    def of_arrays(cls, keyed: Keyed, parts: Iterable[tuple[Array, Array]]) -> Self:
+    def of_arrays(cls, hasher: RecordHasher, parts: Iterable[tuple[Array, Array]]) -> Self:
         """Hash examples, which have no columns: each as a whole."""
         hashes = [
-            keyed.of(features.tobytes(), label.tobytes())
+            hasher.of(features.tobytes(), label.tobytes())
             for x, y in parts
             for features, label in zip(x, y, strict=True)
         ]
@@ -103,33 +103,33 @@ class RecordHashes:
         """Return the hashes of the chosen records."""
         return RecordHashes({name: hashes[chosen] for name, hashes in self.columns.items()}, self.people[chosen])
 
-    def together(self, columns: Sequence[str]) -> Hashes:
+    def combined_hashes(self, columns: Sequence[str]) -> Hashes:
         """Return one hash per record, which combines its patient number and its values in these columns."""
         total = self.people.copy()
         for name in columns:
             total += self.columns[name]
         return total
 
-    def again(self, before: RecordHashes) -> Mask | None:
+    def original_records(self, before: RecordHashes) -> Mask | None:
         """Return the records with which an analysis began; None if one of them is missing or has changed."""
         if self.columns.keys() != before.columns.keys():
             return None
-        own, others = (numbered(read.together(sorted(before.columns))) for read in (self, before))
+        own, others = (make_unique(read.combined_hashes(sorted(before.columns))) for read in (self, before))
         same = np.isin(own, others)
         return same if np.count_nonzero(same) == len(before) else None
 
     @cached_property
-    def names(self) -> bool:
+    def has_patient_numbers(self) -> bool:
         """Whether any record has a patient number."""
         return bool(self.people.any())
 
     @cached_property
     def patients(self) -> Hashes:
         """A patient identifier for each record. A record without a patient number counts as a separate patient."""
-        return np.where(self.people != 0, self.people, numbered(self.together(sorted(self.columns))))
+        return np.where(self.people != 0, self.people, make_unique(self.combined_hashes(sorted(self.columns))))
 
 
-def numbered(hashes: Hashes) -> Hashes:
+def make_unique(hashes: Hashes) -> Hashes:
     """Make hashes unique by mixing a running number into duplicates."""
     order = np.argsort(hashes, kind="stable")
     ordered = hashes[order]

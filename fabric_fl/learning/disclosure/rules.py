@@ -38,7 +38,7 @@ class OwnRules:
             remedy='Ask the creator for a larger `least`, or change "least" in participant.json. Nothing was sent.',
         )
 
-    def require_alone(self, alone: int, task: str) -> None:
+    def require_max_unique(self, alone: int, task: str) -> None:
         """Reject an analysis in which more patients have a unique combination of values than the rules allow.
 
         Raises:
@@ -52,3 +52,5 @@ class OwnRules:
                 code="FL-DATA-ALONE",
                 remedy='Ask the creator for fewer columns, or change "alone" in participant.json. Nothing was sent.',
             )
+
+    require_alone = require_max_unique  # Released programs use this name.

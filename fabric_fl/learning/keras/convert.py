@@ -51,7 +51,7 @@ _SHAPES = ("query_shape", "key_shape", "value_shape")
 _ATTENDED = ("value", "key")
 """What the second and third input of MultiHeadAttention are called."""
 _ACTIVATIONS = ("activation", "recurrent_activation")
-HANDS_MASKS_ON = frozenset(
+MASK_PROPAGATING_LAYERS = frozenset(
     {
         "Activation", "Add", "Average", "BatchNormalization", "Bidirectional", "Concatenate", "Dense", "Dot", "Dropout",
         "ELU", "GRU", "GaussianDropout", "GaussianNoise", "GlobalAveragePooling1D", "GroupNormalization", "LSTM",
@@ -96,7 +96,7 @@ def as_keras_2(text: str) -> str:
     return json.dumps(about | {"keras_version": "2.14.0", "backend": "tensorflow"})
 
 
-def for_a_task(text: str) -> str:
+def task_architecture(text: str) -> str:
     """Convert the architecture in a creator's file to the task's format, and check it against the allowlist.
 
     Raises:
@@ -119,16 +119,16 @@ def as_keras_3(text: str) -> str:
         raise ModelError(f"the architecture is not one of Keras 2.14: {error!r}", code="FL-MODEL-SHAPE") from error
 
 
-def opened_by_both(saved: Any) -> Any:
+def portable_config(saved: Any) -> Any:
     """Rewrite the configuration of a model saved by Keras 2.14 so that Keras 3 can load it too.
 
     Models with attention, or with nested models inside a functional one, still load only in Keras 2.14.
     """
     if isinstance(saved, list):
-        return [opened_by_both(item) for item in saved]
+        return [portable_config(item) for item in saved]
     if not isinstance(saved, dict):
         return saved
-    changed = {key: opened_by_both(item) for key, item in saved.items()}
+    changed = {key: portable_config(item) for key, item in saved.items()}
     name, config = _class_and_config(changed)
     if name == "Functional":
         return changed | {"module": "keras", "class_name": "Model", "registered_name": None}

@@ -11,13 +11,13 @@ import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, trained_with_noise
+from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, train_dp_sgd
 from fabric_fl.learning.trainer import TrainingTask
 
 _BACKENDS = ("jax", "torch")
 
 
-def require_noise(task: TrainingTask, backend: str) -> None:
+def require_dp_sgd_support(task: TrainingTask, backend: str) -> None:
     """Reject an optimizer or backend for which DP-SGD is not implemented.
 
     Raises:
@@ -33,7 +33,7 @@ def require_noise(task: TrainingTask, backend: str) -> None:
         )
 
 
-class PrivateSteps:
+class KerasDPSGD:
     """Train a Keras 3 model with DP-SGD.
 
     Args:
@@ -45,7 +45,7 @@ class PrivateSteps:
 
     def __init__(self, network: Any, loss: Any, task: TrainingTask, backend: str) -> None:
         assert task.privacy is not None
-        require_noise(task, backend)
+        require_dp_sgd_support(task, backend)
         self._network, self._loss, self._task = network, loss, task
         self._noise = DPSGD.of(task.privacy)
         self._gradients = self._by_jax() if backend == "jax" else self._by_torch()
@@ -66,7 +66,7 @@ class PrivateSteps:
                 total = [before + added.reshape(before.shape) for before, added in zip(total, of_part, strict=True)]
             return total
 
-        trained = trained_with_noise(
+        trained = train_dp_sgd(
             [np.asarray(array, np.float64) for array in _values(variables)],
             len(examples[0]),
             self._noise,

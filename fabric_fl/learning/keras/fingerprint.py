@@ -18,8 +18,8 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.fingerprint import APART, Probe, fixed_numbers
-from fabric_fl.learning.models.layer_allowlist import LIMIT
+from fabric_fl.learning.fingerprint import OUTPUT_TOLERANCE, Probe, fixed_numbers
+from fabric_fl.learning.models.layer_allowlist import MAX_TEXT_BYTES
 
 logger = logging.getLogger(__name__)
 
@@ -28,7 +28,7 @@ _VARIABLE_AXIS_LENGTH = 32
 """How long an input is along an axis that the model leaves open."""
 
 
-def with_answers(architecture: str, model: Any) -> str:
+def with_fingerprint(architecture: str, model: Any) -> str:
     """Return the architecture with the model's fingerprint added; unchanged if there is none, or no room for it.
 
     Args:
@@ -39,17 +39,17 @@ def with_answers(architecture: str, model: Any) -> str:
     answers = _probe_outputs(described, model)
     if answers is None or not np.isfinite(answers).all():
         return architecture
-    said = {"answers": Probe(()).kept(answers), "library": _library(model)}
+    said = {"answers": Probe(()).sample_outputs(answers), "library": _library(model)}
     text = json.dumps(described | {_FIELD: said})
-    return text if len(text) <= LIMIT else architecture
+    return text if len(text) <= MAX_TEXT_BYTES else architecture
 
 
-def answers_in(architecture: str) -> Array:
-    """Return the reference outputs that `with_answers` stored; an empty array if there are none."""
+def reference_outputs(architecture: str) -> Array:
+    """Return the reference outputs that `with_fingerprint` stored; an empty array if there are none."""
     return np.array(json.loads(architecture).get(_FIELD, {}).get("answers", ()))
 
 
-def require_same_answers(architecture: str, model: Any) -> None:
+def require_same_outputs(architecture: str, model: Any) -> None:
     """Reject a Keras version whose outputs differ from the creator's. A task without a fingerprint passes.
 
     Args:
@@ -66,7 +66,7 @@ def require_same_answers(architecture: str, model: Any) -> None:
     library, expected = _parse_fingerprint(said)
     answers = _probe_outputs(described, model)
     distance = 0.0 if answers is None else expected.distance(answers)
-    if distance > APART:
+    if distance > OUTPUT_TOLERANCE:
         trainer = "TFFTrainer" if library.startswith("Keras 2") else "KerasTrainer"
         raise ModelError(
             f"{_library(model)} computes the task's model differently than {library}, with which it was made: its "
@@ -79,11 +79,11 @@ def require_same_answers(architecture: str, model: Any) -> None:
 
 def distance_between(architecture: str, first: Any, second: Any) -> float:
     """Return the relative distance between the outputs of two models with the same architecture and weights."""
-    inputs = made_up_inputs(json.loads(architecture), second)
+    inputs = synthetic_inputs(json.loads(architecture), second)
     expected, answers = _outputs_or_none(first, inputs), _outputs_or_none(second, inputs)
     if expected is None or answers is None:
         return 0.0
-    return Probe((), answers=Probe(()).kept(expected)).distance(answers)
+    return Probe((), answers=Probe(()).sample_outputs(expected)).distance(answers)
 
 
 def _parse_fingerprint(said: Any) -> tuple[str, Probe]:
@@ -104,7 +104,7 @@ def _probe_outputs(described: Mapping[str, Any], model: Any) -> Array | None:
     own = model.get_weights()
     model.set_weights([_fixed_weight(variable, place) for place, variable in enumerate(model.weights, 1)])
     try:
-        return _outputs_or_none(model, made_up_inputs(described, model))
+        return _outputs_or_none(model, synthetic_inputs(described, model))
     finally:
         model.set_weights(own)
 
@@ -119,7 +119,7 @@ def _outputs_or_none(model: Any, inputs: Array) -> Array | None:
     return np.asarray(outputs if ops is None else ops.convert_to_numpy(outputs))
 
 
-def made_up_inputs(described: Mapping[str, Any], model: Any) -> Array:
+def synthetic_inputs(described: Mapping[str, Any], model: Any) -> Array:
     """Return two synthetic inputs: floats from -1 to 1, or indices for an embedding. With masking, one is padded."""
     layers = list(_layers(described))
     known = [config["input_dim"] for kind, config in layers if kind == "Embedding"]

@@ -13,7 +13,7 @@ from typing import Any
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.learning.errors import LearningUnavailableError, ModelError
-from fabric_fl.learning.keras.convert import HANDS_MASKS_ON, HARD_SIGMOID, as_keras_3
+from fabric_fl.learning.keras.convert import HARD_SIGMOID, MASK_PROPAGATING_LAYERS, as_keras_3
 from fabric_fl.learning.models.layer_allowlist import LAYERS, check_architecture
 from hlf.osutil.pip_hint import package_command
 
@@ -89,7 +89,7 @@ def build_keras_3_model(architecture: str, weights: ModelBlob | None = None) -> 
     for layer in _layers(model):
         kind = type(layer).__name__
         if kind in LAYERS - {"Embedding"}:  # which makes masks
-            layer.supports_masking = kind in HANDS_MASKS_ON
+            layer.supports_masking = kind in MASK_PROPAGATING_LAYERS
     if weights is not None:
         model.set_weights(weights.tensors.arrays())
     return model

@@ -15,8 +15,8 @@ import numpy as np
 from fabric_fl.learning import step_check
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.fingerprint import APART
-from fabric_fl.learning.keras.fingerprint import distance_between, made_up_inputs, package_of
+from fabric_fl.learning.fingerprint import OUTPUT_TOLERANCE
+from fabric_fl.learning.keras.fingerprint import distance_between, package_of, synthetic_inputs
 from fabric_fl.learning.keras.model import build_keras_3_model
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.optimizers import settings_of
@@ -85,12 +85,12 @@ def require_same_training(
             return
         rebuilt.set_weights(described.initial.tensors.arrays())
         _weights_after(own, lambda: None, start)
-        if distance_between(described.architecture, model, rebuilt) > APART:
+        if distance_between(described.architecture, model, rebuilt) > OUTPUT_TOLERANCE:
             return
-        x = made_up_inputs(json.loads(described.architecture), rebuilt)
+        x = synthetic_inputs(json.loads(described.architecture), rebuilt)
         try:
             shape = tuple(rebuilt(x, training=False).shape)
-            y = step_check.made_up_labels(described.loss, shape, -1)
+            y = step_check.synthetic_labels(described.loss, shape, -1)
             steps = _own_step(model, loss, described.loss), _task_step(rebuilt, described)
             for factor, share in _MODEL_STEPS:
                 batch = x, y, np.full(shape[:-1] or shape, share, np.float32)
@@ -125,7 +125,7 @@ def _descend(model: Any, variables: Sequence[Any], make: Callable[[list[Any]], A
     as_tensor = keras.ops.convert_to_tensor if hasattr(keras, "ops") else tensorflow().constant
     optimizer = make(trained)
     for step in range(2 if trained else 0):
-        gradients = [as_tensor(step_check.made_up_gradient(variable.shape, step, factor)) for variable in trained]
+        gradients = [as_tensor(step_check.synthetic_gradient(variable.shape, step, factor)) for variable in trained]
         optimizer.apply_gradients(list(zip(gradients, trained, strict=True)))
 
 

@@ -19,8 +19,8 @@ from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import require_weighted_classes
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
-from fabric_fl.learning.keras.dp_sgd import PrivateSteps, require_noise
-from fabric_fl.learning.keras.fingerprint import require_same_answers
+from fabric_fl.learning.keras.dp_sgd import KerasDPSGD, require_dp_sgd_support
+from fabric_fl.learning.keras.fingerprint import require_same_outputs
 from fabric_fl.learning.keras.model import build_keras_3_model, keras_3, require_keras_3
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
@@ -87,7 +87,7 @@ class KerasTrainer(BaseTrainer):
                     remedy="Train with TFFTrainer, or ask the creator for a task with one of these.",
                 )
             if task.privacy is not None:
-                require_noise(task, keras_3().config.backend())
+                require_dp_sgd_support(task, keras_3().config.backend())
             self._examples(task.max_examples)
             self._data.warn_of_batches(task.batch_size)
             if self._holdout is not None:
@@ -105,7 +105,7 @@ class KerasTrainer(BaseTrainer):
         return int(self._data.count)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Train from these weights. On a processor, with as many threads, the same call gives the same bits."""
+        """Train from these weights. Without noise, on a CPU and as many threads, equal calls give the same bits."""
         with self._lock:
             network = self._prepare(task, model)
             deltas, counts = [], []
@@ -168,7 +168,7 @@ class KerasTrainer(BaseTrainer):
             require_kind(task, KIND)
             self._read(task)
             self._model = build_keras_3_model(task.architecture, model)
-            require_same_answers(task.architecture, self._model)
+            require_same_outputs(task.architecture, self._model)
             self._interface = Interface.of(self._model, task.loss)
             require_weighted_classes(self._class_weight, task.loss, self._interface.classes)
             self._key = task.setup, model.layout
@@ -179,7 +179,7 @@ class KerasTrainer(BaseTrainer):
         """Train from a model's weights on features, labels and, if there are any, weights of the examples."""
         network.set_weights(model.tensors.arrays())
         if task.privacy is not None:
-            PrivateSteps(network, _loss(task.loss), task, keras_3().config.backend()).learn(arrays)
+            KerasDPSGD(network, _loss(task.loss), task, keras_3().config.backend()).learn(arrays)
             return
         name, fixed = OPTIMIZERS[task.optimizer]
         options = {**fixed, **settings_of(task.optimizer, task.settings)}

@@ -19,13 +19,13 @@ from fabric_fl.learning.numpy_trainer import KIND as NUMPY
 from fabric_fl.learning.numpy_trainer import describe_mlp
 from fabric_fl.learning.tff.model import KIND as KERAS
 
-ANSWERS = {
+OUTPUT_LAYERS = {
     "yes-no": ("sigmoid", "binary_crossentropy"),
     "class": ("softmax", "sparse_categorical_crossentropy"),
     "number": ("linear", "mean_squared_error"),
 }
 """For each type of target, the last layer's activation and the loss."""
-MOST_UNITS = 1 << 20
+MAX_UNITS = 1 << 20
 """Maximum number of inputs, of units in a layer, and of pixels along a side."""
 _CHOOSE = "Choose one of these."
 
@@ -37,7 +37,7 @@ def describe_table_model(
 
     Args:
         inputs: Number of input features.
-        answer: Type of the target, a key of `ANSWERS`.
+        answer: Type of the target, a key of `OUTPUT_LAYERS`.
         classes: Number of classes, if the target is a class.
         hidden: Units of the hidden layer.
         seed: Seed of the initial weights.
@@ -68,27 +68,27 @@ def describe_model_of(schema: Schema, kind: str, hidden: int = 16, seed: int = 0
             f"a model's kind must be {KERAS} or {NUMPY}, not {kind!r}", code="FL-MODEL-OPTION", remedy=_CHOOSE
         )
     _require_in_range(hidden=(hidden, 0))
-    return describe_mlp([schema.width, *([hidden] if hidden else []), classes], ANSWERS[answer][1], seed)
+    return describe_mlp([schema.width, *([hidden] if hidden else []), classes], OUTPUT_LAYERS[answer][1], seed)
 
 
 def describe_requested(request: ModelRequest) -> ModelDescription:
     """Describe the network that a task file asks for: for the columns of its schema, with so many `hidden` units.
 
     Raises:
-        Exception: As reading a field raises it: there is no schema, or the number is too small or too large.
+        TaskFileError: There is no schema, or `hidden` is too small or too large.
     """
     hidden = request.fields.get("hidden")
     if request.terms is None:
         assert hidden is not None  # without it the file names files
         raise hidden.error("this needs `data`, the schema of the table that the model reads")
     usual = 0 if request.private else 16  # noise is added to every weight
-    units = usual if hidden is None else hidden.integer(0, MOST_UNITS)
+    units = usual if hidden is None else hidden.integer(0, MAX_UNITS)
     if request.terms.policy is not None:
-        return describe_rule(request.terms.policy, request.kind, units)
+        return describe_q_network(request.terms.policy, request.kind, units)
     return describe_model_of(request.terms.schema, request.kind, units)
 
 
-def describe_rule(policy: Policy, kind: str = NUMPY, hidden: int = 16) -> ModelDescription:
+def describe_q_network(policy: Policy, kind: str = NUMPY, hidden: int = 16) -> ModelDescription:
     """Describe a Q-network, which estimates the value of each action in a state.
 
     Raises:
@@ -156,10 +156,10 @@ class _Network:
         self._shape = self._shape[-1:]
 
     def described(self, answer: str, classes: int) -> ModelDescription:
-        if answer not in ANSWERS:
-            message = f"a model's output must be one of {', '.join(ANSWERS)}, not {answer!r}"
+        if answer not in OUTPUT_LAYERS:
+            message = f"a model's output must be one of {', '.join(OUTPUT_LAYERS)}, not {answer!r}"
             raise ModelError(message, code="FL-MODEL-OPTION", remedy=_CHOOSE)
-        activation, loss = ANSWERS[answer]
+        activation, loss = OUTPUT_LAYERS[answer]
         if answer == "class":
             _require_in_range(classes=(classes, 2))
         self.dense(classes if answer == "class" else 1, activation)
@@ -202,6 +202,6 @@ def _object(module: str, kind: str, config: dict[str, Any]) -> dict[str, Any]:
 
 def _require_in_range(**numbers: tuple[int, int]) -> None:
     for name, (number, least) in numbers.items():
-        if not least <= number <= MOST_UNITS:
-            message = f"{name} must be between {least} and {MOST_UNITS}, not {number}"
+        if not least <= number <= MAX_UNITS:
+            message = f"{name} must be between {least} and {MAX_UNITS}, not {number}"
             raise ModelError(message, code="FL-MODEL-OPTION", remedy="Choose a number between these.")

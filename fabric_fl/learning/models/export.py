@@ -24,7 +24,7 @@ from fabric_fl.aggregation import (
 from fabric_fl.data import DataSpec
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.keras.convert import opened_by_both
+from fabric_fl.learning.keras.convert import portable_config
 from fabric_fl.learning.keras.model import build_keras_3_model, has_keras_3, keras_3
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.registry import part_of
@@ -96,15 +96,15 @@ def save_keras(place: Path, task: Task, _number: int, model: ModelBlob, _state: 
         build_keras_3_model(task.model.architecture, model).save(place)
         return place
     to_keras(task, model).save(place)
-    write_for_both(place)
+    make_portable(place)
     return place
 
 
-def write_for_both(place: Path) -> None:
+def make_portable(place: Path) -> None:
     """Write a saved model's configuration so that Keras 3 opens it, too: the weights stay as they are."""
     with zipfile.ZipFile(place) as saved:
         parts = {part.filename: saved.read(part) for part in saved.infolist()}
-    parts["config.json"] = json.dumps(opened_by_both(json.loads(parts["config.json"]))).encode()
+    parts["config.json"] = json.dumps(portable_config(json.loads(parts["config.json"]))).encode()
     with zipfile.ZipFile(place, "w") as written:
         for name, content in parts.items():
             written.writestr(zipfile.ZipInfo(name), content)

@@ -25,7 +25,7 @@ _FLOAT32 = (
     "Call keras.mixed_precision.set_global_policy('float32') before you build the model, and give layers no dtype."
 )
 
-LIMIT = 1 << 20
+MAX_TEXT_BYTES = 1 << 20
 """Bytes of an architecture's text, the same as the contract's."""
 
 MAX_DEPTH = 32
@@ -98,8 +98,8 @@ def check_architecture(text: str, *, own: bool = False) -> dict[str, Any]:
 
 
 def _checked(text: str) -> dict[str, Any]:
-    if len(text.encode()) > LIMIT:
-        raise _unsafe(f"its text is longer than {LIMIT} bytes", "Build a model of fewer layers.")
+    if len(text.encode()) > MAX_TEXT_BYTES:
+        raise _unsafe(f"its text is longer than {MAX_TEXT_BYTES} bytes", "Build a model of fewer layers.")
     try:
         architecture = json.loads(text)
     except (ValueError, RecursionError) as error:

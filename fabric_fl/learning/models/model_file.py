@@ -17,7 +17,7 @@ from fabric_fl.aggregation import BlobError, ModelBlob, decode_model, encode
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.schema import Column, Number
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.models.prediction import like_input, predict, predict_arrays, predict_table, takes_arrays
+from fabric_fl.learning.models.prediction import in_input_form, predict, predict_arrays, predict_table, takes_arrays
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.errors import FLError
@@ -80,7 +80,7 @@ class SavedModel:
             return predict_arrays(task, self.weights, records)
         if isinstance(records, Mapping):
             return predict(task, self.weights, records, reading)
-        return like_input(records, *predict_table(task, self.weights, records, reading))
+        return in_input_form(records, *predict_table(task, self.weights, records, reading))
 
     def decide(self, state: Any) -> int:
         """Return the number of the best action in a state, as `Participant.decide` does."""
@@ -95,7 +95,7 @@ def save_model(place: Path, task: Task, number: int, model: ModelBlob, _state: o
     return place
 
 
-def predicts(task: Mapping[str, Any]) -> bool:
+def can_predict(task: Mapping[str, Any]) -> bool:
     """Return whether a task's models make predictions for single records."""
     if not task.get("data") or not kind_of(task["model"]["kind"]).outputs:
         return False

@@ -18,7 +18,7 @@ from fabric_fl.learning.datasets.convert import Array, array_of
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.metrics import to_probabilities
 from fabric_fl.learning.numpy_trainer import probabilities
-from fabric_fl.learning.registry import imported, kind_of, part_of
+from fabric_fl.learning.registry import import_object, kind_of, part_of
 from fabric_fl.learning.trainer import TrainingTask
 
 logger = logging.getLogger(__name__)
@@ -83,7 +83,7 @@ def predict_table(
     from fabric_fl.data.reader import read_new_records
 
     try:
-        schema, chosen = read_as(task, data, reading, usual)
+        schema, chosen = prediction_reading(task, data, reading, usual)
         table, unfit = read_new_records(data, schema, chosen)
     except TableError as error:
         raise DataError(error.message, code=error.code, remedy=error.remedy) from error
@@ -110,7 +110,7 @@ def predict_arrays(task: TrainingTask, model: ModelBlob, features: Any, **option
     """
     x = array_of(features, "features")
     try:
-        outputs: Array = imported(kind_of(task.kind).arrays)(task, model, x, **options)
+        outputs: Array = import_object(kind_of(task.kind).arrays)(task, model, x, **options)
     except (ValueError, TypeError, RuntimeError) as error:  # as numpy, Keras and PyTorch reject a shape
         raise DataError(
             f"the model does not take features of the shape {list(x.shape)} and the type {x.dtype}",
@@ -130,7 +130,7 @@ def keras_arrays(task: TrainingTask, model: ModelBlob, x: Array) -> Array:
     return np.asarray(build(without_state(task.architecture) or task.architecture, model).predict(x, verbose=0))
 
 
-def read_as(
+def prediction_reading(
     task: TrainingTask, data: Any, reading: ReadingOptions | None, usual: ReadingOptions | None
 ) -> tuple[Schema, ReadingOptions]:
     """Return the columns that a task's model reads of new records, and how they are read.
@@ -143,7 +143,7 @@ def read_as(
     """
     schema, reads = _terms(task).unanswered, kind_of(task.kind).reads
     if reads:
-        known: Collection[str] = imported(reads)(task)
+        known: Collection[str] = import_object(reads)(task)
         others = [column.name for column in schema.columns if column.name not in known]
         schema = replace(schema, columns=tuple(column for column in schema.columns if column.name in known))
         reading, usual = (None if given is None else given.without(others) for given in (reading, usual))
@@ -152,7 +152,7 @@ def read_as(
     return schema, reading_as_usual(data, schema, reading, usual)
 
 
-def like_input(data: Any, table: Table, predictions: Mapping[str, Array]) -> Any:
+def in_input_form(data: Any, table: Table, predictions: Mapping[str, Array]) -> Any:
     """Return predictions as a DataFrame aligned with the input DataFrame, or else as lists with row numbers."""
     for doubt in table.doubts:
         logger.warning("%s", doubt)
@@ -168,7 +168,7 @@ def like_input(data: Any, table: Table, predictions: Mapping[str, Array]) -> Any
 def _needed(task: TrainingTask, terms: DataSpec) -> Collection[str]:
     """Return the columns that a prediction requires."""
     needs = kind_of(task.kind).needs
-    return imported(needs)(task) if needs else terms.needed
+    return import_object(needs)(task) if needs else terms.needed
 
 
 def terms_of_records(task: TrainingTask) -> DataSpec:
@@ -212,9 +212,9 @@ def keras_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: 
 
 def torch_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
     """Return a PyTorch module's predictions for a table's records, by name."""
-    from fabric_fl.learning.torch.model import answers_of
+    from fabric_fl.learning.torch.model import module_outputs
 
-    return _named(terms, to_probabilities(task.loss, answers_of(task, model, terms.inputs(table))))
+    return _named(terms, to_probabilities(task.loss, module_outputs(task, model, terms.inputs(table))))
 
 
 def _named(terms: DataSpec, answers: Array) -> dict[str, Array]:

@@ -12,13 +12,13 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
-from fabric_fl.aggregation.millionths import ERRORS
+from fabric_fl.aggregation.millionths import ERROR_METRICS
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError, ModelError, TrainerError, TrainingError
 from fabric_fl.learning.own_code.architecture import Architecture
 from fabric_fl.learning.own_code.local_metrics import numbers_in
 from fabric_fl.learning.own_code.site import Site
-from fabric_fl.learning.own_code.weights import plain, shape_difference
+from fabric_fl.learning.own_code.weights import shape_difference, without_index
 from fabric_fl.learning.seeding import seed_tensorflow, seeded
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
 from fl_chaincode.records import Task
@@ -92,7 +92,7 @@ class OwnCodeTrainer(ABC):
         names = model.tensors.names
         if unfit := [name for name, array in zip(names, last, strict=True) if not np.isfinite(array).all()]:
             raise TrainingError(
-                f"after {caller} in round {task.round}, the weight {plain(unfit[0])} holds NaN or infinity",
+                f"after {caller} in round {task.round}, the weight {without_index(unfit[0])} holds NaN or infinity",
                 remedy="Check the data for missing values, scale them, or lower the learning rate. Nothing was sent.",
             )
         delta = [before - after for before, after in zip(first, last, strict=True)]
@@ -132,7 +132,7 @@ class OwnCodeTrainer(ABC):
         # A metric that these examples cannot give is left out. A loss that is NaN counts as the worst.
         metrics = {name: value for name, value in numbers.items() if name == "loss" or math.isfinite(value)}
         if self.task.masking is not None:
-            for name in sorted(metrics.keys() & _sent_names(task) - set(ERRORS)):
+            for name in sorted(metrics.keys() & _sent_names(task) - set(ERROR_METRICS)):
                 self._require_proportion(name, returned[name], metrics[name])
         return metrics
 
@@ -142,11 +142,12 @@ class OwnCodeTrainer(ABC):
             raise TrainerError(
                 f"{self.task.id} is masked, and cannot round {name} so that it hides single records: `evaluate` of "
                 f"{self.site.name} has returned {value:g}, which is not a proportion",
-                remedy=f"Return it as a float between 0 and 1. Besides those, a masked task takes {', '.join(ERRORS)}. "
-                "A metric that the task's `metrics` do not name stays in your organisation.",
+                remedy="Return it as a float between 0 and 1. Besides those, a masked task takes "
+                f"{', '.join(ERROR_METRICS)}. A metric that the task's `metrics` do not name stays in your "
+                "organisation.",
             )
 
-    def _require_change(self, task: TrainingTask, delta: Sequence[Array], whose: str) -> None:
+    def _require_change(self, task: TrainingTask, delta: Sequence[Array], caller: str) -> None:
         """Reject code that has never changed a trained weight. Later, it may well keep its best epoch."""
         statistics = set(self._architecture.statistics)
         trained = [array for place, array in enumerate(delta) if place not in statistics] or delta
@@ -154,7 +155,7 @@ class OwnCodeTrainer(ABC):
             self.site.metrics.note_update(task.round)
         elif not self.site.metrics.has_update():
             raise TrainerError(
-                f"{whose} has changed no weight in round {task.round}",
+                f"{caller} has changed no weight in round {task.round}",
                 remedy="Train the model that `fit` is given, or return the trained one. Nothing was sent.",
             )
 

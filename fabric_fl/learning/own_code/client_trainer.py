@@ -116,10 +116,12 @@ class ClientTrainer(OwnCodeTrainer):
     def _local_at(self, place: int) -> Array:
         if place not in self._local:
             unsent = self._unsent[place]
-            self._local[place] = self._asked(place) if unsent.values is None else np.array(unsent.values, unsent.dtype)
+            self._local[place] = (
+                self._from_client(place) if unsent.values is None else np.array(unsent.values, unsent.dtype)
+            )
         return self._local[place]
 
-    def _asked(self, place: int) -> Array:
+    def _from_client(self, place: int) -> Array:
         """Return a local array whose values the task does not list."""
         with self.site.calling("get_parameters"):
             own = self._client.get_parameters({}) if hasattr(self._client, "get_parameters") else []

@@ -13,11 +13,11 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.own_code.weights import as_array
 from fabric_fl.learning.tff.unwrap import is_from
-from fabric_fl.learning.torch.sampling import is_plain, loader_like, sampled
+from fabric_fl.learning.torch.sampling import is_plain, loader_like, sampled_examples
 
 Indices = npt.NDArray[np.intp]
 
@@ -31,7 +31,7 @@ def count_examples(data: Any) -> int | None:
     return next(iter(_candidate_counts(data)), None)
 
 
-def split(data: Any, share: Share) -> tuple[Any, Any]:
+def split(data: Any, share: HoldoutFraction) -> tuple[Any, Any]:
     """Return the data to train on and the held-out data, both in the form of `data`. The second is None if it is empty.
 
     In arrays and data frames, the content of an example decides its side. In a data set, its position does.
@@ -45,9 +45,9 @@ def split(data: Any, share: Share) -> tuple[Any, Any]:
     columns = list(_columns(data, count))
     positions = np.arange(count)
     has_values = all(hasattr(column, "shape") and hasattr(column, "__array__") for column in columns)
-    held = share.chosen(_rows(columns, count) if has_values else [(positions, positions)])
+    held = share.holdout_mask(_rows(columns, count) if has_values else [(positions, positions)])
     if held.all():
-        raise share.leaves_nothing(is_held_out=False)
+        raise share.empty_side_error(is_held_out=False)
     held_out = _select_examples(data, count, positions[held], is_held_out=True) if held.any() else None
     return _select_examples(data, count, positions[~held], is_held_out=False), held_out
 
@@ -66,7 +66,7 @@ def _candidate_counts(data: Any) -> list[int]:
         return _count_tf_dataset(data)
     if _is_loader(data):
         is_stream = isinstance(data.dataset, sys.modules["torch"].utils.data.IterableDataset)
-        return _candidate_counts(data.dataset) if is_stream else [len(sampled(data).dataset)]
+        return _candidate_counts(data.dataset) if is_stream else [len(sampled_examples(data).dataset)]
     if is_from(data, "keras", "tf_keras") and hasattr(data, "on_epoch_end"):  # A Sequence holds batches.
         sizes = [count_examples(data[number]) for number in range(len(data))]
         return [] if None in sizes else [sum(size or 0 for size in sizes)]

@@ -10,16 +10,16 @@ from typing import Any
 
 from fabric_fl.aggregation import Layout, ModelBlob
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainerError
 from fabric_fl.learning.own_code.base import OwnCodeTrainer
 from fabric_fl.learning.own_code.examples import count_examples, split
-from fabric_fl.learning.own_code.job import Job, warn_of_unread_share, watched
+from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_unread_share
 from fabric_fl.learning.own_code.local_metrics import numbers_in
 from fabric_fl.learning.own_code.models import copy_of, is_builder, values_of, weights_in
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.learning.own_code.weights import Fit, Weights
-from fabric_fl.learning.seeding import TURN, seeded
+from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK, seeded
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.records import Task
 
@@ -55,10 +55,10 @@ class FitTrainer(OwnCodeTrainer):
         _require_arguments(task, holdout, model, fit, evaluate, examples)
         self._is_share = isinstance(holdout, Real)
         if self._is_share:
-            share = Share(float(holdout), site.holdouts)
+            share = HoldoutFraction(float(holdout), site.holdouts)
             data, holdout = split(data, share)
             if holdout is None:
-                logger.warning("%s, so %s gives no scores", share.leaves_nothing(is_held_out=True).message, site.name)
+                logger.warning("%s, so %s gives no scores", share.empty_side_error(is_held_out=True).message, site.name)
         elif evaluate is not None and holdout is None:
             logger.warning("%s has `evaluate` but no `holdout`, so it gives no scores", site.name)
         if evaluate is None and holdout is not None:
@@ -101,7 +101,7 @@ class FitTrainer(OwnCodeTrainer):
 
     def module(self, _task: TrainingTask, model: ModelBlob) -> Any:
         """Return a new object of the organisation's own kind, with a model's weights."""
-        with TURN:
+        with GLOBAL_RNG_LOCK:
             if is_builder(self._model):
                 weights = self._arranged(model)
             else:
@@ -132,7 +132,7 @@ class FitTrainer(OwnCodeTrainer):
 
     def _call_fit(self, model: Any, job: Job) -> object:
         assert self._fit is not None  # `check` has seen to it.
-        job, read = watched(job)
+        job, read = track_reads(job)
         with self.site.calling("fit"):
             returned = self._fit(model, job)
         if self._is_share and "data" not in read:

@@ -51,7 +51,7 @@ class Job:
         return cls(*fixed, seed, device, settings, task.round, **own)
 
 
-def watched(job: Job) -> tuple[Job, set[str]]:
+def track_reads(job: Job) -> tuple[Job, set[str]]:
     """Return a stand-in for a job, and a set that collects the names of the attributes that are read from it."""
     read: set[str] = set()
 

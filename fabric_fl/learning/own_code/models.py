@@ -15,7 +15,7 @@ from fabric_fl.learning.models.description import PLAIN_MEAN, ModelDescription
 from fabric_fl.learning.own_code.architecture import KIND, LOSS, Architecture, Unsent
 from fabric_fl.learning.own_code.array_weights import ArrayWeights
 from fabric_fl.learning.own_code.keras_weights import PACKAGES, KerasWeights
-from fabric_fl.learning.own_code.weights import Role, Weights, plain
+from fabric_fl.learning.own_code.weights import Role, Weights, without_index
 from fabric_fl.learning.tff.unwrap import is_from
 from fabric_fl.learning.torch.runtime import require_package
 from fl_chaincode.records import Task
@@ -112,7 +112,7 @@ def values_of(model: ModelBlob) -> list[Array]:
 
 def arrays_by_name(_task: Task, model: ModelBlob) -> dict[str, Array]:
     """Return copies of a model's arrays by name. The names keep their numbers if two would be equal without."""
-    names = [plain(name) for name in model.tensors.names]
+    names = [without_index(name) for name in model.tensors.names]
     keys = names if len(set(names)) == len(names) else model.tensors.names
     return {key: np.array(array) for key, array in zip(keys, values_of(model), strict=True)}
 

@@ -102,8 +102,8 @@ class Weights(ABC):
         Raises:
             ModelError: The number of weights, their shapes or the frozen weights differ from the task's.
         """
-        wanted = [plain(name) for name in layout.names]
-        named = dict(zip(map(plain, numbered(part.name for part in self.sent)), self.sent, strict=True))
+        wanted = [without_index(name) for name in layout.names]
+        named = dict(zip(map(without_index, numbered(part.name for part in self.sent)), self.sent, strict=True))
         if len(named) == len(self.sent) and sorted(named) == sorted(wanted):
             self.sent = [named[name] for name in wanted]
         if difference := shape_difference([part.shape for part in self.sent], layout):
@@ -140,7 +140,7 @@ def as_array(value: Any) -> Array:
     return array.astype(np.float32) if array.dtype.name.startswith(("bfloat", "float8")) else array
 
 
-def plain(name: str) -> str:
+def without_index(name: str) -> str:
     """Return a tensor's name without its number."""
     return name.partition(":")[2]
 
@@ -151,5 +151,5 @@ def shape_difference(shapes: Sequence[tuple[int, ...]], layout: Layout) -> str:
         return f"{len(shapes)} arrays of weights to send, and the task has {len(layout.shapes)}"
     for name, own, wanted in zip(layout.names, shapes, layout.shapes, strict=True):
         if own != wanted:
-            return f"the shape {list(own)} for the weight {plain(name)}, and the task has {list(wanted)}"
+            return f"the shape {list(own)} for the weight {without_index(name)}, and the task has {list(wanted)}"
     return ""

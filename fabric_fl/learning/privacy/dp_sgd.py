@@ -89,7 +89,7 @@ def require_sgd(optimizer: str) -> None:
         )
 
 
-def trained_with_noise(
+def train_dp_sgd(
     weights: Weights,
     records: int,
     noise: DPSGD,

@@ -15,10 +15,10 @@ from fabric_fl.aggregation import ModelBlob
 from fabric_fl.data import DataSpec
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError, TrainingError
-from fabric_fl.learning.local_training import train_alone
-from fabric_fl.learning.metrics import Answers
+from fabric_fl.learning.local_training import train_local_model
+from fabric_fl.learning.metrics import Classification
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
-from fabric_fl.learning.trainer_checks import held_out
+from fabric_fl.learning.trainer_checks import validate_predictions
 
 _MAX_TRIALS = 3
 """Number of failed trials before the user is warned, because a single one may fail by chance."""
@@ -47,7 +47,7 @@ class BaselineComparison:
         return f"on {self.records} held-out records its loss is {self.loss:.3g}, and that of the guess {self.guess:.3g}"
 
 
-def worth_of(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> BaselineComparison | None:
+def compare_with_baseline(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> BaselineComparison | None:
     """Compare a model with the baseline on the trainer's held-out records; None if that is not possible.
 
     Args:
@@ -59,7 +59,7 @@ def worth_of(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Baseline
     if answers is None or (task.data is not None and DataSpec.from_text(task.data).policy is not None):
         return None
     try:
-        predictions, labels = held_out(trainer, answers(task, model))
+        predictions, labels = validate_predictions(trainer, answers(task, model))
         loss = float(trainer.evaluate(task, model)["loss"])
     except DataError:  # there is no holdout
         return None
@@ -67,14 +67,14 @@ def worth_of(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Baseline
         return BaselineComparison(len(labels), loss, float(np.asarray(labels, np.float64).var(axis=0).mean()))
     if "crossentropy" not in task.loss:
         return None
-    judged = Answers(task.loss, predictions, labels)
+    judged = Classification(task.loss, predictions, labels)
     if judged.true.ndim > 1:  # several labels an example
         return None
     counts = np.unique(judged.true, return_counts=True)[1]
     return BaselineComparison(len(labels), loss, _entropy(counts / counts.sum()))
 
 
-def rehearse_noise(
+def run_noise_trial(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, *, rounds: int, organisations: int
 ) -> BaselineComparison | None:
     """Run trials until one beats the baseline, three at most; return the last comparison, or None if there is none.
@@ -88,7 +88,7 @@ def rehearse_noise(
         rounds: Number of rounds in the task.
         organisations: Number of organisations that train in each round.
     """
-    if worth_of(trainer, task, initial) is None:
+    if compare_with_baseline(trainer, task, initial) is None:
         return None
     assert task.privacy is not None
     reduced_noise = (Decimal(task.privacy.noise) / Decimal(organisations).sqrt()).quantize(Decimal("0.001"))
@@ -96,7 +96,9 @@ def rehearse_noise(
     comparison = None
     for _ in range(_MAX_TRIALS):
         try:
-            comparison = worth_of(trainer, task, train_alone(trainer, local_task, name, msp_id, initial, rounds))
+            comparison = compare_with_baseline(
+                trainer, task, train_local_model(trainer, local_task, name, msp_id, initial, rounds)
+            )
         except TrainingError:  # it diverged
             continue
         if comparison is not None and comparison.is_better:

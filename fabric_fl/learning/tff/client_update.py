@@ -15,7 +15,7 @@ import numpy as np
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.tff.io_spec import Streamed
 from fabric_fl.learning.tff.model import as_tff_model, make_loss, make_optimizer
-from fabric_fl.learning.tff.runtime import as_written, loop, tensorflow
+from fabric_fl.learning.tff.runtime import loop, tensorflow, without_autograph
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.specification import SCAFFOLD
 
@@ -94,7 +94,7 @@ class ClientUpdate:
         self._tff_model = None if like_tff is None else as_tff_model(keras_model, task.loss, like_tff)
         for name in () if like_tff is None else ("forward_pass", "predict_on_batch"):
             method = getattr(type(self._tff_model), name).python_function
-            setattr(self._tff_model, name, as_written(partial(method, self._tff_model)))
+            setattr(self._tff_model, name, without_autograph(partial(method, self._tff_model)))
         self._in_place = like_tff is None and task.optimizer == "sgd"
         self._mu = task.mu
         # SCAFFOLD's correction of each trained weight, which the caller assigns before a round
@@ -216,7 +216,7 @@ def hyper_parameters(task: TrainingTask) -> dict[str, np.float32]:
     return {name: np.float32(value) for name, value in optimizer.get_hparams(state).items()}
 
 
-def drawn_states(seed: int, client: int, count: int) -> Array:
+def generator_states(seed: int, client: int, count: int) -> Array:
     """Return the initial states of `count` random generators (dropout, noise), int64 `[count, 3]`."""
     states = np.zeros((count, 3), np.int64)
     for index in range(count):

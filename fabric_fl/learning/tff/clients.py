@@ -14,14 +14,14 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.datasets.examples import Examples, require_number
-from fabric_fl.learning.datasets.holdout import Share, hashes_of
+from fabric_fl.learning.datasets.examples import Examples, require_max_examples
+from fabric_fl.learning.datasets.holdout import HoldoutFraction, example_hashes
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.tff.datasets import Dataset, is_dataset
 
 logger = logging.getLogger(__name__)
 
-ONLY = "client"
+SINGLE_CLIENT = "client"
 
 
 class Clients:
@@ -33,7 +33,7 @@ class Clients:
         class_weight: How much the examples of a class count, by its number.
 
     Raises:
-        DataError: It is none of these, or not finite, or empty, or endless.
+        DataError: The data have none of these forms, or are not finite, empty or endless.
     """
 
     def __init__(self, data: Any, class_weight: Mapping[int, float] | None = None) -> None:
@@ -46,12 +46,12 @@ class Clients:
         self._datasets: dict[str, Dataset] = {}
         self._read: dict[str, Examples] = {}
         for name in self._names:
-            with about(name):
+            with naming_client(name):
                 if is_dataset(named[name]):
                     self._datasets[name] = Dataset(named[name])
                 else:
                     self._read[name] = Examples.of(named[name])
-        self._share: Share | None = None
+        self._share: HoldoutFraction | None = None
         self._is_held_out = False
         self._seed: int | None = None
         self._reading: tuple[int, int | None, Path | None] = (0, None, None)  # as `Dataset.read` takes it
@@ -73,7 +73,7 @@ class Clients:
         kept = zip(self._names, np.split(chosen, ends), strict=True)
         return Clients({name: self._read[name].only(part) for name, part in kept if part.any()}, self._class_weight)
 
-    def split(self, share: Share) -> tuple[Clients, Clients]:
+    def split(self, share: HoldoutFraction) -> tuple[Clients, Clients]:
         """Return the examples to train on, and the share of them that is held out."""
         return self._side(share, is_held_out=False), self._side(share, is_held_out=True)
 
@@ -92,22 +92,22 @@ class Clients:
         """
         self._reading = (len(input_shape), max_examples, private)
         for name in [name for name in self._names if name not in self._read]:
-            with about(name):
+            with naming_client(name):
                 examples = self._datasets[name].read(client_seed(0, name), *self._reading)
                 if self._share is not None and not self._is_held_out:
                     self._require_same_examples(name, examples)
             self._take(name, examples)
         if not self._names:
             assert self._share is not None
-            raise self._share.leaves_nothing(is_held_out=self._is_held_out)
+            raise self._share.empty_side_error(is_held_out=self._is_held_out)
         clients = {name: self._read[name] for name in self._names}
         if self._class_weight or any(examples.weights is not None for examples in clients.values()):
             clients = {name: examples.weighted(self._class_weight or {}) for name, examples in clients.items()}
         for name, examples in clients.items():
-            with about(name):
+            with naming_client(name):
                 examples.require_features(input_shape)
         if max_examples is not None:
-            require_number(sum(len(examples) for examples in clients.values()), max_examples)
+            require_max_examples(sum(len(examples) for examples in clients.values()), max_examples)
         return clients
 
     def read_again(self, seed: int) -> bool:
@@ -131,7 +131,7 @@ class Clients:
                 *(" or ".join(sorted(map(str, own))), size),
             )
 
-    def _side(self, share: Share, *, is_held_out: bool) -> Clients:
+    def _side(self, share: HoldoutFraction, *, is_held_out: bool) -> Clients:
         side = copy(self)
         side._share, side._is_held_out, side._names, side._read = share, is_held_out, list(self._names), {}
         side._class_weight = None if is_held_out else self._class_weight
@@ -151,7 +151,7 @@ class Clients:
         """Return a dataset's examples once more; None if it can be read only once."""
         dataset = self._datasets[name]
         try:
-            with about(name):
+            with naming_client(name):
                 return dataset.read(client_seed(seed, name), *self._reading)
         except DataError as error:
             if error.code != "FL-DATA-EMPTY":
@@ -165,7 +165,7 @@ class Clients:
         if not self._datasets[name].can_vary:
             return
         second = self._next_reading(name, 1)
-        if second is None or sorted(hashes_of(second.parts())) != sorted(hashes_of(first.parts())):
+        if second is None or sorted(example_hashes(second.parts())) != sorted(example_hashes(first.parts())):
             raise DataError(
                 "the dataset gives other examples each time that it is read, so no share of it can be held out",
                 code="FL-DATA-HOLDOUT",
@@ -183,7 +183,7 @@ def _by_client(data: Any) -> Mapping[Any, Any]:
         return {name: data.create_tf_dataset_for_client(name) for name in data.client_ids}
     if isinstance(data, list | tuple) and data and all(map(is_dataset, data)):
         return {f"{number:0{len(str(len(data)))}}": item for number, item in enumerate(data)}
-    return data if isinstance(data, Mapping) else {ONLY: data}
+    return data if isinstance(data, Mapping) else {SINGLE_CLIENT: data}
 
 
 def client_seed(seed: int, name: str) -> int:
@@ -192,11 +192,11 @@ def client_seed(seed: int, name: str) -> int:
 
 
 @contextmanager
-def about(name: str) -> Iterator[None]:
+def naming_client(name: str) -> Iterator[None]:
     """Name the client in an error about its data, if there are several."""
     try:
         yield
     except DataError as error:
-        if name == ONLY:
+        if name == SINGLE_CLIENT:
             raise
         raise DataError(f"client {name}: {error.message}", code=error.code, remedy=error.remedy) from error

@@ -22,14 +22,14 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, trained_with_noise
+from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, train_dp_sgd
 from fabric_fl.learning.tff.client_update import ClientUpdate
 from fabric_fl.learning.tff.in_process import Client
 from fabric_fl.learning.tff.io_spec import Interface, Streamed
-from fabric_fl.learning.tff.runtime import compiled, loop, tensorflow
+from fabric_fl.learning.tff.runtime import loop, tensorflow, trace_function
 from fabric_fl.learning.trainer import TrainingTask
 
-APART = frozenset(
+PER_RECORD_LAYERS = frozenset(
     {
         "Activation", "Add", "AveragePooling1D", "AveragePooling2D", "BatchNormalization", "Conv1D", "Conv2D", "Dense",
         "Dropout", "ELU", "Flatten", "GlobalAveragePooling1D", "GlobalAveragePooling2D", "GlobalMaxPooling1D",
@@ -40,7 +40,7 @@ APART = frozenset(
 """Layers that never mix the records of a batch in inference mode, whatever their settings."""
 
 
-class PrivateWork:
+class DPSGDRunner:
     """Train an organisation's local clients with DP-SGD.
 
     Args:
@@ -87,7 +87,7 @@ class PrivateWork:
         places = [place for place, variable in enumerate(self._weights) if id(variable) in learnt]
         streamed = isinstance(data, Streamed)
         records = len(data) if isinstance(data, Streamed) else int(data[0].shape[0])
-        trained = trained_with_noise(
+        trained = train_dp_sgd(
             [initial[place].astype(np.float64) for place in places],
             records,
             self._noise,
@@ -121,7 +121,7 @@ class PrivateWork:
     def _compiled(self) -> Any:
         tf = tensorflow()
         sums = self._of_batches if self._kernels else self._of_single_records
-        return compiled(sums, tf.TensorSpec((None,), tf.int64), *self._spec)
+        return trace_function(sums, tf.TensorSpec((None,), tf.int64), *self._spec)
 
     def _of_single_records(self, drawn: Any, *data: Any) -> list[Any]:
         """Sum clipped gradients, float64, by computing each record's gradient separately. This works for all models.
@@ -142,7 +142,7 @@ class PrivateWork:
             tf.reshape(tf.cast(gradient, tf.float64), (tf.shape(gradient)[0], -1))
             for gradient in tf.vectorized_map(of_one, tuple(tf.gather(part, drawn) for part in data))
         ]
-        factors, usable = self._shares(tf.add_n([tf.reduce_sum(row * row, axis=1) for row in rows]))
+        factors, usable = self._clip_factors(tf.add_n([tf.reduce_sum(row * row, axis=1) for row in rows]))
         sums = [tf.reduce_sum(tf.where(usable, row, 0.0) * factors, axis=0) for row in rows]
         return [tf.reshape(gradient, variable.shape) for gradient, variable in zip(sums, variables, strict=True)]
 
@@ -171,7 +171,7 @@ class PrivateWork:
             (layer, _kernel_inputs(layer, before), _by_position(slope))
             for layer, before, slope in zip(self._kernels, inputs, slopes, strict=True)
         ]
-        factors, usable = self._shares(tf.add_n([_squared_norms(*part) for part in parts]))
+        factors, usable = self._clip_factors(tf.add_n([_squared_norms(*part) for part in parts]))
         factors, usable = factors[:, tf.newaxis], usable[:, tf.newaxis]
         gradients: list[Any] = []
         for layer, rows, slope in parts:
@@ -182,7 +182,7 @@ class PrivateWork:
                 gradients.append(tf.reduce_sum(clipped, axis=(0, 1)))
         return gradients
 
-    def _shares(self, squares: Any) -> tuple[Any, Any]:
+    def _clip_factors(self, squares: Any) -> tuple[Any, Any]:
         """Return the clipping factors for these squared norms, and which norms are finite, both `[n, 1]`."""
         tf = tensorflow()
         norms = tf.sqrt(squares)[:, tf.newaxis]
@@ -197,7 +197,7 @@ def kernel_layers(keras_model: Any) -> list[Any]:
     They are dense layers and convolutions, each is called once, and nothing is added to the loss.
     """
     layers = [layer for layer in keras_model.layers if layer.trainable_variables]
-    is_per_record = all(type(layer).__name__ in APART for layer in keras_model.layers)
+    is_per_record = all(type(layer).__name__ in PER_RECORD_LAYERS for layer in keras_model.layers)
     return layers if is_per_record and not keras_model.losses and all(map(_has_kernel, layers)) else []
 
 

@@ -21,7 +21,7 @@ from fabric_fl.learning.scratch_dir import TrainingFolder
 from fabric_fl.learning.tff import executor_process as tff_service
 from fabric_fl.learning.tff.client_update import Batches, ClientUpdate, hyper_parameters
 from fabric_fl.learning.tff.in_process import Client
-from fabric_fl.learning.tff.runtime import as_written, compiled, federated, tensorflow
+from fabric_fl.learning.tff.runtime import federated, tensorflow, trace_function, without_autograph
 from fabric_fl.learning.trainer import TrainingTask
 
 
@@ -107,7 +107,7 @@ class Executor:
 
         text, indices = tf.TensorSpec((), tf.string), tf.TensorSpec((None,), tf.int64)
         numbers = OrderedDict((name, tf.TensorSpec((), tf.float32)) for name in self._options)
-        traced = compiled(run, text, text, text, indices, indices, indices, numbers)
+        traced = trace_function(run, text, text, text, indices, indices, indices, numbers)
         vector = types.TensorType(np.int64, [None])
 
         @federated("core.environments.tensorflow").computation(  # type: ignore[untyped-decorator]  # TFF has no types
@@ -138,7 +138,7 @@ def _import_traced(traced: Any, arguments: Sequence[Any]) -> Any:
         else:
             captured.append(tf.constant(outer.numpy()))
 
-    @as_written
+    @without_autograph
     def run(given: Sequence[Any]) -> Any:
         # The tensors themselves: TensorFlow looks for ever for the order of a reduction whose resources are copies.
         inputs = {inner.name: tensor for inner, tensor in zip(traced.inputs, given, strict=True)}

@@ -19,12 +19,12 @@ from fabric_fl.learning.tff.client_update import (
     Batches,
     ClientUpdate,
     Reader,
-    drawn_states,
+    generator_states,
     hyper_parameters,
     make_repeatable,
 )
 from fabric_fl.learning.tff.io_spec import Interface, Streamed, mask_of
-from fabric_fl.learning.tff.runtime import compiled, tensorflow
+from fabric_fl.learning.tff.runtime import tensorflow, trace_function
 from fabric_fl.learning.trainer import TrainingTask
 
 
@@ -90,7 +90,7 @@ class InProcess:
         def update(initial: Any, data: Any, *others: Any) -> Any:
             return self._update(initial, data if reader is None else reader, *others)
 
-        return compiled(
+        return trace_function(
             update,
             [tf.TensorSpec(variable.shape, variable.dtype) for variable in self._weights],
             self._interface.spec(weighted=self._weighted) if reader is None else (),
@@ -101,11 +101,11 @@ class InProcess:
 
     @cached_property
     def _forward(self) -> Any:
-        return compiled(self._forward_batch, *self._interface.spec())
+        return trace_function(self._forward_batch, *self._interface.spec())
 
     @cached_property
     def _slope(self) -> Any:
-        return compiled(self._slope_of_batch, *self._interface.spec())
+        return trace_function(self._slope_of_batch, *self._interface.spec())
 
     def compile(self) -> None:
         """Trace the training loop."""
@@ -130,7 +130,7 @@ class InProcess:
                     [tf.constant(array) for array in weights],
                     () if isinstance(client.data, Streamed) else client.data,
                     Batches(*map(tf.constant, Batches.of(client.batches))),
-                    tf.constant(drawn_states(seed, index, len(self._update.generators))),
+                    tf.constant(generator_states(seed, index, len(self._update.generators))),
                     self._options,
                 )
             deltas.append([np.asarray(memoryview(array)) for array in delta])  # Unlike numpy(), this does not copy.

@@ -10,7 +10,7 @@ import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
-from fabric_fl.learning.datasets.lazy_array import part_size
+from fabric_fl.learning.datasets.lazy_array import rows_per_chunk
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.tff.runtime import tensorflow
 
@@ -102,7 +102,7 @@ class Streamed:
 
     def __init__(self, examples: Examples, interface: Interface) -> None:
         self._examples, self._interface = examples, interface
-        size = part_size(examples.x)
+        size = rows_per_chunk(examples.x)
         for start in range(0, len(examples), size):
             interface.prepare(examples.take(slice(start, start + size)))
 
@@ -120,7 +120,7 @@ class Streamed:
 
     def labels(self) -> Array:
         """Return all labels."""
-        size = part_size(self._examples.x)
+        size = rows_per_chunk(self._examples.x)
         return np.concatenate([self.read(slice(start, start + size))[1] for start in range(0, len(self), size)])
 
 

@@ -67,7 +67,7 @@ def _lazy_attribute(package: ModuleType, running: Running, name: str) -> Any:
 
 
 @contextmanager
-def called_later(name: str, function: str) -> Iterator[None]:
+def stub_module(name: str, function: str) -> Iterator[None]:
     """Replace a module by a stub until the block ends. Calling the stub's `function` imports the real module.
 
     Reading any other attribute of the stub imports the real module, too.
@@ -77,14 +77,14 @@ def called_later(name: str, function: str) -> Iterator[None]:
         yield
         return
 
-    def asked(wanted: str) -> Any:
+    def real_attribute(wanted: str) -> Any:
         if wanted.startswith("__"):
             raise AttributeError(f"module {name!r} has no attribute {wanted!r} yet")
         leave()
         return getattr(import_module(name), wanted)
 
     def call(*given: Any, **named: Any) -> Any:
-        return asked(function)(*given, **named)
+        return real_attribute(function)(*given, **named)
 
     def leave() -> None:
         if sys.modules.get(name) is stand_in:
@@ -92,7 +92,7 @@ def called_later(name: str, function: str) -> Iterator[None]:
 
     stand_in = ModuleType(name)
     stand_in.__spec__ = spec
-    vars(stand_in)["__getattr__"] = asked
+    vars(stand_in)["__getattr__"] = real_attribute
     setattr(stand_in, function, call)
     sys.modules[name] = stand_in
     try:

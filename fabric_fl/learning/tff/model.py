@@ -12,9 +12,9 @@ import numpy as np
 
 from fabric_fl.aggregation import BlobError, ModelBlob, Tensors
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.fingerprint import APART
+from fabric_fl.learning.fingerprint import OUTPUT_TOLERANCE
 from fabric_fl.learning.keras.convert import as_keras_2, is_of_keras_3
-from fabric_fl.learning.keras.fingerprint import answers_in, distance_between, with_answers
+from fabric_fl.learning.keras.fingerprint import distance_between, reference_outputs, with_fingerprint
 from fabric_fl.learning.keras.model import build_keras_3_model
 from fabric_fl.learning.metrics import warn_of_logits
 from fabric_fl.learning.models.description import ModelDescription
@@ -92,13 +92,13 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
     if built is not None:
         built.set_weights(initial.tensors.arrays())
         distance = distance_between(architecture, model, built)
-        if distance > APART:
+        if distance > OUTPUT_TOLERANCE:
             logger.warning(
                 "in a task, this model's outputs differ by %.2g%%, because `hard_sigmoid` and masks follow Keras 2.14",
                 100 * distance,
             )
-        architecture = with_answers(architecture, built)
-        warn_of_logits(loss, answers_in(architecture))
+        architecture = with_fingerprint(architecture, built)
+        warn_of_logits(loss, reference_outputs(architecture))
     return ModelDescription(KIND, architecture, loss, initial)
 
 

@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 from fabric_fl.extras import install_command
 from fabric_fl.learning.errors import LearningUnavailableError
-from fabric_fl.learning.tff.lazy_import import called_later, postpone
+from fabric_fl.learning.tff.lazy_import import postpone, stub_module
 
 WORKER = "worker_binary"
 
@@ -107,19 +107,19 @@ def tensorflow() -> Any:
     os.environ.setdefault("TF_ENABLE_ONEDNN_OPTS", "1")
     try:
         # TensorFlow takes this one function from JAX, to convert JAX's models; importing JAX takes a third of a second.
-        with importing(), called_later("jax", "xla_computation"):
+        with importing(), stub_module("jax", "xla_computation"):
             import tensorflow as tf
     except ImportError as error:
         raise _not_installed(str(error)) from error
     return tf
 
 
-def compiled(function: Callable[..., Any], *arguments: Any) -> Any:
-    """Trace a function for arguments of these specs, as `as_written` has it."""
-    return as_written(function).get_concrete_function(*arguments)
+def trace_function(function: Callable[..., Any], *arguments: Any) -> Any:
+    """Trace a function without AutoGraph, for arguments of these specs, and return the concrete function."""
+    return without_autograph(function).get_concrete_function(*arguments)
 
 
-def as_written(function: Callable[..., Any]) -> Any:
+def without_autograph(function: Callable[..., Any]) -> Any:
     """Return the `tf.function` of a function, without AutoGraph.
 
     AutoGraph would first rewrite the sources of all functions that are called, Keras's and TFF's too, which takes
@@ -208,7 +208,7 @@ def end_workers() -> None:
 
 @contextmanager
 def _running(package: ModuleType) -> Iterator[None]:
-    """Have a part of TensorFlow Federated load itself quietly. All of it has an executor, which we end."""
+    """Import a package of TFF quietly. The top-level package starts an executor, which is ended at exit."""
     with importing():
         yield
     if package.__name__ == _FEDERATED:

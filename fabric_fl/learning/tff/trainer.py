@@ -17,12 +17,12 @@ from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples, require_weighted_classes
 from fabric_fl.learning.errors import DataError, TrainingError
-from fabric_fl.learning.keras.fingerprint import require_same_answers
+from fabric_fl.learning.keras.fingerprint import require_same_outputs
 from fabric_fl.learning.metrics import measure
-from fabric_fl.learning.scratch_dir import clear_left_behind
+from fabric_fl.learning.scratch_dir import remove_stale_folders
 from fabric_fl.learning.tff import executor_process as tff_service
-from fabric_fl.learning.tff.clients import Clients, about, client_seed
-from fabric_fl.learning.tff.dp_sgd import PrivateWork
+from fabric_fl.learning.tff.clients import Clients, client_seed, naming_client
+from fabric_fl.learning.tff.dp_sgd import DPSGDRunner
 from fabric_fl.learning.tff.executor import Executor
 from fabric_fl.learning.tff.in_process import Client, ClientRunner, InProcess
 from fabric_fl.learning.tff.io_spec import Interface, Streamed, mask_of
@@ -100,7 +100,7 @@ class TFFTrainer(BaseTrainer):
 
     def keep_in(self, private: Path) -> None:
         """Write what training needs below this folder from now on, and remove there what killed processes have left."""
-        clear_left_behind(private)
+        remove_stale_folders(private)
         self._private = private
 
     def stay_in_process(self) -> None:
@@ -197,7 +197,7 @@ class TFFTrainer(BaseTrainer):
         require_kind(task, KIND)
         self._read(task)
         keras_model = build_keras_model(task.architecture, model)
-        require_same_answers(task.architecture, keras_model)
+        require_same_outputs(task.architecture, keras_model)
         interface = Interface.of(keras_model, task.loss)
         require_weighted_classes(self._class_weight, task.loss, interface.classes)
         stateless = without_state(task.architecture)
@@ -219,7 +219,7 @@ class TFFTrainer(BaseTrainer):
         stays_here = in_process.draws or streamed or has_mask or stateless or task.algorithm == SCAFFOLD
         work: ClientRunner = in_process
         if task.privacy is not None:
-            work = PrivateWork(task, keras_model, interface, weighted=weighted)
+            work = DPSGDRunner(task, keras_model, interface, weighted=weighted)
         elif self._path == "executor" and not stays_here:
             work = Executor(task, keras_model, interface.spec(weighted=weighted), self._private)
         if self._prepared is not None:
@@ -263,7 +263,7 @@ class TFFTrainer(BaseTrainer):
 def _as_tensors(clients: Mapping[str, Examples], interface: Interface, *, streamed: bool) -> _Tensors:
     tensors: dict[str, tuple[Examples, tuple[Any, ...] | Streamed]] = {}
     for name, examples in clients.items():
-        with about(name):
+        with naming_client(name):
             if streamed:
                 tensors[name] = (examples, Streamed(examples, interface))
             else:
@@ -273,7 +273,7 @@ def _as_tensors(clients: Mapping[str, Examples], interface: Interface, *, stream
 
 def _require_whole_batches(clients: Mapping[str, Examples], task: TrainingTask) -> None:
     for name, examples in clients.items():
-        with about(name):
+        with naming_client(name):
             whole_batches(len(examples), task)
     if rest := sum(len(examples) % task.batch_size for examples in clients.values()):
         logger.warning("%d examples are not trained on, because the stateful model takes whole batches only", rest)

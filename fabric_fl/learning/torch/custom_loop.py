@@ -59,7 +59,7 @@ class Penalty:
         """Reject a `fit` that has ignored the task's algorithm.
 
         Raises:
-            TrainerError: It has.
+            TrainerError: `fit` has not called `job.penalty()`.
         """
         if self._task.algorithm is not None and not self._calls:
             raise TrainerError(
@@ -127,7 +127,7 @@ class OwnLoop:
         self._is_checked = False
 
     def __call__(self, net: Any, job: Job, penalty: Penalty | None = None) -> None:
-        """Train a module in place, and tell the job's `penalty` how.
+        """Train a module in place, and report each optimizer step to `penalty`.
 
         Raises:
             TrainerError: `fit` has returned a module with other weights than the task's.

@@ -11,11 +11,11 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
-from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.torch.runtime import pytorch
-from fabric_fl.learning.torch.sampling import loader_like, sampled
-from fabric_fl.learning.way_out import WAY_OUT
+from fabric_fl.learning.torch.sampling import loader_like, sampled_examples
+from fabric_fl.learning.way_out import OWN_CODE_HINT
 
 _REMEDY_EXAMPLE = "Correct it, or leave it out of the data set."
 _REMEDY_PADDING = "For texts of different lengths, give a DataLoader with a `collate_fn` that pads them."
@@ -45,7 +45,7 @@ class TorchData:
         self.classes: tuple[str, ...] = ()
         self._workers = workers
         self._reading: dict[str, Any] = {}
-        self._chances: Array | None = None
+        self._probabilities: Array | None = None
         self._draws: int | None = None
         self.has_repeats = False
         self._source = data  # None once examples are excluded
@@ -53,7 +53,7 @@ class TorchData:
             self._collate, self._workers = data.collate_fn, max(workers, data.num_workers)
             self._reading = {"pin_memory": data.pin_memory, "worker_init_fn": data.worker_init_fn}
             if _is_indexed(data.dataset):
-                data, self._chances, self._draws, self.has_repeats = sampled(data)
+                data, self._probabilities, self._draws, self.has_repeats = sampled_examples(data)
             else:
                 data = data.dataset
         if isinstance(data, Examples) or _are_arrays(data):
@@ -126,23 +126,23 @@ class TorchData:
         some = copy(self)
         some._source = None
         some._dataset = pytorch().utils.data.Subset(self._dataset, np.flatnonzero(chosen).tolist())
-        if self._chances is not None:
-            some._chances = self._chances[chosen] / self._chances[chosen].sum()
+        if self._probabilities is not None:
+            some._probabilities = self._probabilities[chosen] / self._probabilities[chosen].sum()
             some._draws = max(1, round((self._draws or len(self)) * chosen.mean()))
         return some
 
-    def like(self, given: Any) -> Any:
+    def in_form_of(self, given: Any) -> Any:
         """Return these examples in the form of the data that they were taken from; that itself if none is excluded."""
         if given is self._source:
             return given
         if self._examples is None:
             is_loader = isinstance(given, pytorch().utils.data.DataLoader)
-            return loader_like(given, self._dataset, self._chances, self._draws) if is_loader else self._dataset
+            return loader_like(given, self._dataset, self._probabilities, self._draws) if is_loader else self._dataset
         if _are_arrays(given) and pytorch().is_tensor(given[0]):
             return next(self.batches([np.arange(len(self))]))
         return self._examples.x, self._examples.y
 
-    def split(self, share: Share) -> tuple[TorchData | None, TorchData | None]:
+    def split(self, share: HoldoutFraction) -> tuple[TorchData | None, TorchData | None]:
         """Return the examples to train on and those that are held out; None for an empty side.
 
         In a data set the position of an example decides, because its content may be drawn anew at each reading.
@@ -152,7 +152,7 @@ class TorchData:
             trained, held_out = (None if side is None else TorchData(side, self._workers) for side in sides)
             return trained, held_out
         positions = np.arange(len(self))
-        kept = share.chosen([(positions, positions)])
+        kept = share.holdout_mask([(positions, positions)])
         return None if kept.all() else self.only(~kept), self.only(kept) if kept.any() else None
 
     def read_all(self, size: int) -> None:
@@ -166,7 +166,8 @@ class TorchData:
         for batch in self.batches(self.in_order(size)):
             if not all(tensor.isfinite().all() for tensor in tensors_in(batch)):
                 raise DataError(
-                    f"example {self.unfit()} of the data set holds NaN or infinity", code="FL-DATA-NOT-FINITE"
+                    f"example {self.first_non_finite()} of the data set holds NaN or infinity",
+                    code="FL-DATA-NOT-FINITE",
                 )
 
     def in_order(self, size: int) -> list[Array]:
@@ -181,17 +182,17 @@ class TorchData:
         batches: list[Array] = []
         for epoch in range(epochs):
             random = np.random.default_rng((seed, epoch))
-            if self._chances is None:
+            if self._probabilities is None:
                 order = random.permutation(len(self))
             else:
-                order = random.choice(len(self._chances), self._draws or len(self), p=self._chances)
+                order = random.choice(len(self._probabilities), self._draws or len(self), p=self._probabilities)
             cuts = list(range(size, len(order), size))
             if size > 1 and cuts and len(order) - cuts[-1] == 1:
                 cuts.pop()
             batches += np.split(order, cuts)
         return batches
 
-    def unfit(self) -> int | None:
+    def first_non_finite(self) -> int | None:
         """Return the number of the first example with NaN or infinity in it; None where there is none."""
         if self._examples is not None:
             return None  # Arrays were checked when they were given.
@@ -266,7 +267,7 @@ def features_and_labels(batch: Any) -> tuple[Any, Any]:
     raise DataError(
         "the data set's elements are not pairs (features, labels), nor dicts with `labels`",
         code="FL-DATA-SHAPE",
-        remedy=f"Let its `__getitem__` return one of these.\n{WAY_OUT}",
+        remedy=f"Let its `__getitem__` return one of these.\n{OWN_CODE_HINT}",
     )
 
 
@@ -282,7 +283,7 @@ def tensors_in(batch: Any) -> Iterator[Any]:
             yield from tensors_in(inner)
 
 
-def moved(batch: Any, device: Any) -> Any:
+def to_device(batch: Any, device: Any) -> Any:
     """Return a batch with its tensors on a device. A named tuple, and an object with `to`, keep their class."""
     if isinstance(batch, pytorch().Tensor):
         # Apple's GPUs have no float64
@@ -290,9 +291,9 @@ def moved(batch: Any, device: Any) -> Any:
     if callable(getattr(batch, "to", None)):  # such as transformers' BatchEncoding, or a batch of graphs
         return batch.to(device)
     if isinstance(batch, tuple) and hasattr(batch, "_fields"):
-        return type(batch)(*(moved(inner, device) for inner in batch))
+        return type(batch)(*(to_device(inner, device) for inner in batch))
     if isinstance(batch, Mapping):
-        return {name: moved(inner, device) for name, inner in batch.items()}
+        return {name: to_device(inner, device) for name, inner in batch.items()}
     if isinstance(batch, list | tuple):
-        return [moved(inner, device) for inner in batch]
+        return [to_device(inner, device) for inner in batch]
     return batch

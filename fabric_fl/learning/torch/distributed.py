@@ -37,7 +37,7 @@ def world_size() -> int:
     return int(os.environ.get("WORLD_SIZE", "1")) if "MASTER_ADDR" in os.environ else 1
 
 
-class Team:
+class RankGroup:
     """The process group of all ranks, after their rendezvous.
 
     Attributes:
@@ -92,12 +92,12 @@ class Team:
         return bytes(data.numpy())
 
 
-def team_for(name: str) -> Team | None:
-    """Return the team of all ranks if each of them asks for it under this name within a minute; otherwise None.
+def rank_group_for(name: str) -> RankGroup | None:
+    """Return the group of all ranks if each of them asks for it under this name within a minute; otherwise None.
 
     Ranks do not meet if each is another organisation, or if a program coordinates them itself.
     """
-    return Team() if world_size() > 1 and _have_met(name) else None
+    return RankGroup() if world_size() > 1 and _have_met(name) else None
 
 
 def _have_met(name: str) -> bool:

@@ -8,8 +8,8 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.learning.errors import DataError, ModelError
-from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, trained_with_noise
-from fabric_fl.learning.torch.data import TorchData, features_and_labels, moved
+from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, train_dp_sgd
+from fabric_fl.learning.torch.data import TorchData, features_and_labels, to_device
 from fabric_fl.learning.torch.losses import LOSSES
 from fabric_fl.learning.torch.model import TaskModule, outputs_of
 from fabric_fl.learning.torch.runtime import pytorch
@@ -31,7 +31,7 @@ def require_without_statistics(task: TrainingTask, module: TaskModule) -> None:
         )
 
 
-def learn_with_noise(task: TrainingTask, module: TaskModule, data: TorchData, device: Any) -> None:
+def train_module_dp_sgd(task: TrainingTask, module: TaskModule, data: TorchData, device: Any) -> None:
     """Train a module in place with DP-SGD."""
     assert task.privacy is not None
     require_without_statistics(task, module)
@@ -42,11 +42,11 @@ def learn_with_noise(task: TrainingTask, module: TaskModule, data: TorchData, de
         _assign(parameters, weights)
         total = [np.zeros_like(array) for array in weights]
         for batch in data.batches(parts):
-            of_batch = clipped_gradients(module, task.loss, moved(batch, device), noise)
+            of_batch = clipped_gradients(module, task.loss, to_device(batch, device), noise)
             total = [before + part for before, part in zip(total, of_batch, strict=True)]
         return total
 
-    trained = trained_with_noise(
+    trained = train_dp_sgd(
         [array.astype(np.float64) for array in module.weights()],
         len(data),
         noise,
@@ -68,7 +68,7 @@ def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: DPSGD) -
             code="FL-DATA-SHAPE",
             remedy="Give pairs (features, labels), and let the module derive the rest, such as the attention mask.",
         )
-    features = module.taken(features)
+    features = module.cast_features(features)
     with torch.no_grad():
         targets = LOSSES[loss].targets(outputs_of(module.net(features)), labels)
     learnt = {name: part.detach() for name, part in module.net.named_parameters() if part.requires_grad}

@@ -24,10 +24,10 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.fingerprint import Probe, fixed_numbers
 from fabric_fl.learning.metrics import warn_of_logits
-from fabric_fl.learning.models.defaults import MOST_UNITS
+from fabric_fl.learning.models.defaults import MAX_UNITS
 from fabric_fl.learning.models.description import PLAIN_MEAN, ModelDescription, ModelRequest
 from fabric_fl.learning.torch.losses import LOSSES
-from fabric_fl.learning.torch.module_spec import FACTORY, KIND, OWN, Recipe, require_alike, versions_of
+from fabric_fl.learning.torch.module_spec import FACTORY, KIND, OWN, Recipe, require_same_module, versions_of
 from fabric_fl.learning.torch.runtime import adapters, pytorch
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.records import Task
@@ -129,9 +129,9 @@ class TaskModule:
             return outputs_of(self.called(**features))
         if isinstance(features, list | tuple) and len(features) > 1 and _accepts(self.net, *features):
             return outputs_of(self.called(*features))
-        return outputs_of(self.called(self.taken(features)))
+        return outputs_of(self.called(self.cast_features(features)))
 
-    def taken(self, features: Any) -> Any:
+    def cast_features(self, features: Any) -> Any:
         """Cast features to the module's floating-point type, such as integer pixels. Token indices are unchanged."""
         if self._takes_words or not isinstance(features, pytorch().Tensor):
             return features
@@ -176,7 +176,7 @@ class TaskModule:
             known.update(memoryview(part.detach().cpu().contiguous().reshape(-1).view(torch.uint8).numpy()))
         return known.hexdigest()
 
-    def answers(self, probe: Probe) -> Array:
+    def probe_outputs(self, probe: Probe) -> Array:
         """Return the module's outputs for the probe's inputs, with fixed values for the tensors that are sent.
 
         The module is not changed: a copy runs on the CPU, in float32, or in float64 if the module has that type.
@@ -232,7 +232,7 @@ class TaskModule:
         digest = self.digest()
         if digest != recipe.frozen:  # An earlier version may have created the task.
             digest = self.digest(with_replaced=True)
-        require_alike(recipe, digest, self.answers(recipe.probe))
+        require_same_module(recipe, digest, self.probe_outputs(recipe.probe))
 
 
 def require_module(net: Any) -> None:
@@ -298,7 +298,7 @@ def unwrapped(net: Any) -> Any:
 
 
 def outputs_of(answer: Any) -> Any:
-    """Return a module's outputs as a tensor: many libraries answer with an object that has them as `logits`."""
+    """Return a module's outputs as a tensor: many libraries return an object that has them as `logits`."""
     if isinstance(answer, pytorch().Tensor):
         return answer
     if hasattr(answer, "logits"):
@@ -309,7 +309,7 @@ def outputs_of(answer: Any) -> Any:
     return inner
 
 
-def made_module(recipe: Recipe, allow: Collection[str] = ()) -> Any:
+def build_module(recipe: Recipe, allow: Collection[str] = ()) -> Any:
     """Build a module with the task's factory and a fixed seed, so that frozen random weights are equal everywhere.
 
     Args:
@@ -335,7 +335,7 @@ def module_of(architecture: str, model: ModelBlob, net: Any = None) -> Any:
         ModelError: Its factory is not allowed, or builds a different module from the creator's.
     """
     recipe = Recipe.from_text(architecture)
-    module = TaskModule(made_module(recipe) if net is None else net, recipe)
+    module = TaskModule(build_module(recipe) if net is None else net, recipe)
     module.require(recipe, model.layout)
     module.load(model)
     return with_merged_adapters(module.net).eval()
@@ -362,7 +362,7 @@ def committed_module(task: Task, model: ModelBlob, net: Any = None) -> Any:
     return module_of(task.model.architecture, model, net)
 
 
-def answers_of(task: TrainingTask, model: ModelBlob, x: Array, net: Any = None) -> Array:
+def module_outputs(task: TrainingTask, model: ModelBlob, x: Array, net: Any = None) -> Array:
     """Return a committed model's outputs for features `[n, …]`, float64.
 
     Args:
@@ -415,7 +415,7 @@ def describe_torch_model(  # noqa: D417 - Recipe describes the other arguments
     recipe.check()
     module = TaskModule(net, recipe)
     probe = Probe(shape, below)
-    answers = module.answers(probe)
+    answers = module.probe_outputs(probe)
     if not np.isfinite(answers).all():
         raise ModelError("the module returns NaN or infinity", code="FL-MODEL-SHAPE")
     warn_of_logits(loss, answers)
@@ -429,7 +429,7 @@ def describe_torch_model(  # noqa: D417 - Recipe describes the other arguments
             code="FL-MODEL-OPTION",
             remedy="`classes` names the outputs of a model with one of the losses whose names begin with sparse_.",
         )
-    described = replace(recipe, frozen=module.digest(), probe=replace(probe, answers=probe.kept(answers)))
+    described = replace(recipe, frozen=module.digest(), probe=replace(probe, answers=probe.sample_outputs(answers)))
     names = [name for name, _ in module.parts()]
     try:
         initial = ModelBlob(Tensors.in_order(zip(names, module.weights(), strict=True)))
@@ -448,7 +448,7 @@ def describe_requested(request: ModelRequest) -> ModelDescription:
 
     Raises:
         ModelError: The factory is not allowed, or makes no module.
-        Exception: As reading a field raises it.
+        TaskFileError: A field is missing or not valid.
     """
     fields = request.fields
     for name in ("factory", "loss", *(() if request.terms else ("input",))):
@@ -467,7 +467,7 @@ def describe_requested(request: ModelRequest) -> ModelDescription:
     with torch.random.fork_rng():
         torch.manual_seed(0)  # adapters draw numbers, too: the same file gives the same task
         return describe_torch_model(
-            made_module(recipe),
+            build_module(recipe),
             loss,
             shape,
             below=below,
@@ -485,9 +485,9 @@ def _input(request: ModelRequest) -> tuple[tuple[int, ...], int | None]:
         assert request.terms is not None
         return (request.terms.schema.width,), None
     if given.is_list:
-        return tuple(size.integer(1, MOST_UNITS) for size in given.sequence()), None
+        return tuple(size.integer(1, MAX_UNITS) for size in given.sequence()), None
     about = given.mapping(("shape", "below"))
-    return tuple(size.integer(1, MOST_UNITS) for size in about["shape"].sequence()), about["below"].integer(1, 1 << 31)
+    return tuple(size.integer(1, MAX_UNITS) for size in about["shape"].sequence()), about["below"].integer(1, 1 << 31)
 
 
 def _listed(field: Field | None) -> Iterator[Field]:

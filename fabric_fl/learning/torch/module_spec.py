@@ -19,8 +19,8 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.fingerprint import APART, Probe
-from fabric_fl.learning.import_allowlist import allowed
+from fabric_fl.learning.fingerprint import OUTPUT_TOLERANCE, Probe
+from fabric_fl.learning.import_allowlist import allowed_factories
 
 KIND = "torch"
 OWN = "own"
@@ -101,7 +101,7 @@ class Recipe:
         """Refuse what could name a file, an address or code.
 
         Raises:
-            ModelError: It does.
+            ModelError: The factory, an argument or an adapter option is not allowed.
         """
         if not isinstance(self.factory, str) or (self.factory and re.fullmatch(FACTORY, self.factory) is None):
             raise ModelError(
@@ -130,7 +130,7 @@ class Recipe:
                 code="FL-MODEL-OPTION",
                 remedy="Take part from a program: TorchTrainer(…, model=…).",
             )
-        if self.factory not in allowed(allow):
+        if self.factory not in allowed_factories(allow):
             raise ModelError(
                 f"the task's model is made by {self.factory}, code that is not allowed here, so it was not imported",
                 code="FL-MODEL-UNSAFE",
@@ -177,7 +177,7 @@ def versions_of(factory: str) -> dict[str, str]:
     return versions
 
 
-def require_alike(recipe: Recipe, frozen: str, outputs: Array) -> None:
+def require_same_module(recipe: Recipe, frozen: str, outputs: Array) -> None:
     """Refuse a module that is not the creator's, though its names and shapes are.
 
     Raises:
@@ -187,7 +187,7 @@ def require_alike(recipe: Recipe, frozen: str, outputs: Array) -> None:
     if frozen != recipe.frozen:
         raise ModelError("the module's frozen weights are not those of the task", code="FL-MODEL-SHAPE", remedy=remedy)
     distance = recipe.probe.distance(outputs)
-    if distance > APART:
+    if distance > OUTPUT_TOLERANCE:
         message = f"the module has the task's weights, but its outputs differ by {100 * distance:.2g}%"
         raise ModelError(message, code="FL-MODEL-SHAPE", remedy=remedy)
 

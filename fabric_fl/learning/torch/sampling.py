@@ -15,18 +15,18 @@ class Sampled(NamedTuple):
 
     Attributes:
         dataset: The examples that it can draw.
-        chances: Each one's probability of being drawn; None if an epoch has each example once.
+        probabilities: Each one's probability of being drawn; None if an epoch has each example once.
         draws: Number of draws in an epoch; None for the number of examples.
         has_repeats: Whether an unknown sampler repeats examples, which the built-in loop cannot imitate.
     """
 
     dataset: Any
-    chances: Array | None = None
+    probabilities: Array | None = None
     draws: int | None = None
     has_repeats: bool = False
 
 
-def sampled(loader: Any) -> Sampled:
+def sampled_examples(loader: Any) -> Sampled:
     """Return the examples of a `DataLoader` whose data set has a length."""
     data, dataset = pytorch().utils.data, loader.dataset
     is_usual = loader.batch_sampler is None or type(loader.batch_sampler) is data.BatchSampler
@@ -56,14 +56,14 @@ def is_plain(loader: Any) -> bool:
 
 
 def loader_like(
-    loader: Any, dataset: Any, chances: Array | None = None, draws: int | None = None, *, trains: bool = True
+    loader: Any, dataset: Any, probabilities: Array | None = None, draws: int | None = None, *, trains: bool = True
 ) -> Any:
     """Return a `DataLoader` with another one's settings, for some of its examples.
 
     Args:
         loader: The loader whose settings are copied.
         dataset: The examples.
-        chances: Each example's probability of being drawn; None to draw each once per epoch.
+        probabilities: Each example's probability of being drawn; None to draw each once per epoch.
         draws: Number of draws in an epoch; None for the number of examples.
         trains: Whether it is for training. Otherwise it reads all examples, in their order.
     """
@@ -73,7 +73,7 @@ def loader_like(
     return data.DataLoader(
         dataset,
         None if batches is None else getattr(batches, "batch_size", None) or len(next(iter(batches))),
-        sampler=sampler if chances is None else data.WeightedRandomSampler(chances, draws or len(dataset)),
+        sampler=sampler if probabilities is None else data.WeightedRandomSampler(probabilities, draws or len(dataset)),
         drop_last=trains and getattr(batches, "drop_last", False),
         **{name: getattr(loader, name) for name in ("collate_fn", "num_workers", "pin_memory", "worker_init_fn")},
     )

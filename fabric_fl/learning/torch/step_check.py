@@ -65,7 +65,7 @@ def require_same_training(
             other = partial(_descend, theirs, partial(_task_optimizer, fields, theirs), factor)
             compare(step_check.OPTIMIZER, factor, mine, other)
         of_task = LOSSES.get(described.loss, lambda outputs, labels: (outputs * labels).mean())
-        x = rebuilt.taken(pytorch().from_numpy(recipe.probe.inputs())).to(own[0].device)
+        x = rebuilt.cast_features(pytorch().from_numpy(recipe.probe.inputs())).to(own[0].device)
         try:
             for factor in (1, 8):
                 mine = partial(_step, net, own, x, described.loss, loss if is_from(loss, "torch") else of_task)
@@ -118,7 +118,7 @@ def _descend(parts: Sequence[Any], make: Callable[[], Any], factor: float) -> No
     optimizer = make()
     for step in range(2):
         for part in parts:
-            part.grad = pytorch().from_numpy(step_check.made_up_gradient(part.shape, step, factor)).to(part)
+            part.grad = pytorch().from_numpy(step_check.synthetic_gradient(part.shape, step, factor)).to(part)
         optimizer.step()
 
 
@@ -141,7 +141,7 @@ def _step(net: Any, parts: Sequence[Any], x: Any, name: str, loss: Callable[[Any
     outputs = outputs_of(net.eval()(x)).float()
     outputs = outputs / (1 + outputs.detach().abs().max())  # Libraries cut off extreme probabilities differently.
     outputs = outputs.sigmoid() if name.endswith("crossentropy") else outputs
-    labels = step_check.made_up_labels(name, outputs.shape, min(1, outputs.ndim - 1))
+    labels = step_check.synthetic_labels(name, outputs.shape, min(1, outputs.ndim - 1))
     loss(outputs, pytorch().from_numpy(labels).to(outputs.device)).backward()
     with pytorch().no_grad():
         for part in parts:

@@ -17,19 +17,19 @@ from fabric_fl.aggregation import Layout, ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.datasets.examples import class_weights, require_number, require_weighted_classes
+from fabric_fl.learning.datasets.examples import class_weights, require_max_examples, require_weighted_classes
 from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainingError
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
-from fabric_fl.learning.own_code.job import Job, warn_of_unread_share, watched
+from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_unread_share
 from fabric_fl.learning.own_code.site import Site
-from fabric_fl.learning.seeding import TURN, seeded
+from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK, seeded
 from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
-from fabric_fl.learning.torch.data import TorchData, features_and_labels, moved
-from fabric_fl.learning.torch.distributed import Team, team_for
-from fabric_fl.learning.torch.dp_sgd import learn_with_noise, require_without_statistics
+from fabric_fl.learning.torch.data import TorchData, features_and_labels, to_device
+from fabric_fl.learning.torch.distributed import RankGroup, rank_group_for
+from fabric_fl.learning.torch.dp_sgd import require_without_statistics, train_module_dp_sgd
 from fabric_fl.learning.torch.losses import IGNORED, LOSSES
-from fabric_fl.learning.torch.model import TaskModule, made_module, with_merged_adapters
+from fabric_fl.learning.torch.model import TaskModule, build_module, with_merged_adapters
 from fabric_fl.learning.torch.module_spec import KIND, OWN, Recipe
 from fabric_fl.learning.torch.runtime import pytorch, require_torch
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
@@ -101,7 +101,7 @@ class TorchTrainer(BaseTrainer):
                 "autocast must be bfloat16 or None, and accumulate at least 1",
                 remedy="For float16, which needs a GradScaler, train with your own `fit`.",
             )
-        self._team: Team | None = None
+        self._ranks: RankGroup | None = None
         self._workers = workers
         super().__init__(data, holdout, reading, class_weight or None)
         self._given, self._is_share = data, isinstance(holdout, Real)
@@ -126,7 +126,7 @@ class TorchTrainer(BaseTrainer):
         others wait.
         """
         self._read(task)
-        require_number(len(self._data), task.max_examples)
+        require_max_examples(len(self._data), task.max_examples)
         self._require_usable(task)
         if self._fit is None:
             require_optimizer(task.optimizer)
@@ -140,7 +140,7 @@ class TorchTrainer(BaseTrainer):
                 few = np.arange(min(2, len(data)))
                 with pytorch().no_grad():
                     for batch in data.batches([few]):
-                        loss, outputs, _ = self._forward(task, module, moved(batch, self._device))
+                        loss, outputs, _ = self._forward(task, module, to_device(batch, self._device))
                 if not loss.isfinite():
                     raise _not_finite_error(data, "the loss of the first examples is not finite")
                 if task.loss.startswith("sparse_"):
@@ -156,9 +156,9 @@ class TorchTrainer(BaseTrainer):
         return len(self._data)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Train from these weights. On a processor, with as many threads, the same call gives the same bits."""
-        if self._team is not None and task.privacy is None:  # Noise is drawn in one process.
-            self._team.ask(task, model, seed)
+        """Train from these weights. Without noise, on a CPU and as many threads, equal calls give the same bits."""
+        if self._ranks is not None and task.privacy is None:  # Noise is drawn in one process.
+            self._ranks.ask(task, model, seed)
         arrays = self._train(task, model, seed).weights()
         if not all(np.isfinite(array).all() for array in arrays):
             raise _not_finite_error(self._data, "training diverged: the weights are not finite any more")
@@ -168,19 +168,19 @@ class TorchTrainer(BaseTrainer):
     @contextmanager
     def together(self, name: str) -> Iterator[bool]:
         """Train with all ranks that `torchrun` has started; yield whether this one sends the transactions."""
-        team = team_for(name) if self._team is None else None  # A task may take part in others on its way.
-        if team is None:
+        ranks = rank_group_for(name) if self._ranks is None else None  # A task may take part in others on its way.
+        if ranks is None:
             yield True
             return
-        self._team = team
+        self._ranks = ranks
         try:
-            if team.rank:
-                team.follow(self._train)
-            yield not team.rank
-            if not team.rank:
-                team.release()  # not after an error: the others may be waiting in a step, and torchrun ends them
+            if ranks.rank:
+                ranks.follow(self._train)
+            yield not ranks.rank
+            if not ranks.rank:
+                ranks.release()  # not after an error: the others may be waiting in a step, and torchrun ends them
         finally:
-            self._team = None
+            self._ranks = None
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
         """Return loss, accuracy (of classes) and the task's metrics on the holdout; with a custom loss, only that."""
@@ -248,7 +248,7 @@ class TorchTrainer(BaseTrainer):
                 remedy="Give it to the trainer: TorchTrainer(…, loss=…) takes a function of the module and a batch.",
             )
         recipe = Recipe.from_text(task.architecture)
-        module = TaskModule(made_module(recipe, self._allow) if self._own is None else self._own, recipe)
+        module = TaskModule(build_module(recipe, self._allow) if self._own is None else self._own, recipe)
         module.require(recipe, model.layout)
         module.net.to(self._device)
         self._key, self._module = (task.architecture, model.layout), module
@@ -259,13 +259,13 @@ class TorchTrainer(BaseTrainer):
         self._read(task)
         module = self._prepared(task, model)
         module.load(model)
-        with self._seeded(seed + (0 if self._team is None else self._team.rank)), _reporting_out_of_memory():
+        with self._seeded(seed + (0 if self._ranks is None else self._ranks.rank)), _reporting_out_of_memory():
             if task.privacy is not None:
-                learn_with_noise(task, module, self._data, self._device)
+                train_module_dp_sgd(task, module, self._data, self._device)
             elif self._fit is None:
                 self._learn(task, module, seed)
             else:
-                self._learn_as_they_do(task, module, seed)
+                self._run_own_loop(task, module, seed)
         return module
 
     def _learn(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
@@ -274,7 +274,7 @@ class TorchTrainer(BaseTrainer):
         optimizer = make_optimizer(task.optimizer, float(task.learning_rate), learnt, task.settings)
         penalty = Penalty(task, [part for _, part in module.parts()])
         batches = self._data.shuffled(task.batch_size, seed, task.epochs)
-        own = batches if self._team is None else [batch[self._team.rank :: self._team.size] for batch in batches]
+        own = batches if self._ranks is None else [batch[self._ranks.rank :: self._ranks.size] for batch in batches]
         # Micro-batches are read one at a time, to save memory. Each has at least two examples, because batch
         # normalisation cannot train on one.
         parts = [
@@ -285,15 +285,15 @@ class TorchTrainer(BaseTrainer):
             optimizer.zero_grad()
             for part in split:
                 weights = None if self._data.weights is None else self._data.weights[part]
-                loss, _, _ = self._forward(task, module, moved(next(read), self._device), weights, is_training=True)
+                loss, _, _ = self._forward(task, module, to_device(next(read), self._device), weights, is_training=True)
                 (loss * (len(part) / len(batch))).backward()
-            if self._team is not None:
-                self._team.add_gradients(learnt)
+            if self._ranks is not None:
+                self._ranks.add_gradients(learnt)
             if task.algorithm is not None:
                 penalty().backward()
             optimizer.step()
 
-    def _learn_as_they_do(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
+    def _run_own_loop(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
         """Call the organisation's own loop, and restore frozen parameters that it may have changed."""
         assert self._fit is not None
         torch = pytorch()
@@ -304,8 +304,8 @@ class TorchTrainer(BaseTrainer):
         own: dict[str, Any] = {} if site is None else {"organisation": site.name}
         if site is not None and not task.is_alone:  # The history has the figures of the task's rounds.
             own["log"] = partial(site.metrics.log, task.round)
-        data = self._data.like(self._given)
-        job, read = watched(Job.of(task, seed, self._device, penalty=penalty, data=data, **own))
+        data = self._data.in_form_of(self._given)
+        job, read = track_reads(Job.of(task, seed, self._device, penalty=penalty, data=data, **own))
         with nullcontext() if site is None else site.calling("fit"):
             self._fit(module.called, job, penalty)
         penalty.require_used()
@@ -345,7 +345,7 @@ class TorchTrainer(BaseTrainer):
         (batch,) = self._data.batches([np.arange(min(2, len(self._data)))])
         learnt = [(name, part) for name, part in module.parts() if part.requires_grad]
         with self._seeded(0), suppress(DataError):  # A normalisation cannot train on a single example.
-            loss, _, _ = self._forward(task, module, moved(batch, self._device))
+            loss, _, _ = self._forward(task, module, to_device(batch, self._device))
             slopes = pytorch().autograd.grad(loss, [part for _, part in learnt], allow_unused=True)
             if idle := [name for (name, _), slope in zip(learnt, slopes, strict=True) if slope is None]:
                 _log.warning(
@@ -402,7 +402,7 @@ class TorchTrainer(BaseTrainer):
         chosen = held_out.in_order(size)
         with _reporting_out_of_memory():
             for numbers, batch in zip(chosen, held_out.batches(chosen), strict=True):
-                yield *self._forward(task, module, moved(batch, self._device)), len(numbers) / len(held_out)
+                yield *self._forward(task, module, to_device(batch, self._device)), len(numbers) / len(held_out)
 
     def _measured(self, task: TrainingTask, model: ModelBlob) -> tuple[float, Array, Array]:
         """Return the holdout's mean loss, answers `[n, …, classes]` and labels, both empty for an own loss."""
@@ -433,7 +433,7 @@ class TorchTrainer(BaseTrainer):
         torch = pytorch()
         kind = self._device.type
         devices, forked = ((), "cuda") if kind == "cpu" else (None, kind)
-        with TURN, torch.random.fork_rng(devices, device_type=forked), seeded(seed):
+        with GLOBAL_RNG_LOCK, torch.random.fork_rng(devices, device_type=forked), seeded(seed):
             yield
 
 
@@ -489,7 +489,7 @@ def _compare_classes(named: tuple[str, ...], own: tuple[str, ...], outputs: int)
     Args:
         named: The task's classes; empty where it does not name them.
         own: The data set's; empty where it does not say.
-        outputs: How many classes the model tells apart.
+        outputs: Number of the model's classes.
 
     Raises:
         DataError: The task names its classes, and the data set has others, or has them in another order.
@@ -516,7 +516,7 @@ def _compare_classes(named: tuple[str, ...], own: tuple[str, ...], outputs: int)
 
 def _not_finite_error(data: TorchData, otherwise: str) -> DataError | TrainingError:
     """Return the error that says why something is not finite: an example, or training itself."""
-    number = data.unfit()
+    number = data.first_non_finite()
     if number is None:
         return TrainingError(otherwise)
     return DataError(f"example {number} of the data set holds NaN or infinity", code="FL-DATA-NOT-FINITE")

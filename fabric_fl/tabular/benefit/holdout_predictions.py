@@ -16,9 +16,9 @@ from fabric_fl.data.subject_ids import rank
 from fabric_fl.data.values import Mask
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.metrics import to_probabilities, truth_of
+from fabric_fl.learning.metrics import targets_of, to_probabilities
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
-from fabric_fl.learning.trainer_checks import held_out
+from fabric_fl.learning.trainer_checks import validate_predictions
 from fabric_fl.tabular.benefit.local_baseline import Ridge
 from fabric_fl.tabular.local_table import OwnTable
 
@@ -68,17 +68,17 @@ class HoldoutPredictions:
             )
 
         def predict(model: ModelBlob) -> tuple[Float64, Array]:
-            raw, labels = held_out(trainer, answers(task, model))
+            raw, labels = validate_predictions(trainer, answers(task, model))
             return np.asarray(to_probabilities(task.loss, raw), np.float64).reshape(len(labels), -1), labels
 
         by_common, labels = predict(common)
         outputs = by_common.shape[1]
-        truth = truth_of(task.loss, labels, outputs)
+        truth = targets_of(task.loss, labels, outputs)
         training_truth, people, who = truth, np.arange(len(labels)), "records"
         table = abilities(trainer).table
         if type(table) is OwnTable and task.data is not None:  # Devices do not share their records.
             examples, kept = table.examples(task.data)
-            training_truth = truth_of(task.loss, np.asarray(examples.y[:]), outputs)
+            training_truth = targets_of(task.loss, np.asarray(examples.y[:]), outputs)
             held = table.parts(DataSpec.from_text(task.data).schema)[1]
             if held is not None and held.schema.group is not None and len(held) == len(labels):
                 people, who = held.by_group(), _GROUP_NOUNS.get(rank(held.schema.group.name), "groups")

@@ -20,11 +20,11 @@ from fabric_fl.data import DataSpec
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.errors import LearningError
-from fabric_fl.learning.local_training import train_alone
-from fabric_fl.learning.metrics import squared_errors, truth_of
+from fabric_fl.learning.local_training import train_local_model
+from fabric_fl.learning.metrics import squared_errors, targets_of
 from fabric_fl.learning.registry import make_trainer
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
-from fabric_fl.learning.trainer_checks import held_out
+from fabric_fl.learning.trainer_checks import validate_predictions
 from fabric_fl.tabular.local_table import OwnTable
 
 logger = logging.getLogger(__name__)
@@ -62,7 +62,7 @@ class Ridge:
         """Fit the regression. Several classes get one regression each, of that class against all others."""
         classes = "crossentropy" in loss
         x = np.column_stack([np.ones(len(examples)), np.asarray(examples.x[:], np.float64)])
-        truth = truth_of(loss, np.asarray(examples.y[:]), outputs)
+        truth = targets_of(loss, np.asarray(examples.y[:]), outputs)
         return cls(np.column_stack([_fit_ridge(x, column, classes=classes) for column in truth.T]), classes)
 
     def answers(self, x: Array) -> Array:
@@ -97,10 +97,10 @@ def best_alone(
 ) -> ModelBlob | Ridge:
     """Train the task's network or a ridge regression locally, whichever is better in cross-validation.
 
-    The arguments are those of `train_alone`. Without a table it is the network.
+    The arguments are those of `train_local_model`. Without a table it is the network.
     """
     ridge = _better_ridge(trainer, task, name, msp_id, initial, times)
-    return train_alone(trainer, task, name, msp_id, initial, times) if ridge is None else ridge
+    return train_local_model(trainer, task, name, msp_id, initial, times) if ridge is None else ridge
 
 
 def _better_ridge(
@@ -120,14 +120,14 @@ def _better_ridge(
             rest, left = examples.only((folds != fold) & (folds < _FOLDS)), examples.only(folds == fold)
             other = trainer_alone(task.kind, (rest.x, rest.y), (left.x, left.y))
             try:
-                model = train_alone(other, task, name, msp_id, initial, times)
+                model = train_local_model(other, task, name, msp_id, initial, times)
                 predict = abilities(other).holdout_answers
                 assert predict is not None  # All trainers that read tables have it.
-                predictions, labels = held_out(other, predict(task, model))
+                predictions, labels = validate_predictions(other, predict(task, model))
             finally:
                 other.close()
             outputs = predictions.reshape(len(labels), -1).shape[1]
-            truth = truth_of(task.loss, labels, outputs)
+            truth = targets_of(task.loss, labels, outputs)
             network += float(squared_errors(task.loss, predictions, labels).sum())
             ridge += float(((Ridge.fit(rest, task.loss, outputs).answers(left.x[:]) - truth) ** 2).sum())
     except (LearningError, np.linalg.LinAlgError) as error:  # For example, there are too few records for five folds.

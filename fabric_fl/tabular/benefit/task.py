@@ -112,7 +112,7 @@ def prepare(private: Path, joint: Task, judged: HoldoutPredictions | None, held:
         population = DataSpec.from_text(joint.data or "").population
         guard = DifferencingGuard(private).about(Patients.as_answered(population, private, held.schema.target))
         name = "\n".join((joint.id, joint.model.architecture, joint.data or ""))
-        hashes = RecordHashes.of_table(guard.keyed, held, [column.name for column in held.schema.columns])
+        hashes = RecordHashes.of_table(guard.hasher, held, [column.name for column in held.schema.columns])
         try:
             with guard.locked():
                 choice = guard.choose(name, hashes, least)

@@ -36,7 +36,7 @@ class TaskOutcome:
 def task_outcome(snapshot: Snapshot, task: dict[str, Any]) -> TaskOutcome | None:
     """Return the quality of a task's models; None for an analysis, or before any was measured."""
     spec = typed(Task, task)
-    return None if kind_of(spec.model.kind).answers else _outcome(snapshot, spec.id)
+    return None if kind_of(spec.model.kind).is_analysis else _outcome(snapshot, spec.id)
 
 
 @until_next_settlement

@@ -190,7 +190,7 @@ def _line(snapshot: Snapshot, task: str, created_ms: int) -> TaskLine:
         rounds=spec.rounds,
         sponsor=spec.sponsor,
         budget=spec.budget,
-        metrics=dict(settlement.metrics) if settlement and not kind_of(spec.model.kind).answers else {},
+        metrics=dict(settlement.metrics) if settlement and not kind_of(spec.model.kind).is_analysis else {},
         created_ms=created_ms,
     )
 

@@ -201,7 +201,7 @@ def closing_report(
     (table, model), (benefit, _), (curves, _) = map(result_of, (record, parts.benefit, parts.curves))
     settled = {scored.round: scored.settlement.metrics for scored in board.rounds if scored.settlement is not None}
     terms = terms_of(record.data)
-    answers = table is not None or kind_of(record.model.kind).answers
+    answers = table is not None or kind_of(record.model.kind).is_analysis
     result = None if answers else outcome(record.model.loss, record.data, settled)
     settlements = [scored.settlement for scored in board.rounds if scored.settlement is not None]
     if result is not None and measured is None:

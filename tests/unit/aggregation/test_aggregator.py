@@ -414,7 +414,7 @@ def test_every_thread_has_as_many_blocks_as_the_others(tmp_path, monkeypatch, si
     monkeypatch.setattr("fabric_fl.aggregation.block_reader.SMALL_BLOCK", 64)
     monkeypatch.setattr("fabric_fl.aggregation.pipeline.cores", lambda: threads)
     inputs = make_round(tmp_path, shapes=((size,),))
-    with block_reader.Pass(inputs, inputs.updates) as reading:
+    with block_reader.UpdatePass(inputs, inputs.updates) as reading:
         starts, lengths = zip(*reading.blocks, strict=True)
         assert reading.threads == threads
         assert len(lengths) % threads == 0
@@ -428,12 +428,12 @@ def test_blocks_are_freed_without_the_garbage_collector_after_a_round(tmp_path, 
     """What waits for the garbage collector is not in the cache any more when the next round needs blocks."""
     opened = []
 
-    class Noted(block_reader.Pass):
+    class Noted(block_reader.UpdatePass):
         def __init__(self, *given):
             super().__init__(*given)
             opened.append(weakref.ref(self))
 
-    monkeypatch.setattr("fabric_fl.aggregation.aggregator.Pass", Noted)
+    monkeypatch.setattr("fabric_fl.aggregation.aggregator.UpdatePass", Noted)
     monkeypatch.setattr("fabric_fl.aggregation.block_reader.BLOCK", 64)
     monkeypatch.setattr("fabric_fl.aggregation.block_reader.SMALL_BLOCK", 64)
     monkeypatch.setattr("fabric_fl.aggregation.pipeline.cores", lambda: threads)

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from fabric_fl.aggregation import pipeline, weighted_sum
 from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.pipeline import Step
-from fabric_fl.aggregation.quantisation import largest
+from fabric_fl.aggregation.quantisation import max_magnitude
 from fabric_fl.aggregation.weighted_sum import Adder
 
 MAX = 2**31 - 1
@@ -148,7 +148,7 @@ def test_adder_matches_python_integers_for_every_accumulator_type(data, count, l
     q = q.reshape(count, length).astype(np.int32)
     weights = data.draw(st.lists(st.integers(1, most) | st.just(most), min_size=count, max_size=count))
     total = np.empty(length, np.int64)
-    Adder(count).add(q, weights, total, largest(q))
+    Adder(count).add(q, weights, total, max_magnitude(q))
     assert total.tolist() == [sum(w * int(x) for w, x in zip(weights, column, strict=True)) for column in q.T]
 
 

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from fabric_fl.aggregation import AggregationError, NotFiniteError, Tensors, quantise
-from fabric_fl.aggregation.quantisation import check_capacity, dequantise, largest
+from fabric_fl.aggregation.quantisation import check_capacity, dequantise, max_magnitude
 from fabric_fl.aggregation.weighted_sum import Adder
 
 
@@ -61,10 +61,10 @@ def test_an_update_that_is_not_finite_is_refused_by_name(value):
 
 
 def test_largest_handles_the_minimum_int32_without_overflow():
-    assert largest(np.array([-(2**31)], np.int32)) == 2**31
-    assert largest(np.array([2**31 - 1, -(2**31 - 1)], np.int32)) == 2**31 - 1
-    assert largest(np.array([[-3, 2], [1, 0]], np.int32)) == 3
-    assert largest(np.array([], np.int32)) == 0
+    assert max_magnitude(np.array([-(2**31)], np.int32)) == 2**31
+    assert max_magnitude(np.array([2**31 - 1, -(2**31 - 1)], np.int32)) == 2**31 - 1
+    assert max_magnitude(np.array([[-3, 2], [1, 0]], np.int32)) == 3
+    assert max_magnitude(np.array([], np.int32)) == 0
 
 
 @settings(max_examples=200, deadline=None)
@@ -79,7 +79,7 @@ def test_largest_handles_the_minimum_int32_without_overflow():
 def test_sum_and_mean_are_those_of_big_integers_and_fractions(updates, f):
     counts, rows = zip(*updates, strict=True)
     q, total = np.array(rows, np.int32), np.empty(3, np.int64)
-    Adder(len(counts)).add(q, counts, total, largest(q))
+    Adder(len(counts)).add(q, counts, total, max_magnitude(q))
     exact = [sum(count * values[i] for count, values in updates) for i in range(3)]
     assert total.tolist() == exact
     number = sum(count for count, _ in updates)

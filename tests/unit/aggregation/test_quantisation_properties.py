@@ -54,7 +54,7 @@ def test_quantised_update_round_trips_and_stays_within_its_bound(delta, f, bound
     assert (q.names, q.shapes, q.dtype) == (delta.names, delta.shapes, np.int32)
     expected = [max(-bound, min(bound, round(Fraction(float(value)) * 2**f))) for value in delta.flat()]
     assert q.flat().tolist() == expected
-    assert all(quantisation.largest(array) <= bound for array in q.arrays())
+    assert all(quantisation.max_magnitude(array) <= bound for array in q.arrays())
     header = UpdateHeader("t1", 1, "Org1MSP", "ab" * 32, 7, f)
     data = encode(UpdateBlob(header, q))
     update = decode_update(data)
@@ -73,6 +73,6 @@ def test_the_largest_weights_that_the_capacity_allows_do_not_wrap_the_sum(delta,
     q = quantise(delta, 24, bound).flat()
     rows = np.stack([-q if opposed and index % 2 else q for index in range(len(weights))])
     total = np.empty(q.size, np.int64)
-    Adder(len(weights)).add(rows, weights, total, quantisation.largest(rows))
+    Adder(len(weights)).add(rows, weights, total, quantisation.max_magnitude(rows))
     exact = [sum(w * int(x) for w, x in zip(weights, column, strict=True)) for column in rows.T]
     assert total.tolist() == exact

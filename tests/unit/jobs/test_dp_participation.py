@@ -19,7 +19,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import ModelError
 from fabric_fl.ledger.budgets import spent_of
 from fabric_fl.reporting.budgets import meaning, noise_told
-from fabric_fl.tasks.dp_calibration import least_noise, read_privacy, require_noise_alone
+from fabric_fl.tasks.dp_calibration import calibrate_noise, read_privacy, require_no_task_without_noise
 from fabric_fl.tasks.taskfile import TaskFileError
 from fl_chaincode.records import Budget
 from hlf.osutil.strictyaml import loads
@@ -84,7 +84,7 @@ def test_organisation_with_a_privacy_budget_rejects_a_task_without_noise(declare
     with declared.participant("Org1MSP") as me, pytest.raises(FabricFLError, match="FL-PRIVACY-NOISE"):
         me.run(TASK)
     with pytest.raises(FabricFLError, match="Org1MSP trains without noise in task-1"):
-        require_noise_alone(ledger, "Org1MSP")
+        require_no_task_without_noise(ledger, "Org1MSP")
 
 
 def test_trainer_that_cannot_add_noise_is_rejected_by_a_task_with_noise(declared: Consortium) -> None:
@@ -96,10 +96,10 @@ def test_trainer_that_cannot_add_noise_is_rejected_by_a_task_with_noise(declared
 
 
 def test_least_noise_is_the_smallest_at_which_all_rounds_fit_the_budget(declared: Consortium) -> None:
-    assert least_noise("3", "0.00001", 1, 5, 6) == "8.198"
-    assert least_noise("100", "0.001", 1, 1, 1) != "0.01"
+    assert calibrate_noise("3", "0.00001", 1, 5, 6) == "8.198"
+    assert calibrate_noise("100", "0.001", 1, 1, 1) != "0.01"
     with pytest.raises(FabricFLError, match="FL-PRIVACY-SPEC"):
-        least_noise("0.1", "0.00001", 1, 1_000_000, 1_000_000)
+        calibrate_noise("0.1", "0.00001", 1, 1_000_000, 1_000_000)
 
 
 def test_privacy_guarantee_states_the_budget_or_the_larger_amount_spent(declared: Consortium) -> None:
@@ -171,7 +171,7 @@ def test_noise_trial_stops_a_useless_task_before_any_budget_is_spent(declared: C
 def test_two_useless_models_pause_the_task_until_the_creator_accepts(
     declared: Consortium, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("fabric_fl.jobs.roles.trainer.rehearse_noise", lambda *_, **__: None)
+    monkeypatch.setattr("fabric_fl.jobs.roles.trainer.run_noise_trial", lambda *_, **__: None)
     declared.create_task(**NOISY | {"rounds": 3, "start": "joined", "privacy": NOISE | {"noise": "99999"}})
     ledger = declared.ledgers["Org1MSP"]
     declared.tolerated = True

@@ -7,7 +7,7 @@ from hospitals import Hospitals, at_each
 from living import HOSPITALS
 from organisations import ORGANISATIONS
 
-from fabric_fl.learning.disclosure.history_store import Notes
+from fabric_fl.learning.disclosure.history_store import AnalysisHistory
 from fabric_fl.learning.disclosure.populations import SamePatientsError
 from fabric_fl.ledger.differencing import ShownError
 from fabric_fl.ledger.populations import populations_on
@@ -65,8 +65,8 @@ def test_a_further_column_that_three_patients_lack_excludes_ten_and_the_flow_say
     assert "excluded because a value was missing" in second.title
     assert second.title.endswith("so that two analyses do not reveal single patients.")
     for msp_id in ORGANISATIONS:
-        notes = Notes(hospitals.folder / f"private-{msp_id}")
-        later, earlier = (set(each.read.together(["stay", "age", "sex"]).tolist()) for each in notes.others())
+        notes = AnalysisHistory(hospitals.folder / f"private-{msp_id}")
+        later, earlier = (set(each.read.combined_hashes(["stay", "age", "sex"]).tolist()) for each in notes.others())
         assert len(earlier ^ later) == 10
         assert notes.flow_of("second").sentence == (
             "50 of your 60 patients are analysed. Excluded: 3 because pulse was missing; 7 so that two analyses do not "

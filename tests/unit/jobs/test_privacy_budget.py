@@ -60,7 +60,7 @@ def test_organisation_without_its_spent_file_is_asked_once_for_the_amount(
             me.run("another")
         assert "`fabric-fl participant privacy credit --spent 0.00`" in str(asked.value.remedy)
         (budget,) = me.spending.unknown()
-        answered = me.spending.answer(budget, 1.63)
+        answered = me.spending.set_stated_epsilon(budget, 1.63)
         assert spent_of(answered) == "1.63"
         assert me.spending.unknown() == ()
     restored.run()
@@ -77,7 +77,7 @@ def test_budget_of_an_earlier_version_initialises_the_spent_file_from_the_ledger
     told: list[str] = []
     spending = Spending("Org1MSP", ledger, file, told.append)
     assert [budget.purpose for budget in spending.unknown()] == ["credit"]
-    spending.recall()
+    spending.restore_ledger()
     assert (file.read(), told) == ({"credit": ROUND}, [])
     assert file.path.stat().st_mode & 0o777 == 0o600
 

@@ -8,7 +8,7 @@ import pytest
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import DataSpec, read_schema
 from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_mlp
-from fabric_fl.learning.local_training import train_alone
+from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.tabular.benefit.comparison import compare
 from fabric_fl.tabular.benefit.local_baseline import Ridge, best_alone
 
@@ -126,10 +126,10 @@ def test_local_model_starts_from_the_initial_weights_and_trains_for_the_given_ro
     x = np.linspace(-1, 1, 40, dtype=np.float32).reshape(-1, 1)
     trainer = NumpyTrainer((x, (x[:, 0] > 0).astype(int)))
     initial = describe_mlp([1, 1]).initial
-    once = train_alone(trainer, task(), "heart", "Org1MSP", initial, 1)
-    twice = train_alone(trainer, task(), "heart", "Org1MSP", initial, 2)
+    once = train_local_model(trainer, task(), "heart", "Org1MSP", initial, 1)
+    twice = train_local_model(trainer, task(), "heart", "Org1MSP", initial, 2)
 
-    assert train_alone(trainer, task(), "heart", "Org1MSP", initial, 0) is initial
+    assert train_local_model(trainer, task(), "heart", "Org1MSP", initial, 0) is initial
     assert once.tensors.arrays()[0] < twice.tensors.arrays()[0]
 
 

@@ -16,7 +16,7 @@ from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.population import Population
 from fabric_fl.data.subject_ids import fingerprint
-from fabric_fl.learning.disclosure.history_store import Notes
+from fabric_fl.learning.disclosure.history_store import AnalysisHistory
 from fabric_fl.learning.disclosure.populations import NEW, SamePatientsError, propose
 from fabric_fl.tabular.local_table import OwnTable
 
@@ -167,12 +167,12 @@ def test_proposed_population_still_needs_the_analysts_answer(hospital, tmp_path)
 
 
 def test_a_forgotten_patients_number_is_deleted(hospital):
-    notes = Notes(hospital.private)
+    notes = AnalysisHistory(hospital.private)
     notes.forget_patient(fingerprint("P7"), lambda _: False)
 
-    (earlier,) = Notes(hospital.private).others()
+    (earlier,) = AnalysisHistory(hospital.private).others()
     assert len(earlier.numbers.hashes) == 199
-    assert notes.keyed.patients(np.array([fingerprint("P7")]))[0] not in earlier.numbers.hashes
+    assert notes.hasher.patients(np.array([fingerprint("P7")]))[0] not in earlier.numbers.hashes
 
 
 def test_a_plan_names_its_population_by_name_or_with_an_id():

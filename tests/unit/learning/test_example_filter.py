@@ -7,7 +7,7 @@ from ownstudies import Organisation
 
 from fabric_fl.data import DataSpec
 from fabric_fl.learning import NumpyTrainer, TrainingTask, describe_mlp
-from fabric_fl.learning.disclosure.example_filter import Selection
+from fabric_fl.learning.disclosure.example_filter import ExampleFilter
 
 SCHEMA = """
 columns:
@@ -34,7 +34,7 @@ def examples():
 
 def train(folder, name, trainer, data=None):
     """Go on as an organisation does that starts its program, up to its first update; return how many trained."""
-    selection, said = Selection(task(name, data), trainer, folder), task(name, data)
+    selection, said = ExampleFilter(task(name, data), trainer, folder), task(name, data)
     initial = describe_mlp([2, 1]).initial
     trainer.check(said, initial)
     selection.choose()

@@ -14,7 +14,7 @@ from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.coordinator import read_task_file
 from fabric_fl.data import DataSpec, read_schema
 from fabric_fl.learning import LearningUnavailableError, ModelError, TrainingTask
-from fabric_fl.learning.import_allowlist import allowed, allowing
+from fabric_fl.learning.import_allowlist import allowed_factories, allowing
 from fabric_fl.learning.models.prediction import predict
 from fabric_fl.learning.torch.module_spec import Probe, Recipe
 
@@ -91,12 +91,12 @@ def test_a_permission_ends_with_its_block_and_its_command():
     @click.command()
     @with_allow
     def command():
-        click.echo(sorted(allowed()))
+        click.echo(sorted(allowed_factories()))
 
     with allowing("a:b"):
-        assert allowed("c:d") == {"a:b", "c:d"}
+        assert allowed_factories("c:d") == {"a:b", "c:d"}
     assert CliRunner().invoke(command, ["--allow", "a:b", "--allow", "c:d"]).output == "['a:b', 'c:d']\n"
-    assert allowed() == frozenset()
+    assert allowed_factories() == frozenset()
 
 
 GIVEN = {

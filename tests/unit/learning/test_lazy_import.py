@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from fabric_fl.learning.tff.lazy_import import called_later, postpone
+from fabric_fl.learning.tff.lazy_import import postpone, stub_module
 
 
 @pytest.fixture
@@ -74,7 +74,7 @@ def late(tmp_path, monkeypatch):
 
 
 def test_deferred_function_imports_its_module_on_the_first_call(late):
-    with called_later("late", "double"):
+    with stub_module("late", "double"):
         from late import double
     assert "late" not in sys.modules
     assert double(21) == 42
@@ -82,11 +82,11 @@ def test_deferred_function_imports_its_module_on_the_first_call(late):
 
 
 def test_importing_another_name_loads_the_deferred_module(late):
-    with called_later("late", "double"):
+    with stub_module("late", "double"):
         from late import half
     assert (half(84), sys.modules["late"].half) == (42, half)
 
 
 def test_deferred_import_of_a_missing_module_raises_import_error():
-    with called_later("later", "double"), pytest.raises(ImportError):
+    with stub_module("later", "double"), pytest.raises(ImportError):
         import later  # noqa: F401

@@ -12,7 +12,7 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.coordinator import TaskFileError, read_task_file
 from fabric_fl.data import DataSpec
 from fabric_fl.learning import LearningUnavailableError, ModelDescription, ModelError, NumpyTrainer
-from fabric_fl.learning.registry import KINDS, SUMS, Kind, export_of, imported, make_trainer, part_of, trainer_in
+from fabric_fl.learning.registry import KINDS, SUMS, Kind, export_of, import_object, make_trainer, part_of, trainer_in
 from fl_chaincode.canonical import encode
 from fl_chaincode.training.spec_parser import specification
 
@@ -39,7 +39,7 @@ def named(kind):
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_name_in_the_registry_can_be_imported(kind):
-    assert all(callable(imported(text)) for text in named(KINDS[kind]))
+    assert all(callable(import_object(text)) for text in named(KINDS[kind]))
 
 
 def test_registry_is_imported_without_numpy():

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from fabric_fl.learning import NumpyTrainer, TrainingTask, describe_mlp
-from fabric_fl.learning.privacy.noise_trial import rehearse_noise, worth_of
+from fabric_fl.learning.privacy.noise_trial import compare_with_baseline, run_noise_trial
 from fl_chaincode.records import PrivacySpec
 
 
@@ -27,7 +27,7 @@ def task(noise: str, loss: str = "binary_crossentropy") -> tuple[TrainingTask, N
 @pytest.mark.parametrize(("noise", "learns"), [("8.198", True), ("100000", False)])
 def test_noise_trial_beats_the_baseline_only_with_moderate_noise(loss: str, noise: str, learns: bool) -> None:
     asked, trainer = task(noise, loss)
-    worth = rehearse_noise(
+    worth = run_noise_trial(
         trainer, asked, "heart", "Org1MSP", describe_mlp([3, 1], loss).initial, rounds=6, organisations=3
     )
     assert worth is not None
@@ -36,7 +36,7 @@ def test_noise_trial_beats_the_baseline_only_with_moderate_noise(loss: str, nois
 
 def test_baseline_loss_is_the_entropy_of_the_class_frequencies() -> None:
     asked, trainer = task("8.198")
-    worth = worth_of(trainer, asked, describe_mlp([3, 1]).initial)
+    worth = compare_with_baseline(trainer, asked, describe_mlp([3, 1]).initial)
     _, labels = trainer.holdout_answers(asked, describe_mlp([3, 1]).initial)
     share = float(labels.mean())
     assert worth is not None
@@ -48,4 +48,4 @@ def test_noise_trial_is_skipped_without_a_holdout() -> None:
     asked, _ = task("8.198")
     trainer = NumpyTrainer((np.ones((4, 3), np.float32), np.ones(4, np.float32)))
     initial = describe_mlp([3, 1]).initial
-    assert rehearse_noise(trainer, asked, "heart", "Org1MSP", initial, rounds=6, organisations=3) is None
+    assert run_noise_trial(trainer, asked, "heart", "Org1MSP", initial, rounds=6, organisations=3) is None

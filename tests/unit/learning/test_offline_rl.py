@@ -15,7 +15,7 @@ from fabric_fl.data.policy import Policy
 from fabric_fl.errors import FabricFLError
 from fabric_fl.examples.machines import COMMON, TASK, training_task, trial
 from fabric_fl.learning import LogTrainer, NumpyTrainer, SavedModel, TrainingError, TrainingTask, decide, play
-from fabric_fl.learning.models.defaults import describe_rule
+from fabric_fl.learning.models.defaults import describe_q_network
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.reporting.actions import run_command
 from fabric_fl.tabular.counts_creation import count_data
@@ -37,7 +37,7 @@ CORRIDOR = (  # two rooms; who leaves the second one has 1, and the end
 def rule(actions=("stay", "go"), counts=None, hidden=0, **changes):
     """Return a task with a small network, and its first model."""
     policy = Policy(actions, **{"discount": "0.5", "state": ("first", "second")} | changes)
-    described = describe_rule(policy, hidden=hidden)
+    described = describe_q_network(policy, hidden=hidden)
     terms = DataSpec(policy.schema, counts, "counting" if counts else None, policy)
     fields = {"learning_rate": "1", "epochs": 10, "batch_size": 4, "max_examples": 100, "data": terms.to_text()}
     return TrainingTask("numpy-mlp", described.architecture, "mean_squared_error", "sgd", **fields), described.initial

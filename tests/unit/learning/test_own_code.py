@@ -13,7 +13,7 @@ from own_tasks import OwnTask
 import fabric_fl as fl
 from fabric_fl.aggregation import digest, encode
 from fabric_fl.learning import DataError, ModelError, TrainerError, TrainingError
-from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.own_code.examples import count_examples, split
 from fabric_fl.learning.trainer_checks import require_change
@@ -215,7 +215,7 @@ FORMS = {
 
 @pytest.mark.parametrize("data", FORMS.values(), ids=FORMS)
 def test_examples_are_counted_and_split_in_their_own_form(data):
-    trained, held_out = split(data, Share(0.3))
+    trained, held_out = split(data, HoldoutFraction(0.3))
 
     assert count_examples(data) == 100
     assert type(trained) is type(held_out) is type(data)
@@ -224,8 +224,8 @@ def test_examples_are_counted_and_split_in_their_own_form(data):
 
 
 def test_holdout_split_keeps_columns_aligned_and_each_record_on_its_side():
-    (inputs, labels), (held, held_labels) = split(({"a": X, "b": -X}, Y), Share(0.3))
-    _, (fewer, _) = split(({"a": X[:40:-1], "b": -X[:40:-1]}, Y[:40:-1]), Share(0.3))
+    (inputs, labels), (held, held_labels) = split(({"a": X, "b": -X}, Y), HoldoutFraction(0.3))
+    _, (fewer, _) = split(({"a": X[:40:-1], "b": -X[:40:-1]}, Y[:40:-1]), HoldoutFraction(0.3))
 
     assert sorted([*inputs["a"][:, 0], *held["a"][:, 0]]) == list(X[:, 0])
     assert (inputs["a"] == -inputs["b"]).all()

@@ -11,7 +11,7 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import DataSpec, ReadingOptions, read_schema
 from fabric_fl.learning import DataError, ModelError, SavedModel, TrainingTask, describe_mlp
 from fabric_fl.learning.models.model_file import example_record, save_model
-from fabric_fl.learning.models.prediction import like_input, predict, predict_table
+from fabric_fl.learning.models.prediction import in_input_form, predict, predict_table
 from fl_chaincode import canonical
 from fl_chaincode.training import spec_parser
 
@@ -48,7 +48,7 @@ def test_predict_table_ignores_extra_columns_and_gives_nan_for_incomplete_rows(m
     table, predictions = predict_table(*model, tmp_path / "new.csv")
     assert table.rows.tolist() == [2, 3, 4]
     assert predictions["yes"] == pytest.approx([0.5, math.nan, probability(61)], nan_ok=True, rel=1e-6)
-    assert like_input("new.csv", table, predictions)["row"] == [2, 3, 4]
+    assert in_input_form("new.csv", table, predictions)["row"] == [2, 3, 4]
 
 
 @pytest.mark.parametrize(
@@ -89,11 +89,11 @@ def test_predictions_for_a_data_frame_keep_its_type_and_index(model):
     import polars as pl
 
     frame = pd.DataFrame({"age": [None, 80.0, None], "glucose": [None, 90, 100]}, index=["x", "y", "z"])
-    predictions = like_input(frame, *predict_table(*model, frame))
+    predictions = in_input_form(frame, *predict_table(*model, frame))
     assert predictions.index.tolist() == ["x", "y", "z"]  # the first of which is empty
     assert predictions["yes"].tolist() == pytest.approx([math.nan, probability(80), math.nan], nan_ok=True, rel=1e-6)
     frame = pl.DataFrame({"age": [59], "glucose": [90]})
-    assert like_input(frame, *predict_table(*model, frame))["no"].to_list() == [0.5]
+    assert in_input_form(frame, *predict_table(*model, frame))["no"].to_list() == [0.5]
 
 
 def test_a_misspelt_header_never_counts_as_missing_values(model, tmp_path):

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from fabric_fl.learning.scratch_dir import TrainingFolder, clear_left_behind
+from fabric_fl.learning.scratch_dir import TrainingFolder, remove_stale_folders
 
 KILLED = """
 import os, sys
@@ -20,13 +20,13 @@ os.kill(os.getpid(), 9)
 
 def test_clear_left_behind_removes_a_killed_processs_folder_and_keeps_those_in_use(tmp_path: Path) -> None:
     private = tmp_path / "private"
-    clear_left_behind(private)
+    remove_stale_folders(private)
     used = TrainingFolder(private)
     assert used.path.stat().st_mode & 0o777 == 0o700
     ended = subprocess.run([sys.executable, "-c", KILLED, str(private)], check=False)
     assert ended.returncode == -9
     assert len(list(private.glob("*/data0"))) == 1
-    clear_left_behind(private)
+    remove_stale_folders(private)
     assert [path for path in private.iterdir() if path.is_dir()] == [used.path]
     used.remove()
     assert not used.path.exists()

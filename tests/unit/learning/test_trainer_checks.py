@@ -11,11 +11,11 @@ from fabric_fl.aggregation import BlobError, ModelBlob, Tensors
 from fabric_fl.learning import DataError, TrainerError, TrainingTask, TrainResult
 from fabric_fl.learning.trainer_checks import (
     check_trainer_outputs,
-    held_out,
-    measured,
+    evaluate_and_validate,
     require_count,
-    slope,
     train_and_validate,
+    validate_gradient,
+    validate_predictions,
 )
 
 COEF, INTERCEPT = np.array([[1.0, 2.0, 3.0]]), np.array([4.0])
@@ -106,11 +106,11 @@ def test_train_result_with_too_many_examples_is_rejected():
 )
 def test_metrics_are_numbers_by_name(answer, said):
     with pytest.raises(TrainerError, match=re.escape(said)):
-        measured(Own(answer), TASK, MODEL)
+        evaluate_and_validate(Own(answer), TASK, MODEL)
 
 
 def test_missing_loss_is_an_error_if_models_are_compared():
-    assert measured(Own({"accuracy": 0.5}), TASK, MODEL) == {"accuracy": 0.5}
+    assert evaluate_and_validate(Own({"accuracy": 0.5}), TASK, MODEL) == {"accuracy": 0.5}
     with pytest.raises(TrainerError, match=r"Own\.evaluate returned no loss, by which models are compared"):
         check_trainer_outputs(Own({"accuracy": 0.5}), TASK, MODEL, compares=True)
     with pytest.raises(TrainerError, match=r"there is no SimpleOwn\.evaluate\(task, model\)"):
@@ -135,14 +135,14 @@ def test_odd_metrics_before_the_first_round_cause_only_warnings(caplog):
 
 
 def test_results_of_optional_trainer_methods_are_validated():
-    assert slope(Own(None), [COEF, INTERCEPT], MODEL.tensors).flat().tolist() == [1, 2, 3, 4]
+    assert validate_gradient(Own(None), [COEF, INTERCEPT], MODEL.tensors).flat().tolist() == [1, 2, 3, 4]
     with pytest.raises(TrainerError, match=r"Own.holdout_gradient returned \(3,\) for coef"):
-        slope(Own(None), [COEF[0], INTERCEPT], MODEL.tensors)
-    said, labels = held_out(Own(None), ([0.5, 0.25], [1, 0]))
+        validate_gradient(Own(None), [COEF[0], INTERCEPT], MODEL.tensors)
+    said, labels = validate_predictions(Own(None), ([0.5, 0.25], [1, 0]))
     assert (said.tolist(), labels.tolist()) == ([0.5, 0.25], [1, 0])
     for answers in (None, [0.5, 0.25, 1], ([0.5, 0.25], [1])):
         with pytest.raises(TrainerError, match=r"Own\.holdout_answers returned"):
-            held_out(Own(None), answers)
+            validate_predictions(Own(None), answers)
     with pytest.raises(TrainerError, match=r"Own\.num_examples returned 'all'"):
         require_count("all", "Own.num_examples returned")
 

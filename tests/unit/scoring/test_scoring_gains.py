@@ -145,7 +145,7 @@ def committed(directory, inputs):
 
 @pytest.mark.parametrize("held", [0, 1 << 24])
 def test_a_round_on_disk_is_scored_whether_it_fits_into_memory_or_not(tmp_path, monkeypatch, held):
-    monkeypatch.setattr("fabric_fl.scoring.updates.HELD", held)
+    monkeypatch.setattr("fabric_fl.scoring.updates.MAX_CACHED_ELEMENTS", held)
     monkeypatch.setattr("fabric_fl.scoring.updates.BLOCK", 7)
     inputs = make_round(tmp_path, bound=1 << 20, count=4)
     refused = replace(inputs.updates[3], num_examples=0)  # the fourth claims no examples and is left out

@@ -9,7 +9,7 @@ from fabric_fl import FabricFLError
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.learning import describe_mlp
 from fabric_fl.learning.datasets.examples import Examples
-from fabric_fl.learning.datasets.holdout import HoldoutMemory, Share, hashes_of
+from fabric_fl.learning.datasets.holdout import HoldoutFraction, HoldoutMemory, example_hashes
 from fabric_fl.tabular.local_table import OwnTable
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.create import create_task
@@ -30,27 +30,27 @@ def network(tmp_path_factory):
 
 @pytest.fixture
 def share(tmp_path):
-    return Share(0.2, HoldoutMemory(tmp_path))
+    return HoldoutFraction(0.2, HoldoutMemory(tmp_path))
 
 
 @pytest.mark.parametrize("columns", [2, 7])
 def test_holdout_share_of_binary_features_is_stratified_and_stable(columns, share, caplog):
     random = np.random.default_rng(columns)
     x, y = random.integers(0, 2, (4000, columns)), random.integers(0, 2, 4000)
-    held = share.chosen([(x, y)])
+    held = share.holdout_mask([(x, y)])
     kinds = x @ 2 ** np.arange(1, columns + 1) + y
 
     assert [held[y == label].mean() for label in (0, 1)] == pytest.approx([0.2, 0.2], abs=0.03)
     assert set(kinds[~held]) == set(kinds)
-    assert (share.chosen([(x[:3000], y[:3000])]) == held[:3000]).all()
-    assert (np.bincount(kinds[::-1], share.chosen([(x[::-1], y[::-1])])) == np.bincount(kinds, held)).all()
+    assert (share.holdout_mask([(x[:3000], y[:3000])]) == held[:3000]).all()
+    assert (np.bincount(kinds[::-1], share.holdout_mask([(x[::-1], y[::-1])])) == np.bincount(kinds, held)).all()
     assert "Few of the records differ" in caplog.text
 
 
 def test_holdout_share_keeps_duplicates_together_if_most_records_differ(share, caplog):
     x, y = np.tile(X, (12, 1)), np.tile(Y, 12)
 
-    assert share.chosen([(x, y)]).tolist() == [hash_ < 0.2 * 2**64 for hash_ in hashes_of([(x, y)])]
+    assert share.holdout_mask([(x, y)]).tolist() == [hash_ < 0.2 * 2**64 for hash_ in example_hashes([(x, y)])]
     assert not caplog.text
 
 
@@ -58,11 +58,11 @@ def test_holdout_share_keeps_duplicates_together_if_most_records_differ(share, c
 def test_held_out_records_stay_held_out_when_new_ones_change_whether_few_differ(sizes, tmp_path, caplog):
     random = np.random.default_rng(0)
     x, y = random.integers(0, 2, (sizes[0], 7)) * 1.0, random.integers(0, 2, sizes[0])
-    before = Share(0.2, HoldoutMemory(tmp_path)).chosen([(x, y)])
+    before = HoldoutFraction(0.2, HoldoutMemory(tmp_path)).chosen([(x, y)])
     were_few = bool(caplog.text)
     caplog.clear()
     more = random.normal(size=(9000, 7)) if were_few else random.integers(0, 2, (sizes[1], 7)) * 1.0
-    after = Share(0.2, HoldoutMemory(tmp_path)).chosen([(x, y), (more, random.integers(0, 2, len(more)))])
+    after = HoldoutFraction(0.2, HoldoutMemory(tmp_path)).chosen([(x, y), (more, random.integers(0, 2, len(more)))])
 
     assert bool(caplog.text) != were_few
     assert after[: len(x)][before].all()
@@ -81,7 +81,7 @@ def test_an_organisation_that_trained_with_an_earlier_version_holds_out_the_same
             network.train(task, dict.fromkeys(NAMES[:2], (x, y)), holdout=0.3)
             sizes.append([sent.num_examples for _, sent in north.ledger.updates(task, 1)])
 
-    together = sum(hash_ >= 0.3 * 2**64 for hash_ in hashes_of(Examples.of((x, y)).parts()))
+    together = sum(hash_ >= 0.3 * 2**64 for hash_ in example_hashes(Examples.of((x, y)).parts()))
     assert sizes[0] == sizes[1] == [together, pytest.approx(630, abs=40)]
     assert sizes[0][1] != together
     assert "Equal records stay together" in caplog.text

@@ -8,7 +8,7 @@ from network_in_memory import NAMES, network_in_memory
 
 from fabric_fl import FabricFLError
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.aggregation.millionths import is_capped, metric_values, opened_metrics
+from fabric_fl.aggregation.millionths import encode_metrics, is_capped, metric_values
 from fabric_fl.coordinator import watch
 from fabric_fl.learning import ModelDescription, TrainResult, describe_mlp
 from fabric_fl.reporting.history import MEDIAN, round_metrics
@@ -95,21 +95,21 @@ def test_without_numbers_of_records_there_is_no_mean_and_late_openings_do_not_co
 
 def test_published_metrics_keep_their_value_and_order_at_any_scale():
     values = sorted(sign * 1.234567 * 10.0**power for sign in (1, -1) for power in (-40, -9, -7, -4, 6, 10, 40))
-    opened = [opened_metrics({"loss": value}) for value in values]
+    opened = [encode_metrics({"loss": value}) for value in values]
 
     assert [metric_values(each)["loss"] for each in opened] == pytest.approx(values, rel=1e-9, abs=0)
     assert opened == sorted(opened, key=lambda each: each["loss.digits"])
-    assert opened_metrics({"loss": 0.25, "accuracy": 0.0}) == {"accuracy": 0, "loss": 250_000}
-    assert all(is_capped(metric_values(opened_metrics({"loss": value}))["loss"]) for value in (np.inf, np.nan))
+    assert encode_metrics({"loss": 0.25, "accuracy": 0.0}) == {"accuracy": 0, "loss": 250_000}
+    assert all(is_capped(metric_values(encode_metrics({"loss": value}))["loss"]) for value in (np.inf, np.nan))
 
 
 @pytest.mark.parametrize("honest", [250_000, 40])
 def test_digits_that_contradict_the_median_do_not_count(honest):
-    assert metric_values(opened_metrics({"loss": 5e9}) | {"loss": honest}) == {"loss": honest / 1e6}
+    assert metric_values(encode_metrics({"loss": 5e9}) | {"loss": honest}) == {"loss": honest / 1e6}
 
 
 def test_a_masked_task_rounds_the_digits_too():
-    opened = rounded_metrics(opened_metrics({"loss": 2.812345e10, "mae": 3.14159e-8, "accuracy": 0.0004}), 10**4)
+    opened = rounded_metrics(encode_metrics({"loss": 2.812345e10, "mae": 3.14159e-8, "accuracy": 0.0004}), 10**4)
 
     assert metric_values(opened) == {"accuracy": 0.0, "loss": 2.81e10, "mae": 3.14e-8}
 

@@ -1,8 +1,12 @@
 """Model-based testing: apply blocks of calls that were endorsed on one state, and compare ledger and model.
 
-Of every block: the ledger has refused what the model refuses and accepted the rest; exactly those transactions are
-invalid that have read what an earlier one wrote; a call wrote exactly if the model changed; the invariants hold over
-each transaction; entries, escrows, locks, statuses, rounds are the model's.
+After every block, the walk checks that:
+
+- the ledger rejected exactly the calls that the model rejects;
+- a transaction is invalid exactly if it read a key that an earlier one wrote;
+- a call wrote exactly if the model changed;
+- each transaction kept the invariants;
+- token entries, escrows, locks, statuses and rounds equal those of the model.
 """
 
 from __future__ import annotations

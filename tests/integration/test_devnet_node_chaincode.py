@@ -81,7 +81,7 @@ def test_the_ledger_in_memory_runs_with_both_chaincodes(folder: Path, network: N
     assert json.loads(network.contract("fl").evaluate("consortium:Read"))["organisations"] == ["Org1MSP", "Org2MSP"]
 
 
-def test_what_a_node_contract_writes_is_read_at_every_organisation(folder: Path, assets: Contract) -> None:
+def test_a_node_contracts_writes_are_readable_at_every_organisation(folder: Path, assets: Contract) -> None:
     assets.submit("put", "a", "één")
     assert assets.submit("increment", "counter") == b"1"
     assert assets.submit("increment", "counter") == b"2"

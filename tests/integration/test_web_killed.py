@@ -1,4 +1,4 @@
-"""Web servers keep no state of their own: they can be killed, lose their ledger mirror and run side by side."""
+"""Web servers are stateless: they can be killed, lose their ledger mirror and run side by side."""
 
 import contextlib
 import http.client

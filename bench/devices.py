@@ -77,7 +77,7 @@ def _measured(folder: Path, label: str, devices: int, widths: list[int]) -> list
             device = _Simulated(identity, OwnData(data))
             device.update = update
             device.step()  # the round begins when all have said how many examples they have
-            device.hang_up()
+            device.disconnect()
             return device
 
         def take_part(device: _Simulated) -> None:
@@ -87,9 +87,9 @@ def _measured(folder: Path, label: str, devices: int, widths: list[int]) -> list
                 except Busy as busy:
                     pause = busy.seconds
                 if pause:
-                    device.hang_up()
+                    device.disconnect()
                     time.sleep(0.2)
-            device.hang_up()
+            device.disconnect()
 
         with own, ThreadPoolExecutor(AT_ONCE) as side_by_side:
             list(side_by_side.map(take_part, list(side_by_side.map(device_of, names))))

@@ -89,7 +89,7 @@ class Device:
         except (ssl.SSLError, ValueError) as error:
             raise DeviceError("FL-DEVICE-FILE", f"the root certificate of {identity.name} is damaged") from error
         self._tls.verify_flags = ssl.VerifyFlags(self._tls.verify_flags | _NO_CHECK_TIME)
-        self._line: http.client.HTTPSConnection | None = None
+        self._connection: http.client.HTTPSConnection | None = None
         self._task: dict[str, Any] | None = None
         self._round = ""
         self._update = b""
@@ -111,14 +111,14 @@ class Device:
             except Busy as busy:
                 pause = busy.seconds
             except DeviceError:
-                self.hang_up()
+                self.disconnect()
                 raise
             except (OSError, http.client.HTTPException) as error:
                 pause = min(_MAX_BACKOFF_S, 2**failures)
                 failures = min(failures + 1, 10)
                 logger.warning("%s does not answer, trying again in %d s: %s", self._identity.url, pause, error)
             if pause:
-                self.hang_up()
+                self.disconnect()
                 time.sleep(pause)
 
     def step(self) -> float:
@@ -135,23 +135,23 @@ class Device:
             self._task = answer.get("task")
             if answer["state"] != "train":
                 # If the task changes the number of usable examples, report the new number at once.
-                return max(1.0, pause) if examples == self._data.count(self._fitting(self._task)) else 0.0
+                return max(1.0, pause) if examples == self._data.count(self._require_supported(self._task)) else 0.0
             self._send(answer)
         except DeviceError as error:
             self._report(error)
             raise
         return 0.0
 
-    def hang_up(self) -> None:
+    def disconnect(self) -> None:
         """End the connection, so that a waiting device costs the service nothing."""
-        if self._line is not None:
-            self._line.close()
-            self._line = None
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
 
     def _send(self, work: dict[str, Any]) -> None:
         """Send the update for a round; train first unless it is still in memory."""
         if work["round"] != self._round:
-            self._examples = self._data.count(self._fitting(work["task"]))
+            self._examples = self._data.count(self._require_supported(work["task"]))
             self._round, self._update = "", b""  # Free the old update first: two may not fit in memory.
             self._update = self._answer(work)
             self._round = work["round"]
@@ -188,7 +188,7 @@ class Device:
             raise OSError("the model does not have the expected digest")
         return model
 
-    def _fitting(self, task: dict[str, Any] | None) -> dict[str, Any] | None:
+    def _require_supported(self, task: dict[str, Any] | None) -> dict[str, Any] | None:
         if task is not None and task["kind"] not in _KINDS:
             raise DeviceError("FL-MODEL-KIND", f"devices do not train models of the kind {task['kind']!r}")
         return task
@@ -233,20 +233,20 @@ class Device:
         """Send a request, and return the response's status, Retry-After in seconds, and body."""
         identity = self._identity
         credentials = {"Authorization": f"Bearer {identity.name}:{identity.secret}"}
-        if self._line is None:
-            self._line = self._connect()
+        if self._connection is None:
+            self._connection = self._connect()
         try:
-            self._line.request(method, path, body, {**credentials, **(headers or {})})
-            response = self._line.getresponse()
+            self._connection.request(method, path, body, {**credentials, **(headers or {})})
+            response = self._connection.getresponse()
             try:
                 content = response.read()
             except http.client.IncompleteRead as broken:
                 if method != "GET" or "models" not in path:
                     raise
                 content = broken.partial
-                self.hang_up()
+                self.disconnect()
         except BaseException:
-            self.hang_up()
+            self.disconnect()
             raise
         later = response.headers.get("Retry-After", "")
         pause = float(later) if later.isdecimal() else 0.0

@@ -76,13 +76,13 @@ class OwnData:
         """
         if self._path.suffix == ".npz":
             if self._has_changed(None) or self._examples is None:
-                self._examples = _arrays(self._path)
+                self._examples = _load_arrays(self._path)
         elif task is not None:
             table = self.table(task)
             self._examples = self._examples or table.examples()
         assert self._examples is not None
         if task is not None:
-            _require_fitting(*self._examples, task)
+            _check_fits_task(*self._examples, task)
         return self._examples
 
     def _has_changed(self, columns: Any) -> bool:
@@ -95,7 +95,7 @@ class OwnData:
         return before != self._state
 
 
-def _arrays(path: Path) -> Examples:
+def _load_arrays(path: Path) -> Examples:
     try:
         with np.load(path, allow_pickle=False) as file:  # Unpickling could run code.
             x, y = file["x"], file["y"]
@@ -113,7 +113,7 @@ def _arrays(path: Path) -> Examples:
     return x, y
 
 
-def _require_fitting(x: npt.NDArray[Any], y: npt.NDArray[Any], task: dict[str, Any]) -> None:
+def _check_fits_task(x: npt.NDArray[Any], y: npt.NDArray[Any], task: dict[str, Any]) -> None:
     inputs, outputs = task["layers"][0], task["layers"][-1]
     if x.shape[1:] != (inputs,):
         message = f"each example has features of the shape {list(x.shape[1:])}, the model takes [{inputs}]"

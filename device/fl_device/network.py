@@ -25,8 +25,8 @@ def train(
     *,
     rate: float,
     batches: list[npt.NDArray[np.int64]],
-    counts: npt.NDArray[Any] | None = None,
-    pull: Callable[[int, Float64], Float64] | None = None,
+    sample_weights: npt.NDArray[Any] | None = None,
+    extra_gradient: Callable[[int, Float64], Float64] | None = None,
 ) -> Weights:
     """Return the weights after a step of stochastic gradient descent for each batch.
 
@@ -37,15 +37,18 @@ def train(
         loss: The name of one of the module's three losses.
         rate: The learning rate.
         batches: Indices of the examples of each step, as `batches_of` draws them.
-        counts: Sample weights `[n]`; None for equal weights.
-        pull: Given an array's index and its current weights, returns a term to add to their gradient, as for FedProx.
+        sample_weights: Sample weights `[n]`; None for equal weights.
+        extra_gradient: Given an array's index and its current weights, returns a term to add to their gradient, as
+            for FedProx.
     """
     weights = [array.astype(np.float64) for array in weights]
     for batch in batches:
-        batch_gradients = gradients(weights, x[batch], y[batch], loss, None if counts is None else counts[batch])
+        batch_gradients = gradients(
+            weights, x[batch], y[batch], loss, None if sample_weights is None else sample_weights[batch]
+        )
         for index, (array, gradient) in enumerate(zip(weights, batch_gradients)):  # in place, to save memory
-            if pull is not None:
-                np.add(gradient, pull(index, array), out=gradient)
+            if extra_gradient is not None:
+                np.add(gradient, extra_gradient(index, array), out=gradient)
             np.multiply(gradient, rate, out=gradient)
             np.subtract(array, gradient, out=array)
         del gradient, batch_gradients  # Free them before the next batch.
@@ -68,17 +71,17 @@ def each_batch(count: int, size: int, seed: int, epochs: int) -> Iterator[npt.ND
 
 
 def gradients(
-    weights: Weights, x: Float64, y: npt.NDArray[Any], loss: str, counts: npt.NDArray[Any] | None = None
+    weights: Weights, x: Float64, y: npt.NDArray[Any], loss: str, sample_weights: npt.NDArray[Any] | None = None
 ) -> Weights:
     """Return the gradient of the mean loss with respect to each array of weights.
 
-    With sample weights in `counts`, each example's gradient is multiplied by its weight first, as in Keras.
+    With `sample_weights`, each example's gradient is multiplied by its weight first, as in Keras.
     """
     outputs = forward(weights, x)
-    slope = slope_of(outputs[-1], y, loss) / len(x)
-    if counts is not None:
-        slope = slope * counts[:, np.newaxis]
-    layers = backward(weights, outputs, slope)
+    gradient = output_gradient(outputs[-1], y, loss) / len(x)
+    if sample_weights is not None:
+        gradient = gradient * sample_weights[:, np.newaxis]
+    layers = backward(weights, outputs, gradient)
     return [part for before, slopes in layers for part in (before.T @ slopes, slopes.sum(axis=0))]
 
 
@@ -91,17 +94,17 @@ def forward(weights: Weights, x: Float64) -> list[Float64]:
     return outputs
 
 
-def backward(weights: Weights, outputs: list[Float64], slope: Float64) -> list[tuple[Float64, Float64]]:
+def backward(weights: Weights, outputs: list[Float64], gradient: Float64) -> list[tuple[Float64, Float64]]:
     """Backpropagate, and return each layer's input and the per-example gradient of its linear output."""
     layers: list[tuple[Float64, Float64]] = []
     for layer in range(len(weights) - 2, -1, -2):
         before = outputs[layer // 2]
-        layers.insert(0, (before, slope))
-        slope = (slope @ weights[layer].T) * (1 - before * before)
+        layers.insert(0, (before, gradient))
+        gradient = (gradient @ weights[layer].T) * (1 - before * before)
     return layers
 
 
-def slope_of(output: Float64, y: npt.NDArray[Any], loss: str) -> Float64:
+def output_gradient(output: Float64, y: npt.NDArray[Any], loss: str) -> Float64:
     """Return the gradient of each example's loss with respect to the last layer's output."""
     if loss == "mean_squared_error":
         return np.asarray(2 * (output - y.reshape(output.shape)) / output.shape[1])

@@ -14,7 +14,7 @@ _LINE_END = re.compile(r"\r\n?|\n")
 _MAX_SHORT_SHARE = 0.1  # Up to this share of the records, rows with too few cells are suspicious.
 
 
-def kind_of(words: Sequence[str], above: Sequence[Sequence[str]]) -> str | None:
+def classify_row(words: Sequence[str], above: Sequence[Sequence[str]]) -> str | None:
     """Classify a sparse row as `EMPTY`, `HEADERS` or `NOTES`; None if it may be a record or a row of totals.
 
     Args:
@@ -58,7 +58,7 @@ class RecordShape:
         numbers = sum(_is_numeric(word_of(cells[position])) for position in self._numbers if position < len(cells))
         return len(cells) >= self._shortest and numbers * 2 >= len(self._numbers)
 
-    def swallowed(self, row: Sequence[object], separator: str) -> int:
+    def count_joined_records(self, row: Sequence[object], separator: str) -> int:
         """Return the number of records that stray quotation marks have joined into this row, or 0."""
         lines = _LINE_END.split(separator.join(map(str, row)))
         count = sum(self.is_like_record(line.split(separator)) for line in lines)

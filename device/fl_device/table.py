@@ -20,8 +20,8 @@ import numpy as np
 import numpy.typing as npt
 
 from fl_device.errors import DeviceError
-from fl_device.rows import RecordShape, kind_of
-from fl_device.textfile import BLANKS, Encoding, encoding_of, joined, mended, told_of
+from fl_device.rows import RecordShape, classify_row
+from fl_device.textfile import BLANKS, Encoding, blanks_to_separator, encoding_of, encoding_warning, repair_torn_lines
 from fl_device.totals import Totals
 from fl_device.words import folded, heading, minus_first, without_zeros
 
@@ -158,7 +158,7 @@ def _parse_table(path: Path, text: str, columns: list[dict[str, Any]]) -> _Parse
     best: tuple[int, str, int, dict[str, list[tuple[int, Any]]]] = (0, ",", 0, {})
     for separator in (*_SEPARATORS, BLANKS):
         for number, row in enumerate(_read(path, text, separator, _HEAD_ROWS)):
-            named = _named(row, columns)
+            named = _header_positions(row, columns)
             # Blanks also separate words, so they count only if the line has no other separator.
             if len(named) > best[0] and not (separator == BLANKS and _is_separated(text, number)):
                 best = (len(named), separator, number, named)
@@ -178,7 +178,7 @@ def _parse_table(path: Path, text: str, columns: list[dict[str, Any]]) -> _Parse
         places, first = {**places, **units}, first + 1
     shape = RecordShape(rows[number], rows[first : first + _HEAD_ROWS])
     for index, row in enumerate(rows[number:], number + 1) if '"' in text else ():
-        if count := shape.swallowed(row, separator):
+        if count := shape.count_joined_records(row, separator):
             raise DeviceError(
                 "FL-DATA-INVALID",
                 f"row {index} of {path.name} has quotation marks that join {count} records into one",
@@ -208,7 +208,7 @@ def _text(path: Path, encoding: str | None, known: str) -> tuple[str, str | None
             raise DeviceError("FL-DATA-FILE", f"{path.name} is not a text file")
         detected = detected or Encoding("utf-8")
         with path.open(encoding=detected.name, errors=detected.errors, newline="") as file:
-            return mended(file.read()), told_of(detected.guess)
+            return repair_torn_lines(file.read()), encoding_warning(detected.guess)
     except LookupError as error:
         raise DeviceError("FL-DATA-FILE", f"there is no encoding {encoding!r}", "Name one such as cp1250.") from error
     except OSError as error:
@@ -218,14 +218,14 @@ def _text(path: Path, encoding: str | None, known: str) -> tuple[str, str | None
 def _read(path: Path, text: str, separator: str, limit: int | None = None) -> Iterator[list[str]]:
     lines: Iterable[str] = islice(StringIO(text, newline=""), limit)
     if separator == BLANKS:
-        lines = map(joined, lines)
+        lines = map(blanks_to_separator, lines)
     try:
         yield from csv.reader(lines, delimiter=separator, skipinitialspace=True)
     except csv.Error as error:
         raise DeviceError("FL-DATA-INVALID", f"{path.name} is not a table in a text file: {error}") from error
 
 
-def _named(row: list[str], columns: list[dict[str, Any]]) -> dict[str, list[tuple[int, Any]]]:
+def _header_positions(row: list[str], columns: list[dict[str, Any]]) -> dict[str, list[tuple[int, Any]]]:
     """Return, for each column that a header row names, its positions and the units in those headers."""
     named: dict[str, list[tuple[int, Any]]] = {}
     for position, cell in enumerate(row):
@@ -260,7 +260,7 @@ def _are_records(found: _ParsedTable, read: list[Float64], columns: list[dict[st
     for index, row in enumerate(found.rows):
         if is_sparse[index] or row[0] == found.above[0][0]:
             words[index] = [heading(cell) for cell in row]
-            keep[index] = kind_of(words[index], above) is None
+            keep[index] = classify_row(words[index], above) is None
     places = [index for index, width in enumerate(found.widths) if width]  # As in the SDK, empty lines are no rows.
     if places:
         levels = {heading(word) for column in columns if column["kind"] == "category" for word in column["words"]}
@@ -302,7 +302,7 @@ def _decimal_mark(found: _ParsedTable, columns: list[dict[str, Any]], decimal: s
         marked = [cell for row in found.rows if _MARKED.fullmatch(cell := row[position].strip())]
         if any(not _GROUPED.fullmatch(cell) for cell in marked):
             marks |= {"," if "," in cell else "." for cell in marked if not _GROUPED.fullmatch(cell)}
-        elif any(_within(column, _steps(column, re.sub("[.,]", "", cell), unit)) for cell in marked):
+        elif any(_is_in_range(column, _steps(column, re.sub("[.,]", "", cell), unit)) for cell in marked):
             message = f"{column['name']}: is the decimal mark a point or a comma? Both are plausible"
             raise DeviceError("FL-DATA-AMBIGUOUS", message)
         else:
@@ -342,7 +342,7 @@ def _number(column: dict[str, Any], word: str, unit: Any) -> float:
         return _MISFIT
     steps = _steps(column, word, unit)
     same = any(_PLAIN.fullmatch(code) and float(code) == float(word) for code in column["missing"])
-    return np.nan if same and not _within(column, steps) else float(steps)
+    return np.nan if same and not _is_in_range(column, steps) else float(steps)
 
 
 def _steps(column: dict[str, Any], word: str, unit: Any) -> int:
@@ -352,7 +352,7 @@ def _steps(column: dict[str, Any], word: str, unit: Any) -> int:
     return steps
 
 
-def _within(column: dict[str, Any], steps: int) -> bool:
+def _is_in_range(column: dict[str, Any], steps: int) -> bool:
     return bool(column["low"] <= steps <= column["high"])
 
 

@@ -16,7 +16,7 @@ from typing import BinaryIO, NamedTuple
 CODE_PAGES = {"cp1252": "Windows-1252", "mac_roman": "Mac Roman", "cp850": "code page 850 of MS-DOS"}
 """The code pages that are guessed, the most common first. Excel for Mac saves a plain CSV in Mac Roman."""
 
-_FURTHER = {f"cp{number}": f"Windows-{number}" for number in (1250, 1251, 1253, 1254, 1257)}
+_SCHEMA_ONLY_PAGES = {f"cp{number}": f"Windows-{number}" for number in (1250, 1251, 1253, 1254, 1257)}
 """Code pages that are chosen only if they decode to words of the task's schema."""
 
 _DOUBLE_BYTE = {
@@ -47,7 +47,7 @@ _MARKS = (
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
-_PAGES = {**CODE_PAGES, **_FURTHER}
+_PAGES = {**CODE_PAGES, **_SCHEMA_ONLY_PAGES}
 _NAMES = {**_PAGES, **{page: name for page, (name, _) in {**_DOUBLE_BYTE, **_ALPHABETS}.items()}}
 _LETTERS = re.compile(r"[^\W\d_]+")
 _SNIFF_BYTES = 4096  # enough to decide whether a file is text
@@ -57,7 +57,7 @@ _SAMPLE = 1 << 16  # bytes that show the script
 _LATIN = re.compile(rb"^[A-Za-z]|[A-Za-z]{2}")  # the second byte of an East Asian character may look like one letter
 _NO_ASCII = re.compile(rb"[\x80-\xff]{3}|^[\x80-\xff]{2}$")
 _FOREIGN = re.compile(r"[^\0-\x7f]+")
-_CUT = re.compile(rb"\0{4,}")
+_ZERO_RUN = re.compile(rb"\0{4,}")
 """A run of zero bytes, which a power cut leaves where a program was writing."""
 _CONTROLS = re.compile(rb"[\0-\x08\x0e-\x1a\x1c-\x1f]")
 _WORD = re.compile(rb"[A-Za-z\x80-\xff]*[\x80-\xff][A-Za-z\x80-\xff]*")
@@ -116,7 +116,7 @@ def encoding_of(path: Path, known: str = "") -> Encoding | None:
     return Encoding("utf-8", f"fl-{guess}" if guess else OR_WINDOWS, guess)
 
 
-def told_of(guess: str | None) -> str | None:
+def encoding_warning(guess: str | None) -> str | None:
     """Return a warning that names the guessed code page, or None if there was no guess."""
     if guess is None:
         return None
@@ -127,12 +127,12 @@ def told_of(guess: str | None) -> str | None:
     return f"{text}: if letters such as ö or é are wrong, try --encoding {other}, or another one such as cp1250"
 
 
-def mended(text: str) -> str:
+def repair_torn_lines(text: str) -> str:
     """Return text without zero bytes, and without a line that a power cut has torn."""
     return _TORN.sub("", text).replace("\0", "") if "\0" in text else text
 
 
-def joined(line: str) -> str:
+def blanks_to_separator(line: str) -> str:
     """Return a line with `BLANKS` in place of the whitespace between its cells."""
     return BLANKS.join(_BETWEEN_BLANKS.findall(line) if '"' in line else line.split())
 
@@ -140,7 +140,7 @@ def joined(line: str) -> str:
 def _first_text(file: BinaryIO) -> bytes:
     """Return what a program wrote first, without the zero bytes that a power cut left."""
     while chunk := file.read(_CHUNK):
-        if text := max(_CUT.split(chunk), key=len):
+        if text := max(_ZERO_RUN.split(chunk), key=len):
             return text[:_SNIFF_BYTES]
     return b""
 

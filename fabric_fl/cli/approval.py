@@ -97,16 +97,16 @@ def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
     from fabric_fl.workspace.approvals import ON_PAPER
     from hlf.profile import ConnectionProfile
 
-    approvals, asked = _load_request(profile, task)
+    approvals, request = _load_request(profile, task)
 
-    def declare(asked: ApprovalRequest) -> None:
+    def declare(request: ApprovalRequest) -> None:
         with open_session(profile) as session:
-            declare_approved(session, asked, ConnectionProfile.load(profile).participant.private)
+            declare_approved(session, request, ConnectionProfile.load(profile).participant.private)
 
-    if newer and asked.export is None:
+    if newer and request.export is None:
         raise click.UsageError("--newer needs a request about a table in one file. Run `approval ask` again with one.")
-    decision = approvals.approve(task, asked.digest, by, ON_PAPER, newer=newer, declare=declare)
-    declared = f" The table is declared for {asked.declares.purpose}." if asked.declares else ""
+    decision = approvals.approve(task, request.digest, by, ON_PAPER, newer=newer, declare=declare)
+    declared = f" The table is declared for {request.declares.purpose}." if request.declares else ""
     out.text(f"{_decision_line(decision)}{declared} `participant run` can take part now.", _decision_json(decision))
 
 
@@ -175,8 +175,8 @@ def _load_request(profile: Path, task: str) -> tuple[Approvals, ApprovalRequest]
     return approvals, approvals.require_request(task)
 
 
-def _request_lines(asked: ApprovalRequest) -> list[str]:
-    page = asked.statement
+def _request_lines(request: ApprovalRequest) -> list[str]:
+    page = request.statement
     parts = {
         "The plan": page.plan,
         "How your table is read": page.match,
@@ -195,10 +195,12 @@ def _decision_line(decision: Decision) -> str:
     return f"{decision.at} UTC, {decision.who}: {decision.what}, {decision.how}{why}."
 
 
-def _request_json(asked: ApprovalRequest) -> dict[str, object]:
+def _request_json(request: ApprovalRequest) -> dict[str, object]:
     from dataclasses import asdict
 
-    return {"task": asked.task, "digest": asked.digest, "by": asked.by, "at": asked.at} | asdict(asked.statement)
+    return {"task": request.task, "digest": request.digest, "by": request.by, "at": request.at} | asdict(
+        request.statement
+    )
 
 
 def _decision_json(decision: Decision) -> dict[str, object]:

@@ -19,7 +19,7 @@ from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.lazy import handle_errors
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
-from fabric_fl.cli.support.verify_output import numbered, verified_rows, verified_value
+from fabric_fl.cli.support.verify_output import rounds_phrase, verified_rows, verified_value
 
 _FAILED = 4
 _INTERRUPTED = 130
@@ -96,7 +96,7 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
         specification = session.ledger.task(task)
     if specification.masking is not None:
         click.echo(privacy(specification), err=True)
-    out.table(replay_output.COLUMNS, replay_output.rows(outcome), replay_output.value(outcome))
+    out.table(replay_output.COLUMNS, replay_output.rows(outcome), replay_output.replay_json(outcome))
     for sentence in replay_output.sentences(outcome):
         click.echo(sentence, err=True)
     click.echo(replay_output.verdict(outcome), err=True)
@@ -121,7 +121,7 @@ def export_(task: str, file: Path, no_blobs: bool, profile: Path, out: Output) -
     value = {"file": str(file), "size": file.stat().st_size, **dataclasses.asdict(done)}
     held = f"no blobs ({done.without})" if done.without else f"{done.blobs} blobs"
     if done.withheld:
-        held += f", no updates of {numbered(done.withheld)} ({session.msp_id} does not validate them)"
+        held += f", no updates of {rounds_phrase(done.withheld)} ({session.msp_id} does not validate them)"
     if done.missing:
         held += f", {len(done.missing)} blobs are no longer available"
     out.text(f"{file}: {done.blocks} blocks, {held}, {value['size']} bytes", value)

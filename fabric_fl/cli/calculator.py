@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from fabric_fl.cli.support.bestmodel import model_to_take
+from fabric_fl.cli.support.bestmodel import choose_model_number
 from fabric_fl.cli.support.files import new_file
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.revocation_warning import warn_revoked
@@ -31,7 +31,7 @@ def calculator(task: str, target: Path, number: int | None, profile: Path, out: 
     with new_file(target) as file:
         with open_session(profile) as session:
             record = session.ledger.task(task)
-            wanted = model_to_take(session.ledger, task, number)
+            wanted = choose_model_number(session.ledger, task, number)
             models = CommittedModels(session.ledger, session.reader, record)
             made = risk_calculator(session.ledger, record, models.record(wanted), models.read(wanted))
             warn_revoked(session.ledger, task, wanted)

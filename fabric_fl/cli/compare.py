@@ -10,10 +10,10 @@ import click
 
 from fabric_fl.cli.data import with_reading
 from fabric_fl.cli.support.allow_option import with_allow
-from fabric_fl.cli.support.bestmodel import model_to_take
+from fabric_fl.cli.support.bestmodel import choose_model_number
 from fabric_fl.cli.support.files import require_files
 from fabric_fl.cli.support.output import Output, with_output
-from fabric_fl.cli.support.saved_data_args import OwnData, share_or_file
+from fabric_fl.cli.support.saved_data_args import SavedDataOptions, share_or_file
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
 
@@ -56,7 +56,11 @@ def compare(
         kind = session.ledger.task(task).model.kind
     require_trainer(kind)
     private = ConnectionProfile.load(profile).participant.private
-    own = OwnData.kept(private, task) if data is None else OwnData(data, share_or_file(holdout), reading)
+    own = (
+        SavedDataOptions.kept(private, task)
+        if data is None
+        else SavedDataOptions(data, share_or_file(holdout), reading)
+    )
     if own is None:
         raise FabricFLError(
             f"this organisation has not taken part in {task} with `participant run` from this folder",
@@ -78,5 +82,5 @@ def compare(
     require_files(own.data, own.holdout if isinstance(own.holdout, Path) else None)
     trainer = trainer_for(kind, own.data, own.holdout, own.reading)
     with Participant.connect(profile, trainer=trainer) as me:
-        comparison = me.compare(task, model_to_take(me.ledger, task, number))
+        comparison = me.compare(task, choose_model_number(me.ledger, task, number))
     out.text(comparison.sentence, asdict(comparison))

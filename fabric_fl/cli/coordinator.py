@@ -216,7 +216,7 @@ def login(url: str | None, ca: Path | None, opens: bool, icon: bool, profile: Pa
     """
     import webbrowser
 
-    from fabric_fl.cli.support.icon import forwarding_file, started, write_icon
+    from fabric_fl.cli.support.icon import forwarding_file, saved_address, write_icon
     from fabric_fl.web.auth.login_client import log_in
     from hlf.profile import ConnectionProfile
 
@@ -225,7 +225,7 @@ def login(url: str | None, ca: Path | None, opens: bool, icon: bool, profile: Pa
         file = write_icon(loaded.msp_id, loaded.folder.absolute(), url, ca)
         out.text(f"{file}: an icon that logs in and opens the page of {loaded.msp_id}.", {"icon": str(file)})
         return
-    session = log_in(url or started(loaded.folder), loaded.identity, ca)
+    session = log_in(url or saved_address(loaded.folder), loaded.identity, ca)
     if opens:
         webbrowser.open(forwarding_file(loaded.folder, session.link))
     until = datetime.datetime.fromtimestamp(session.until).astimezone()

@@ -170,7 +170,7 @@ def _schema_of(schema: Path | None, task: str | None, profile: Path | None) -> S
 
     if (schema is None) == (task is None):
         raise click.UsageError("Name either --schema or --task.")
-    return read_schema(schema) if schema is not None else _terms(task or "", profile).schema
+    return read_schema(schema) if schema is not None else _load_data_spec(task or "", profile).schema
 
 
 def _is_large(file: Path) -> bool:
@@ -331,7 +331,7 @@ def match(
     from fabric_fl.workspace.saved_mappings import ChoiceStore
     from hlf.profile import ConnectionProfile
 
-    loaded, terms = ConnectionProfile.load(profile), _terms(task, profile)
+    loaded, terms = ConnectionProfile.load(profile), _load_data_spec(task, profile)
     choices, confirmed = ChoiceStore(Workspace(loaded.folder)), ConfirmedMatch(Workspace(loaded.folder), task)
     if reset:
         confirmed.forget()
@@ -466,7 +466,7 @@ def preview(
             record, me = Question(session.ledger, task).current, session.msp_id
             names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
             known = MaskedTasks(session.ledger) if record.masking else None
-        terms, is_counting = _terms_of(record), record.model.kind == COUNTS
+        terms, is_counting = _data_spec_of(record), record.model.kind == COUNTS
         sent = preview_disclosure(record, terms, file, holdout, reading, ConnectionProfile.load(profile).participant)
         shown = Preview(
             *(file.name, me, record, is_counting, sent.schema, sent.counts, sent.sent_before),
@@ -544,7 +544,7 @@ def show(task: str, profile: Path, out: Output) -> None:
     from fabric_fl.data.schema import Category, Number
     from fabric_fl.tasks.taskgroup import has_rounded_counts
 
-    terms = _terms(task, profile)
+    terms = _load_data_spec(task, profile)
     # Smaller counts are not published.
     smallest_shown = 2 * terms.schema.least if has_rounded_counts(terms.counted) else 0
     rows = []
@@ -589,17 +589,17 @@ def _bars(cells: Sequence[int]) -> str:
     return "".join(" ▁▂▃▄▅▆▇█"[-(-8 * pair // highest)] for pair in pairs)
 
 
-def _terms(task: str, profile: Path | None) -> DataSpec:
+def _load_data_spec(task: str, profile: Path | None) -> DataSpec:
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.tasks.taskgroup import Question
 
     if profile is None:
         raise click.UsageError("Name the organisation's folder with --profile or FABRIC_FL_PROFILE.")
     with open_session(profile) as session:
-        return _terms_of(Question(session.ledger, task).current)
+        return _data_spec_of(Question(session.ledger, task).current)
 
 
-def _terms_of(task: Task) -> DataSpec:
+def _data_spec_of(task: Task) -> DataSpec:
     from fabric_fl.data import DataSpec, SchemaError
 
     if task.data is None:

@@ -99,44 +99,44 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
         notify(_MASKED_PAYMENT_NOTE)
 
 
-def _linked(home: Path | None, tell: Callable[[str], None], out: Output) -> None:
+def _linked(home: Path | None, notify: Callable[[str], None], out: Output) -> None:
     """Run the linked analysis, and compare its coefficients with those from the joined table."""
-    from fabric_fl.cli.examples.linked import run_crossed
-    from fabric_fl.cli.results import as_json, printed
+    from fabric_fl.cli.examples.linked import run_linked
+    from fabric_fl.cli.results import as_json, report_lines
 
     with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
-        report, people, joined = run_crossed(home or Path(folder), tell)
+        report, people, joined = run_linked(home or Path(folder), notify)
     pairs = list(zip(report.records, joined, strict=True))
     difference = max(abs(record["coefficient"] - other.coefficient) / other.standard_error for record, other in pairs)
     if out.is_json:
         joint = {"people": people, "coefficients": [vars(other) for other in joined]}
         out.value({"trade": "cross", **as_json(report), "joined": joint, "largest_difference": difference})
         return
-    click.echo("\n".join(printed(report)))
+    click.echo("\n".join(report_lines(report)))
     click.echo(
         f"\nThe joined table of {people:,} people gives the same: no coefficient differs by more than {difference:.5f} "
         "of its standard error."
     )
 
 
-def _scans(home: Path | None, tell: Callable[[str], None], out: Output, *, plain: bool) -> None:
+def _scans(home: Path | None, notify: Callable[[str], None], out: Output, *, plain: bool) -> None:
     """Run the image example, and print the accuracy of each clinic's own model and of the common model."""
     from fabric_fl.cli.examples.scans import run_scans
 
     with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
-        clinics = run_scans(home or Path(folder), tell, plain=plain)
+        clinics = run_scans(home or Path(folder), notify, plain=plain)
     rows = [
         (clinic["name"], clinic["scans"], f"{clinic['alone']:.0%}", f"{clinic['common']:.0%}") for clinic in clinics
     ]
     out.table(("ORGANISATION", "SCANS", "OWN MODEL READS", "COMMON MODEL READS"), rows, {"organisations": clinics})
     if home is None:
-        tell("Next: `fabric-fl example scans --home scans` keeps the clinics' script, for your own images.")
+        notify("Next: `fabric-fl example scans --home scans` keeps the clinics' script, for your own images.")
         return
-    tell(f"{home / 'scans.svg'} shows scans that only the common model reads.")
-    tell(
+    notify(f"{home / 'scans.svg'} shows scans that only the common model reads.")
+    notify(
         f"Next: put your own network and images into {home / 'take_part.py'}, then `cd {home} && fabric-fl network up`;"
     )
-    tell("`fabric-fl docs models` has the commands that follow.")
+    notify("`fabric-fl docs models` has the commands that follow.")
 
 
 def _machines(seeds: int, home: Path | None, out: Output) -> None:
@@ -168,16 +168,16 @@ def _machines(seeds: int, home: Path | None, out: Output) -> None:
     )
 
 
-def _study(running: RunningExample, processes: Processes, tell: Callable[[str], None], out: Output) -> None:
+def _study(running: RunningExample, processes: Processes, notify: Callable[[str], None], out: Output) -> None:
     """Print the result of the federated analysis, and compare it with the analysis of the pooled records."""
-    from fabric_fl.cli.results import as_json, printed
+    from fabric_fl.cli.results import as_json, report_lines
     from fabric_fl.examples.datasets import TRADES
     from fabric_fl.examples.pooled import pooled_hazards
 
     example = TRADES[running.task]
     report = running.findings(processes)
     columns = [record["term"].partition(":")[0] for record in report.records]
-    tell("the same analysis of the pooled records, which only this example has in one place")
+    notify("the same analysis of the pooled records, which only this example has in one place")
     pooled = pooled_hazards(example.load(), example.model["time"], "preterm", columns)
     pairs = list(zip(report.records, pooled, strict=True))
     difference = max(abs(record["coefficient"] / record["per"] / other.coefficient - 1) for record, other in pairs)
@@ -185,7 +185,7 @@ def _study(running: RunningExample, processes: Processes, tell: Callable[[str], 
         value = {"trade": running.task, "question": example.question, **as_json(report)}
         out.value(value | {"pooled": [vars(other) for other in pooled], "largest_difference": difference})
         return
-    click.echo("\n".join(printed(report)))
+    click.echo("\n".join(report_lines(report)))
     click.echo(
         f"\nThe pooled records give the same: the coefficients differ by {difference:.0e} of their size at most."
     )

@@ -87,7 +87,7 @@ def _model(session: Session, task: str) -> bytes:
         FabricFLError: The model does not predict a yes-no outcome, so a newcomer cannot try it on a table.
     """
     from fabric_fl.analyses.jobs.external_validation import can_be_checked
-    from fabric_fl.cli.support.bestmodel import model_to_take
+    from fabric_fl.cli.support.bestmodel import choose_model_number
     from fabric_fl.learning.models.model_file import SavedModel
     from fabric_fl.models import CommittedModels
 
@@ -98,7 +98,7 @@ def _model(session: Session, task: str) -> bytes:
             code="FL-JOIN-MODEL",
             remedy="Name another task, or leave --model out.",
         )
-    number = model_to_take(session.ledger, task, None)
+    number = choose_model_number(session.ledger, task, None)
     return SavedModel(record, number, CommittedModels(session.ledger, session.reader, record).read(number)).to_bytes()
 
 

@@ -16,12 +16,12 @@ from fabric_fl.cli.calculator import calculator
 from fabric_fl.cli.data import with_reading
 from fabric_fl.cli.models_check import check
 from fabric_fl.cli.support.allow_option import with_allow
-from fabric_fl.cli.support.bestmodel import model_to_take
+from fabric_fl.cli.support.bestmodel import choose_model_number
 from fabric_fl.cli.support.files import new_file
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, label, with_output
 from fabric_fl.cli.support.revocation_warning import warn_revoked
-from fabric_fl.cli.support.saved_data_args import OwnData
+from fabric_fl.cli.support.saved_data_args import SavedDataOptions
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.learning.registry import Export, export_forms, export_of, import_object, kind_of
 
@@ -103,7 +103,7 @@ def export(task: str, number: int | None, form: str | None, target: Path, profil
 
     For the very bytes whose digest is on the ledger, run `models fetch TASK --out FILE`.
     """
-    is_chosen, form = form is not None, form or _form_of(target, export_forms(), "keras")
+    is_chosen, form = form is not None, form or _format_of(target, export_forms(), "keras")
     _require_fitting(target, form)
     from fabric_fl.aggregation import read_model, read_state
     from fabric_fl.models import CommittedModels
@@ -113,11 +113,11 @@ def export(task: str, number: int | None, form: str | None, target: Path, profil
         with open_session(profile) as session:
             record = session.ledger.task(task)
             if not is_chosen:  # Several kinds write safetensors.
-                form = _form_of(target, kind_of(record.model.kind).exports, form)
+                form = _format_of(target, kind_of(record.model.kind).exports, form)
             exported = export_of(record.model.kind, form)
             if exported.state and number is None:  # This format is for continuing the training.
                 number = session.ledger.latest_model(task).j
-            wanted = model_to_take(session.ledger, task, number)
+            wanted = choose_model_number(session.ledger, task, number)
             committed = CommittedModels(session.ledger, session.reader, record)
             weights = committed.weights(wanted)
             state = committed.files(wanted).state if exported.state else None
@@ -130,7 +130,7 @@ def export(task: str, number: int | None, form: str | None, target: Path, profil
     out.text(f"{weights.digest}  {target if is_file else written}", value)
 
 
-def _form_of(target: Path, forms: Mapping[str, Export], otherwise: str) -> str:
+def _format_of(target: Path, forms: Mapping[str, Export], otherwise: str) -> str:
     """Return the export format that matches the file's extension, or `otherwise`."""
     return next((name for name, form in forms.items() if form.suffix == target.suffix != ""), otherwise)
 
@@ -189,10 +189,10 @@ def predict(
     with new_file(target) as file:
         with open_session(profile) as session:
             record = session.ledger.task(task)
-            wanted = model_to_take(session.ledger, task, number)
+            wanted = choose_model_number(session.ledger, task, number)
             model = CommittedModels(session.ledger, session.reader, record).read(wanted)
             warn_revoked(session.ledger, task, wanted)
-        own = OwnData.kept(ConnectionProfile.load(profile).participant.private, task)
+        own = SavedDataOptions.kept(ConnectionProfile.load(profile).participant.private, task)
         usual = None if own is None else own.reading
         table, predictions = predict_table(TrainingTask.from_spec(record), model, data, reading, usual)
         schema, reading = prediction_reading(TrainingTask.from_spec(record), data, reading, usual)
@@ -202,7 +202,7 @@ def predict(
         names = [f"{schema.target}: {'predicted' if name == schema.target else name}" for name in predictions]
         indices = {number: index for index, number in enumerate(table.rows.tolist())}
         is_workbook = target.suffix.lower() == ".xlsx"
-        written = _rounded if is_workbook else partial(_shown, mark=mark)
+        written = _rounded if is_workbook else partial(_format_number, mark=mark)
         records = (
             [*row, *(written(values[indices[number]]) for values in predictions.values())]
             for number, row in rows
@@ -227,5 +227,5 @@ def _rounded(value: float) -> float:
     return float(f"{value:.4g}")
 
 
-def _shown(value: float, mark: str) -> str:
+def _format_number(value: float, mark: str) -> str:
     return "" if value != value else f"{value:.4g}".replace(".", mark)  # noqa: PLR0124 - not a number

@@ -10,10 +10,10 @@ import click
 
 from fabric_fl.cli.data import with_reading
 from fabric_fl.cli.support.allow_option import with_allow
-from fabric_fl.cli.support.bestmodel import model_to_take
+from fabric_fl.cli.support.bestmodel import choose_model_number
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.revocation_warning import warn_revoked
-from fabric_fl.cli.support.saved_data_args import OwnData
+from fabric_fl.cli.support.saved_data_args import SavedDataOptions
 from fabric_fl.cli.support.session import open_session, with_profile
 
 if TYPE_CHECKING:
@@ -44,11 +44,11 @@ def check(
     from fabric_fl.models import CommittedModels
     from hlf.profile import ConnectionProfile
 
-    own = OwnData.kept(ConnectionProfile.load(profile).participant.private, task)
+    own = SavedDataOptions.kept(ConnectionProfile.load(profile).participant.private, task)
     with open_session(profile) as session:
         record = session.ledger.task(task)
         models = CommittedModels(session.ledger, session.reader, record)
-        wanted = model_to_take(session.ledger, task, number)
+        wanted = choose_model_number(session.ledger, task, number)
         model, committed = models.read(wanted), models.record(wanted)
         warn_revoked(session.ledger, task, wanted)
         usual = None if own is None else own.reading

@@ -113,10 +113,10 @@ def up(
         value,
     )
     if running.plan.engine == "devnet" and "devnet" not in (engine, os.environ.get("ENGINE")):
-        click.echo(_way_to_fabric(place), err=True)
+        click.echo(_fabric_advice(place), err=True)
 
 
-def _way_to_fabric(place: Home) -> str:
+def _fabric_advice(place: Home) -> str:
     """Return advice on switching to Fabric, for an `up` that used devnet without being asked to."""
     from fabric_fl.network.engine import GET_FABRIC, missing_programs
 

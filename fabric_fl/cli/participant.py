@@ -24,7 +24,7 @@ from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.live_output import LiveLines
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import runnable
-from fabric_fl.cli.support.saved_data_args import OwnData, reading_in, share_or_file, with_confirmed
+from fabric_fl.cli.support.saved_data_args import SavedDataOptions, reading_in, share_or_file, with_confirmed
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
 
@@ -180,7 +180,7 @@ def run(
         raise click.UsageError(_SOURCES)
     reading = with_confirmed(reading, data, task, profile) if reading_file is None else reading_in(reading_file)
     file, held_out = data or log, share_or_file(holdout)
-    own = None if file is None else OwnData(file, held_out, reading, is_log=log is not None)
+    own = None if file is None else SavedDataOptions(file, held_out, reading, is_log=log is not None)
     if log and isinstance(held_out, Path):
         raise click.UsageError("--holdout of a log is a share of it, such as 0.2.")
     if devices and isinstance(held_out, float):
@@ -225,7 +225,7 @@ def run(
             raise click.UsageError(_SOURCES)
         me, permission = join(kind or COUNTS)
         _ask_about_spending(me, task)
-        if OwnData.kept(settings.private, task) is None:  # or the question was answered before
+        if SavedDataOptions.kept(settings.private, task) is None:  # or the question was answered before
             _ask_about_answers(me, task)
             _ask_about_corrections(me, task, settings.private)
         if kind is None:
@@ -270,7 +270,7 @@ def _interruptible(task: str) -> Iterator[None]:
         sys.exit(130)
 
 
-def _print_conclusion(me: Participant, model: CommittedModel, own: OwnData | None) -> None:
+def _print_conclusion(me: Participant, model: CommittedModel, own: SavedDataOptions | None) -> None:
     """Print an analysis's result or the best model, and the comparison with the organisation's own model."""
     from fabric_fl.learning import TrainingTask
     from fabric_fl.learning.registry import kind_of, part_of
@@ -278,10 +278,10 @@ def _print_conclusion(me: Participant, model: CommittedModel, own: OwnData | Non
 
     task, kind = model.task.id, kind_of(model.task.model.kind)
     if kind.results and model.number:
-        from fabric_fl.cli.results import printed
+        from fabric_fl.cli.results import report_lines
 
         report = part_of(model.task.model.kind, "results")(TrainingTask.from_spec(model.task), model.weights)
-        click.echo("\n".join(("", *printed(report))))
+        click.echo("\n".join(("", *report_lines(report))))
     elif (best := best_model(me.ledger.scores(task))) is not None:
         _say(str(best))
     if not model.number or own is None or own.holdout is None or own.is_log or not kind.holds_out:

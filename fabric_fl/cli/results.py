@@ -66,7 +66,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
             remedy="There is a table as soon as the fit has converged: `fabric-fl results TASK`.",
         )
     if form == "table":
-        click.echo("\n".join(printed(report)))
+        click.echo("\n".join(report_lines(report)))
         if answer is not None and answer.sentence != f"{report.title.rstrip('.')}.":
             click.echo("\n".join(("", answer.lead, *answer.cautions)))
         if own is not None:  # Not on standard output, which people pass on: these numbers stay in the organisation.
@@ -105,7 +105,7 @@ def as_json(report: Report) -> dict[str, Any]:
     }
 
 
-def printed(report: Report) -> Iterator[str]:
+def report_lines(report: Report) -> Iterator[str]:
     """Yield the lines of a report for a terminal: title, table and notes."""
     yield report.title
     if not report.lines:

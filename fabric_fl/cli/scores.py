@@ -100,14 +100,14 @@ def scores(
         _show_metrics(record, settlements[-1].j, measured)
 
 
-def _marks(worths: Sequence[Mapping[str, RoundScore]], msp_id: str) -> list[int]:
-    return [mark for settled in worths if msp_id in settled and (mark := settled[msp_id].mark) is not None]
+def _scores_of(round_scores: Sequence[Mapping[str, RoundScore]], msp_id: str) -> list[int]:
+    return [mark for settled in round_scores if msp_id in settled and (mark := settled[msp_id].mark) is not None]
 
 
 def _scores_json(
     task: Task,
     board: ScoreBoard,
-    worths: Sequence[Mapping[str, RoundScore]],
+    round_scores: Sequence[Mapping[str, RoundScore]],
     measured: Mapping[str, Mapping[str, int]],
     refused: Sequence[Refusal],
     findings: ScoreFindings,
@@ -117,9 +117,9 @@ def _scores_json(
 
     participants = {}
     for msp_id, participant in board.participants.items():
-        participants[msp_id] = {**dataclasses.asdict(participant), "score": sum(_marks(worths, msp_id))}
+        participants[msp_id] = {**dataclasses.asdict(participant), "score": sum(_scores_of(round_scores, msp_id))}
         if task.scoring.is_cumulative:
-            grades = (settled[msp_id].grade for settled in reversed(worths) if msp_id in settled)
+            grades = (settled[msp_id].grade for settled in reversed(round_scores) if msp_id in settled)
             participants[msp_id]["grade"] = next(grades, None)
     rounds = [
         {
@@ -143,7 +143,7 @@ def _scores_json(
 
 
 def _show_totals(
-    task: Task, board: ScoreBoard, worths: Sequence[Mapping[str, RoundScore]], contributed: Contributions
+    task: Task, board: ScoreBoard, round_scores: Sequence[Mapping[str, RoundScore]], contributed: Contributions
 ) -> None:
     from fabric_fl.reporting.pay_sentences import POINTS, masked, points
     from fabric_fl.reporting.payments import is_checking_uneven, split_payments
@@ -152,7 +152,11 @@ def _show_totals(
     is_split = is_checking_uneven(payments)
     rows = []
     for msp_id, paid in payments.items():
-        part, total, marks = board.participants.get(msp_id), contributed.totals[msp_id], _marks(worths, msp_id)
+        part, total, marks = (
+            board.participants.get(msp_id),
+            contributed.totals[msp_id],
+            _scores_of(round_scores, msp_id),
+        )
         counts = ("",) * 4 if part is None else (part.selected, part.accepted, part.refused, part.missed)
         scored = ("", "") if total.contribution is None else (f"{total.contribution:.2f}", points(sum(marks)))
         rows.append((msp_id, *counts, *scored, *((paid.training, paid.checking) if is_split else ()), paid.total))
@@ -161,7 +165,7 @@ def _show_totals(
     notes = (
         [contributed.unscored] if contributed.unscored else [f"A contribution of 1 is average. {POINTS}", *masked(task)]
     )
-    if not contributed.unscored and any(work.mark is None for settled in worths for work in settled.values()):
+    if not contributed.unscored and any(work.mark is None for settled in round_scores for work in settled.values()):
         notes.append("An update has no score if fewer than two others scored it.")
     click.echo("\n" + "\n".join(notes))
 
@@ -192,15 +196,17 @@ def _bar(contribution: float) -> str:
     return _BARS[min(len(_BARS) - 1, round(4 * contribution))]
 
 
-def _show_rounds(task: Task, settlements: Sequence[Settlement], worths: Sequence[Mapping[str, RoundScore]]) -> None:
+def _show_rounds(
+    task: Task, settlements: Sequence[Settlement], round_scores: Sequence[Mapping[str, RoundScore]]
+) -> None:
     from fabric_fl.reporting.pay_sentences import loss_text, points
 
     def earned(settlement: Settlement, settled: Mapping[str, RoundScore], msp_id: str) -> str:
-        return f"{''.join(map(points, _marks([settled], msp_id))) or '-'} / {settlement.payments.get(msp_id, 0)}"
+        return f"{''.join(map(points, _scores_of([settled], msp_id))) or '-'} / {settlement.payments.get(msp_id, 0)}"
 
     rows = [
         (paid.round, loss_text(paid), paid.share, *(earned(paid, settled, msp_id) for msp_id in task.trainers))
-        for paid, settled in zip(settlements, worths, strict=True)
+        for paid, settled in zip(settlements, round_scores, strict=True)
     ]
     click.echo("\nScore and payment in each round:")
     click.echo("\n".join(aligned([("ROUND", "LOSS", "SHARE", *task.trainers), *rows])))

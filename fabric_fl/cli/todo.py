@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl.cli.support.output import Output, with_output
-from fabric_fl.cli.support.session import ASKED, open_session, with_profile
+from fabric_fl.cli.support.session import QUERIED_PROFILE, open_session, with_profile
 from fabric_fl.errors import FabricFLError
 
 if TYPE_CHECKING:
@@ -28,7 +28,9 @@ _VARIABLE = "FABRIC_FL_PROFILE"
 def todo(profile: Path, out: Output) -> None:
     """Show the next steps, who takes them, why, and the commands."""
     steps, names, me = _steps(profile)
-    click.get_current_context().find_root().meta.pop(ASKED, None)  # Do not repeat the first step as a last line.
+    click.get_current_context().find_root().meta.pop(
+        QUERIED_PROFILE, None
+    )  # Do not repeat the first step as a last line.
     value = [asdict(step) | {"who": list(step.who)} for step in steps]
     out.text("\n".join(_lines(steps, names, me)) or "There is nothing to do.", value)
 
@@ -43,7 +45,7 @@ def last_line(profile: Path) -> None:
         return
     if steps and steps[0].must:
         click.echo(
-            f"Next{_for_whom(steps[0], names, me)}: {_named(steps[0].what, names)}. {steps[0].command}", err=True
+            f"Next{_addressee(steps[0], names, me)}: {_named(steps[0].what, names)}. {steps[0].command}", err=True
         )
 
 
@@ -80,11 +82,11 @@ def _complete_own_step(step: Step, private: Path, profile: Path) -> Step:
     from dataclasses import replace
 
     from fabric_fl._command_text import command_line
-    from fabric_fl.cli.support.saved_data_args import OwnData
+    from fabric_fl.cli.support.saved_data_args import SavedDataOptions
 
     command = step.command
     if command.startswith("fabric-fl participant run") and step.task is not None:
-        data = OwnData.kept(private, step.task)
+        data = SavedDataOptions.kept(private, step.task)
         if data is not None:
             command = command_line("participant", "run", step.task, *data.options())
     if command.startswith("fabric-fl ") and os.environ.get(_VARIABLE) != str(profile):
@@ -95,12 +97,12 @@ def _complete_own_step(step: Step, private: Path, profile: Path) -> Step:
 def _lines(steps: Sequence[Step], names: dict[str, str], me: str) -> list[str]:
     lines = []
     for step in steps:
-        begins = f"Next{_for_whom(step, names, me)}" if step.must else "You may"
+        begins = f"Next{_addressee(step, names, me)}" if step.must else "You may"
         lines += [f"{begins}: {_named(step.what, names)}.", f"  {_named(step.why, names)}", f"  {step.command}"]
     return lines
 
 
-def _for_whom(step: Step, names: dict[str, str], me: str) -> str:
+def _addressee(step: Step, names: dict[str, str], me: str) -> str:
     others = [msp_id for msp_id in step.who if msp_id != me]
     return "" if me in step.who else f", for {_named(' and '.join(others), names)}"
 

@@ -72,7 +72,7 @@ from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Block, Integers, Mask, missing_in
 from fabric_fl.data.words import folded, heading, word_of
-from fl_device.rows import EMPTY, HEADERS, kind_of
+from fl_device.rows import EMPTY, HEADERS, classify_row
 from hlf.osutil import portability
 
 if TYPE_CHECKING:
@@ -631,7 +631,7 @@ class _RowReader:
     def _exclude(self, numbers: Numbers, rows: Stretch, is_sparse: Mask, repeats_name: Mask) -> list[int]:
         """Return the indices of the rows that are not records, and note why."""
         words = {index: _headings(rows.row(index)) for index in np.flatnonzero(is_sparse | repeats_name).tolist()}
-        kinds = {index: kind for index, row in words.items() if (kind := kind_of(row, self._above))}
+        kinds = {index: kind for index, row in words.items() if (kind := classify_row(row, self._above))}
         sparse = {index: words[index] for index in np.flatnonzero(is_sparse).tolist()}
         totals = self._totals.among(rows, len(numbers), sparse, self._later)
         kinds |= {index: TOTALS for index in totals if kinds.get(index) != HEADERS}

@@ -25,7 +25,7 @@ _END = datetime.datetime(2120, 1, 1, tzinfo=datetime.UTC)
 """Devices do not check validity dates, because their clocks may show 1970."""
 
 
-def vouch_for(folder: Path, host: str) -> str:
+def ensure_certificate(folder: Path, host: str) -> str:
     """Make sure that the service's certificate names this host; return the root certificate in PEM.
 
     Args:

@@ -14,7 +14,7 @@ from fabric_fl.devices.service import Round, Service
 logger = logging.getLogger(__name__)
 
 
-class Gathering:
+class RoundCollector:
     """Run the device service and the register, and manage the one round that is open to devices.
 
     Args:
@@ -32,7 +32,7 @@ class Gathering:
         self._enough, self._within, self.least = enough, within, least
         self._round: Round | None = None
         self._deadline = 0.0
-        self._told = False
+        self._has_logged_wait = False
         self.register = Register(folder)
         try:
             self.service = Service(folder, self.register, listen)
@@ -45,12 +45,12 @@ class Gathering:
         self.service.expect(work)
         number = len(self.register.ready())
         if number >= self.least:
-            self._told = False
+            self._has_logged_wait = False
             return True
-        if not self._told:
+        if not self._has_logged_wait:
             text = "%s waits until at least %d devices can train, and %d can: `fabric-fl device list` shows them"
             logger.warning(text, task, self.least, number)
-            self._told = True
+            self._has_logged_wait = True
         return False
 
     def is_open(self, name: str) -> bool:
@@ -62,7 +62,7 @@ class Gathering:
         self._round, self._deadline = round_, time.monotonic() + self._within
         self.service.open(round_)
 
-    def ended(self) -> Round | None:
+    def end_if_complete(self) -> Round | None:
         """End and return the open round if enough devices have answered; otherwise return None."""
         assert self._round is not None
         sent = len(self._round.shares)
@@ -79,7 +79,7 @@ class Gathering:
         return round_
 
     @property
-    def room(self) -> int:
+    def capacity(self) -> int:
         """Return the number of devices for which a round's sums must not overflow."""
         return 2 * max(self.register.number, self.least)
 

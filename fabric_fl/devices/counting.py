@@ -15,7 +15,7 @@ from fabric_fl.data import DataSpec, ReadingOptions, Schema, Table, TableError
 from fabric_fl.data.counts import MOST
 from fabric_fl.data.schema import CELLS, Column, Number
 from fabric_fl.data.values import Integers, missing_in
-from fabric_fl.devices.collector import Gathering
+from fabric_fl.devices.collector import RoundCollector
 from fabric_fl.devices.columns import columns_of
 from fabric_fl.devices.service import Round
 from fabric_fl.tabular.local_table import OwnTable
@@ -30,9 +30,9 @@ _POLL_S = 0.1
 class DeviceTable(OwnTable):
     """A synthetic table with the devices' combined histograms. Its rows are not real records."""
 
-    def __init__(self, gathering: Gathering, reading: ReadingOptions | None = None) -> None:
+    def __init__(self, collector: RoundCollector, reading: ReadingOptions | None = None) -> None:
         super().__init__(None, reading=reading)
-        self._gathering = gathering
+        self._collector = collector
 
     def require_fitting(self, data: str) -> None:
         """Reject columns that devices cannot read. Each device checks for itself whether its data fit."""
@@ -46,9 +46,9 @@ class DeviceTable(OwnTable):
         data = DataSpec(schema).to_text()
         work = {"kind": "counts", "columns": columns_of(data, self.reading)}
         size = sum(map(_width, schema.columns))
-        poll_until(lambda: self._gathering.can_begin("counting", work), _POLL_S)
-        self._gathering.open(Round(H("fl/devices/v1", data), "counting", work, b"", "", size, 0, MOST, 1))
-        while (ended := self._gathering.ended()) is None:
+        poll_until(lambda: self._collector.can_begin("counting", work), _POLL_S)
+        self._collector.open(Round(H("fl/devices/v1", data), "counting", work, b"", "", size, 0, MOST, 1))
+        while (ended := self._collector.end_if_complete()) is None:
             time.sleep(_POLL_S)
         return table_of(schema, ended.sums.total()), None
 

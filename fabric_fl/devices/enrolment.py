@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from fabric_fl.devices.certificate import vouch_for
+from fabric_fl.devices.certificate import ensure_certificate
 from fabric_fl.devices.errors import DeviceError
 from fabric_fl.devices.registry import Register
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
@@ -28,7 +28,7 @@ def add_device(folder: Path, name: str, url: str, file: Path) -> None:
     with Register(folder) as register:
         secret = register.add(name)
         try:
-            fields = {"name": name, "secret": secret, "url": url.rstrip("/"), "root": vouch_for(folder, host)}
+            fields = {"name": name, "secret": secret, "url": url.rstrip("/"), "root": ensure_certificate(folder, host)}
             write_atomically(file, json.dumps(fields, indent=1), mode=PRIVATE, durable=True)
         except OSError as error:
             register.remove(name)  # The device's secret was not saved.

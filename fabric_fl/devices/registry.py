@@ -110,16 +110,16 @@ class Register:
         self._folder = folder
         self._lock = threading.RLock()
         self._known: dict[str, _CachedDevice] = {}
-        self._heard: set[str] = set()  # devices whose last call is not in the file yet
+        self._unsaved_calls: set[str] = set()  # devices whose last call is not in the file yet
         self._version = -1
-        with _readable(folder):
+        with _database_errors(folder):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             (folder / FILE).touch(mode=0o600)
-            self._base = sqlite3.connect(folder / FILE, timeout=30, check_same_thread=False)
+            self._database = sqlite3.connect(folder / FILE, timeout=30, check_same_thread=False)
             try:
-                self._base.executescript(_TABLES)
+                self._database.executescript(_TABLES)
             except sqlite3.Error:
-                self._base.close()
+                self._database.close()
                 raise
 
     def add(self, name: str) -> str:
@@ -156,7 +156,7 @@ class Register:
             if known := self._devices().get(name):
                 known.seen, known.examples = time.time(), examples
                 known.problem = problem if problem and _CODE.fullmatch(problem) else None
-                self._heard.add(name)
+                self._unsaved_calls.add(name)
 
     def ready(self) -> dict[str, int]:
         """Return the number of examples of each device that can train and has called within a day."""
@@ -171,15 +171,15 @@ class Register:
     def write(self) -> None:
         """Save the calls that `hear` has noted since the last write."""
         with self._lock:
-            if self._heard:
+            if self._unsaved_calls:
                 rows = [
                     (known.seen, known.examples, known.problem, name)
                     for name, known in self._devices().items()
-                    if name in self._heard
+                    if name in self._unsaved_calls
                 ]
                 with self._writing() as base:
                     base.executemany("update devices set seen = ?, examples = ?, problem = ? where name = ?", rows)
-                self._heard.clear()
+                self._unsaved_calls.clear()
 
     def record(self, round_id: str, task: str, waited_for: int, shares: Mapping[str, int]) -> None:
         """Replace the stored last round with this one. `shares` has each device's number of examples."""
@@ -193,8 +193,8 @@ class Register:
     def devices(self) -> list[Device]:
         """Return all devices by name."""
         self.write()
-        with self._lock, _readable(self._folder):
-            rows = self._base.execute(
+        with self._lock, _database_errors(self._folder):
+            rows = self._database.execute(
                 "select name, seen, devices.examples, problem, 1.0 * coalesce(shares.examples, 0) / "
                 "max(1, coalesce((select examples from rounds), 1)) from devices "
                 "left join shares on shares.device = name"
@@ -203,8 +203,8 @@ class Register:
 
     def last_round(self) -> LastRound | None:
         """Return the round that ended last; None before the first."""
-        with self._lock, _readable(self._folder):
-            row = self._base.execute(
+        with self._lock, _database_errors(self._folder):
+            row = self._database.execute(
                 "select task, ended, (select count(*) from shares), waited_for, examples from rounds"
             ).fetchone()
         return None if row is None else LastRound(*row)
@@ -212,7 +212,7 @@ class Register:
     def close(self) -> None:
         """Save pending changes, and close the database."""
         self.write()
-        self._base.close()
+        self._database.close()
 
     def __enter__(self) -> Self:
         return self
@@ -222,12 +222,12 @@ class Register:
 
     def _devices(self) -> dict[str, _CachedDevice]:
         """Return the cached devices by name, and reload them if the database has changed."""
-        with self._lock, _readable(self._folder):
-            (version,) = self._base.execute("pragma data_version").fetchone()
+        with self._lock, _database_errors(self._folder):
+            (version,) = self._database.execute("pragma data_version").fetchone()
             if version != self._version:
-                rows = self._base.execute("select name, secret, seen, examples, problem from devices")
+                rows = self._database.execute("select name, secret, seen, examples, problem from devices")
                 before, self._known = self._known, {name: _CachedDevice(*facts) for name, *facts in rows}
-                for name in self._heard & self._known.keys():
+                for name in self._unsaved_calls & self._known.keys():
                     known = before[name]
                     self._known[name] = _CachedDevice(
                         self._known[name].secret, known.seen, known.examples, known.problem
@@ -237,8 +237,8 @@ class Register:
 
     @contextmanager
     def _writing(self) -> Iterator[sqlite3.Connection]:
-        with self._lock, _readable(self._folder), self._base:
-            yield self._base
+        with self._lock, _database_errors(self._folder), self._database:
+            yield self._database
             self._version = -1  # data_version changes only when another connection writes.
 
 
@@ -252,7 +252,7 @@ def _digest(secret: str) -> bytes:
 
 
 @contextmanager
-def _readable(folder: Path) -> Iterator[None]:
+def _database_errors(folder: Path) -> Iterator[None]:
     try:
         yield
     except (sqlite3.Error, OSError) as error:

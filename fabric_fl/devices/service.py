@@ -46,7 +46,7 @@ from starlette.routing import Route
 from fabric_fl.devices.certificate import CERTIFICATE
 from fabric_fl.devices.errors import DeviceError
 from fabric_fl.devices.registry import Register
-from fabric_fl.devices.sums import Sums
+from fabric_fl.devices.sums import ClippedSums
 from hlf.osutil import webserver
 from hlf.osutil.portability import raise_open_file_limit
 
@@ -54,7 +54,7 @@ logger = logging.getLogger(__name__)
 
 _MAX_CONCURRENT_UPLOADS = 8  # Each needs as much memory as the model.
 _MIN_BYTES_PER_S = 10_000  # A slower device would block the others.
-_PATIENCE_S = 30
+_BODY_TIMEOUT_S = 30
 _CHUNK_BYTES = 1 << 16
 _CALLS_A_SECOND = 20  # the target rate of polls from all waiting devices
 _LONGEST_WAIT_S = 600
@@ -76,7 +76,7 @@ class Round:
         size: Number of elements in the model.
         f: Fraction bits of an update's integers.
         bound: The largest magnitude allowed for these integers.
-        most: The cap on a device's weight, in examples.
+        weight_cap: The cap on a device's weight, in examples.
         shares: The weight, in examples, of each device whose update was counted.
     """
 
@@ -88,12 +88,12 @@ class Round:
     size: int
     f: int
     bound: int
-    most: int
+    weight_cap: int
     shares: dict[str, int] = field(default_factory=dict, repr=False)
-    sums: Sums = field(init=False, repr=False)
+    sums: ClippedSums = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
-        self.sums = Sums(self.size)
+        self.sums = ClippedSums(self.size)
         self.answer = {
             "state": "train",
             "round": self.id,
@@ -183,11 +183,11 @@ class Service:
         asyncio.run(self._serve())
 
     async def _serve(self) -> None:
-        keeping = asyncio.create_task(self._keep())
+        keeping = asyncio.create_task(self._save_periodically())
         await self._server.serve(sockets=[self._socket])
         keeping.cancel()
 
-    async def _keep(self) -> None:
+    async def _save_periodically(self) -> None:
         """Periodically save the devices' calls to the register, and reload the certificate."""
         while True:
             await asyncio.sleep(_SAVE_INTERVAL_S)
@@ -255,7 +255,7 @@ class Service:
         except TimeoutError:
             return JSONResponse({"error": "busy"}, 503, headers=self._later(self.patience_s))
         try:
-            async with asyncio.timeout(_PATIENCE_S + 4 * round_.size / _MIN_BYTES_PER_S):
+            async with asyncio.timeout(_BODY_TIMEOUT_S + 4 * round_.size / _MIN_BYTES_PER_S):
                 body = await _read_body(request, 4 * round_.size)
         except (ClientDisconnect, TimeoutError):
             return JSONResponse({"error": "the update is incomplete"}, 408)
@@ -273,7 +273,7 @@ class Service:
             if self._round is not round_:
                 return _OVER
             if name not in round_.shares:
-                weight = min(examples, round_.most)
+                weight = min(examples, round_.weight_cap)
                 if (round_.sums.weight + weight) * round_.bound >= 1 << 63:  # The sums could overflow.
                     return _OVER
                 round_.sums.add(values, weight)

@@ -18,7 +18,7 @@ Int32 = npt.NDArray[np.int32]
 _BLOCK = 1 << 16  # elements at a time, so that no copy is as large as a model
 
 
-class Sums:
+class ClippedSums:
     """Weighted sums of int32 vectors.
 
     The sum of all weights times the largest magnitude of an element must stay below 2^63.
@@ -38,7 +38,7 @@ class Sums:
 
     def add(self, values: Int32, weight: int) -> None:
         """Add a vector, multiplied by its weight."""
-        length = length_class(values)
+        length = norm_class(values)
         total = self._totals.get(length)
         if total is None:
             total = self._totals[length] = np.zeros(self._size, np.int64)
@@ -69,7 +69,7 @@ class Sums:
         return mean
 
 
-def length_class(values: npt.NDArray[Any]) -> int:
+def norm_class(values: npt.NDArray[Any]) -> int:
     """Return c such that a vector's L2 norm is at least 2^(c-1) and below 2^c, from an exact sum of squares."""
     squares = 0
     for start in range(0, len(values), _BLOCK):

@@ -19,7 +19,7 @@ import numpy.typing as npt
 
 from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
 from fabric_fl.data import ReadingOptions
-from fabric_fl.devices.collector import Gathering
+from fabric_fl.devices.collector import RoundCollector
 from fabric_fl.devices.columns import columns_of
 from fabric_fl.devices.counting import DeviceTable
 from fabric_fl.devices.service import Round
@@ -71,15 +71,15 @@ class DeviceTrainer:
         self._folder = Path(folder)
         self._holdout = None if holdout is None else NumpyTrainer(holdout, holdout, reading=reading)
         self._work: tuple[TrainingTask, dict[str, Any]] | None = None
-        self._asked: tuple[TrainingTask, ModelBlob] | None = None
+        self._request: tuple[TrainingTask, ModelBlob] | None = None
         self._path = self._folder  # the file of the most recently requested mean
-        self._gathering = Gathering(self._folder, listen, enough, within, least)
-        self.table = DeviceTable(self._gathering, reading)
+        self._collector = RoundCollector(self._folder, listen, enough, within, least)
+        self.table = DeviceTable(self._collector, reading)
 
     @property
     def address(self) -> tuple[str, int]:
         """The host and port on which this process listens for devices."""
-        return self._gathering.service.address
+        return self._collector.service.address
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Refuse a model that devices do not train, then wait until enough of them have data that fits."""
@@ -88,7 +88,7 @@ class DeviceTrainer:
 
     def num_examples(self, _task: TrainingTask) -> int:
         """Return the total number of examples that the devices reported, each limited by the weight cap."""
-        examples = self._gathering.register.ready()
+        examples = self._collector.register.ready()
         return sum(min(number, _weight_cap(examples)) for number in examples.values())
 
     def answers_at_once(self, task: TrainingTask, model: ModelBlob, seed: int | None = None) -> bool:
@@ -98,22 +98,22 @@ class DeviceTrainer:
         whatever the seed: the difference between two means of nearly the same devices would reveal one device's update.
         """
         if seed is None:
-            return self._gathering.can_begin(task.id, self._work_for(task, model))
-        if self._asked is None or self._asked[1] is not model or self._asked[0] != task:
+            return self._collector.can_begin(task.id, self._work_for(task, model))
+        if self._request is None or self._request[1] is not model or self._request[0] != task:
             work = json.dumps(self._work_for(task, model), sort_keys=True)
             self._path = self._folder / (task.id or "own") / H("fl/devices/v2", digest(encode(model)), work)
-            self._asked = (task, model)
+            self._request = (task, model)
         if self._path.exists():
             return True
-        if not self._gathering.is_open(self._path.name):
-            if not self._gathering.can_begin(task.id, self._work_for(task, model)):
+        if not self._collector.is_open(self._path.name):
+            if not self._collector.can_begin(task.id, self._work_for(task, model)):
                 return False
-            if self._take_over():
+            if self._reuse_mean():
                 return True
             self._begin(task, model)
-        ended = self._gathering.ended()
+        ended = self._collector.end_if_complete()
         if ended is not None:
-            self._keep(ended)
+            self._save_mean(ended)
         return ended is not None
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
@@ -144,7 +144,7 @@ class DeviceTrainer:
 
     def close(self) -> None:
         """Stop listening. Devices keep polling, and so reach the next process."""
-        self._gathering.close()
+        self._collector.close()
 
     def _own(self) -> NumpyTrainer:
         if self._holdout is None:
@@ -160,14 +160,14 @@ class DeviceTrainer:
             self._work = (task, _work(task, model, self.table.reading))
         return self._work[1]
 
-    def _take_over(self) -> bool:
+    def _reuse_mean(self) -> bool:
         """Reuse another task's mean for the same work if too few devices have changed; return whether it did."""
-        ready = self._gathering.register.ready()
+        ready = self._collector.register.ready()
         for other in sorted(self._folder.glob(f"*/{self._path.name}")):
             terms = other.with_suffix(".json").read_text(encoding="utf-8")
             then = json.loads(terms)
             now = {name: min(examples, then["most"]) for name, examples in ready.items()}
-            if len({name for name, _ in now.items() ^ then["shares"].items()}) < self._gathering.least:
+            if len({name for name, _ in now.items() ^ then["shares"].items()}) < self._collector.least:
                 self._path.parent.mkdir(mode=0o700, exist_ok=True)
                 write_atomically(self._path.with_suffix(".json"), terms, mode=PRIVATE, durable=True)
                 write_atomically(self._path, other.read_bytes(), mode=PRIVATE, durable=True)
@@ -180,21 +180,21 @@ class DeviceTrainer:
         if terms.exists():
             most = json.loads(terms.read_text(encoding="utf-8"))["most"]
         else:
-            room = (1 << 63) // BOUND // self._gathering.room  # so that no sum overflows
-            most = min(_weight_cap(self._gathering.register.ready()), room)
+            room = (1 << 63) // BOUND // self._collector.capacity  # so that no sum overflows
+            most = min(_weight_cap(self._collector.register.ready()), room)
             terms.parent.mkdir(mode=0o700, exist_ok=True)
             write_atomically(terms, json.dumps({"most": most}), mode=PRIVATE, durable=True)
         work = self._work_for(task, model)
-        self._gathering.open(
+        self._collector.open(
             Round(self._path.name, task.id, work, blob, digest(blob), model.tensors.size, F, BOUND, most)
         )
 
-    def _keep(self, ended: Round) -> None:
+    def _save_mean(self, ended: Round) -> None:
         """Save the round's mean, and delete the means of older rounds."""
         mean = ended.sums.mean()
         mean *= 2.0**-F
         content = np.concatenate([[sum(ended.shares.values())], mean]).astype("<f8", copy=False)
-        terms = json.dumps({"most": ended.most, "shares": ended.shares})
+        terms = json.dumps({"most": ended.weight_cap, "shares": ended.shares})
         write_atomically(self._path.with_suffix(".json"), terms, mode=PRIVATE, durable=True)
         write_atomically(self._path, content.tobytes(), mode=PRIVATE, durable=True)
         means = [path for path in self._path.parent.iterdir() if not path.suffix and path.name[0] != "."]

@@ -118,8 +118,8 @@ class NumpyTrainer(BaseTrainer):
                 task.loss,
                 rate=float(task.learning_rate),
                 batches=read.batches,
-                counts=read.weights,
-                pull=None if task.algorithm is None else pull,
+                sample_weights=read.weights,
+                extra_gradient=None if task.algorithm is None else pull,
             )
         return weights
 
@@ -275,7 +275,7 @@ def clipped_gradients(
     where `slope` is the gradient with respect to the layer's output.
     """
     outputs = network.forward(weights, x)
-    slope = network.slope_of(outputs[-1], y, loss)
+    slope = network.output_gradient(outputs[-1], y, loss)
     if counts is not None:
         slope = slope * counts[:, np.newaxis]
     layers = network.backward(weights, outputs, slope)

@@ -57,7 +57,7 @@ def test_a_killed_device_service_resumes_and_gives_the_same_update(tmp_path, upd
                 try:
                     steps(machine)
                 except OSError:  # the round has ended, and so has the process
-                    machine.hang_up()
+                    machine.disconnect()
     finally:
         service.kill()
         service.communicate()

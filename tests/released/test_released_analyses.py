@@ -9,7 +9,7 @@ import pytest
 from studies import lifelines, run, settled, tables_of
 
 from fabric_fl.analyses.registry import read_study
-from fabric_fl.cli.results import printed
+from fabric_fl.cli.results import report_lines
 from fabric_fl.data import DataSpec
 
 STUDIES = json.loads((Path(__file__).parent / "d8f2175" / "studies.json").read_text())
@@ -27,7 +27,7 @@ def released(request):
 def test_a_committed_model_prints_the_same_table(released):
     study, left = released
     model = np.frombuffer(base64.b64decode(left["model"]), "<f4")
-    assert list(printed(study.report(model))) == left["table"]
+    assert list(report_lines(study.report(model))) == left["table"]
     assert study.architecture == left["architecture"]
 
 
@@ -36,4 +36,4 @@ def test_an_unfinished_analysis_continues_to_the_same_table(released):
     people = lifelines.datasets.load_rossi()
     tables = tables_of([people[people.index % 3 == site] for site in range(3)], study.terms.schema)
     model, rounds = run(study, tables) if study.kind in ("linear", "summary") else settled(study, tables)
-    assert (list(printed(study.report(model))), rounds) == (left["table"], left["rounds"])
+    assert (list(report_lines(study.report(model))), rounds) == (left["table"], left["rounds"])

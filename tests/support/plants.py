@@ -58,7 +58,7 @@ class Plant:
     def close(self) -> None:
         self.stop()
         for machine in self._machines:
-            machine.hang_up()
+            machine.disconnect()
 
     def machine(self, name: str, data: str | None = None) -> Device:
         self._machines.append(Device(self.identity(name), OwnData(self.folder / (data or f"{name}.npz"))))
@@ -87,7 +87,7 @@ class Fleet:
                 with contextlib.suppress(Busy, OSError, http.client.HTTPException):  # the service is not there yet
                     while not self._over.is_set() and not machine.step():
                         pass
-                machine.hang_up()
+                machine.disconnect()
 
     def __enter__(self) -> Self:
         for thread in self._threads:
@@ -108,4 +108,4 @@ def steps(machine: Device, number: int = 1) -> None:
             number -= 1
         except Busy:
             continue
-    machine.hang_up()
+    machine.disconnect()

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from fabric_fl.analyses.report import Report
-from fabric_fl.cli.examples.run import Tell, finished, network_in, running_processes
+from fabric_fl.cli.examples.run import Notify, network_in, running_processes, wait_for_output
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.examples import linked
@@ -18,12 +18,12 @@ from fabric_fl.reporting.linked_notice import before_joining
 from fabric_fl.tasks.resolve import resolve
 
 
-def run_crossed(home: Path, tell: Tell, engine: str | None = "devnet") -> tuple[Report, int, list[Pooled]]:
+def run_linked(home: Path, notify: Notify, engine: str | None = "devnet") -> tuple[Report, int, list[Pooled]]:
     """Run the linked analysis with one process for each of the four organisations.
 
     Args:
         home: Folder for the files and the network.
-        tell: Receives progress messages.
+        notify: Receives progress messages.
         engine: The ledger engine, as for `network.up`.
 
     Returns:
@@ -36,11 +36,11 @@ def run_crossed(home: Path, tell: Tell, engine: str | None = "devnet") -> tuple[
     home = home.resolve()
     home.mkdir(parents=True, exist_ok=True)
     tables, file = linked.write_files(home)
-    tell(f"{linked.QUESTION}\nData: {linked.CREDIT}. {linked.NOTE}")
+    notify(f"{linked.QUESTION}\nData: {linked.CREDIT}. {linked.NOTE}")
     for name, holder in linked.HOLDERS.items():
-        tell(f"{name}: {', '.join(holder.columns.values())} in {holder.file}")
-    tell(f"{linked.ALONE}: no columns; it only helps to compute")
-    with network_in(home, len(tables), tell, engine):
+        notify(f"{name}: {', '.join(holder.columns.values())} in {holder.file}")
+    notify(f"{linked.ALONE}: no columns; it only helps to compute")
+    with network_in(home, len(tables), notify, engine):
         profiles = {home / ".network" / f"org{number}": table for number, table in enumerate(tables.values(), 1)}
         for profile, name in zip(profiles, tables, strict=True):
             with open_session(profile) as session:
@@ -48,15 +48,15 @@ def run_crossed(home: Path, tell: Tell, engine: str | None = "devnet") -> tuple[
         with open_session(next(iter(profiles))) as session:
             draft = resolve(session.ledger, read_task_file(file))
             task = create_task(session.ledger, session.store, session.msp_id, draft)
-        tell(f"{before_joining(task)}.")
+        notify(f"{before_joining(task)}.")
         command = [sys.executable, "-c", "from fabric_fl.cli import main; main()", "participant", "run", linked.TASK]
         data = {profile: [] if table is None else ["--data", str(table)] for profile, table in profiles.items()}
         commands = {profile: [*command, "--format", "json", *data[profile]] for profile in profiles}
         with running_processes(commands, OMP_NUM_THREADS="1") as processes:
             for profile, process in processes.items():
-                finished(profile, process)
+                wait_for_output(profile, process)
         with open_session(next(iter(profiles))) as session:
             models = CommittedModels(session.ledger, session.reader, task)
             report: Report = part_of(task.model.kind, "results")(TrainingTask.from_spec(task), models.read(1))
-    tell("the same analysis of the joined table, which only this example has")
+    notify("the same analysis of the joined table, which only this example has")
     return report, *linked.joined_odds()

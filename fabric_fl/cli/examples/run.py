@@ -33,7 +33,7 @@ from fabric_fl.network import Consortium
 from fabric_fl.reporting.payments import split_payments
 from fabric_fl.tabular.benefit.local_baseline import trainer_alone
 
-Tell = Callable[[str], None]
+Notify = Callable[[str], None]
 Processes = dict[Path, subprocess.Popen[str]]
 """Each organisation's process, by its folder. The process's stderr goes to a log file in the example's folder."""
 
@@ -98,7 +98,7 @@ class RunningExample:
         home: Path,
         engine: str,
         files: dict[Path, tuple[Site, Path]],
-        tell: Tell,
+        tell: Notify,
         example: Trade | None = None,
     ) -> None:
         self.task = trade
@@ -106,7 +106,7 @@ class RunningExample:
         self.organisations = {profile: site.name for profile, (site, _) in files.items()}
         self._home = home
         self._files = files
-        self._tell = tell
+        self._notify = tell
         self._example = example or TRADES[trade]
         self._schema = read_schema(home / SCHEMA)
         self._target = self._schema.column(self._schema.target)
@@ -144,7 +144,7 @@ class RunningExample:
                 session.ledger.issue("budget", sponsor.msp_id, BUDGET)
             draft = self._draft([session.msp_id for session in sessions], kind, plain=plain)
             count_data(sponsor.ledger, sponsor.store, sponsor.reader, draft)
-            self._tell("each organisation counts its records, then all train together")
+            self._notify("each organisation counts its records, then all train together")
             processes = resources.enter_context(self._processes())
             while (ready := count_data(sponsor.ledger, sponsor.store, sponsor.reader, draft)) is None:
                 require_running(processes)
@@ -168,7 +168,7 @@ class RunningExample:
             task = session.ledger.task(self.task)
             initial = CommittedModels(session.ledger, session.reader, task).read(0)
             payments = split_payments(task, session.ledger.scores(self.task).rounds)
-        self._tell("each also trains a model on its own data, for as many epochs and with the same scaling")
+        self._notify("each also trains a model on its own data, for as many epochs and with the same scaling")
         training = replace(TrainingTask.from_spec(task), epochs=_EPOCHS * self._example.rounds)
         outcomes = []
         for (profile, (site, file)), member in zip(self._files.items(), task.trainers, strict=True):
@@ -242,7 +242,7 @@ def running_processes(commands: Mapping[Path, Sequence[str]], **variables: str) 
 
 @contextmanager
 def started(
-    trade: str, home: Path, tell: Tell, engine: str | None = "devnet", model: Mapping[str, Any] | None = None
+    trade: str, home: Path, tell: Notify, engine: str | None = "devnet", model: Mapping[str, Any] | None = None
 ) -> Iterator[RunningExample]:
     """Write each organisation's file, and run a network for them until the context exits.
 
@@ -263,7 +263,7 @@ def started(
         yield RunningExample(trade, home, running_on, files, tell, example)
 
 
-def write_files(example: Trade, home: Path, tell: Tell) -> dict[Path, tuple[Site, Path]]:
+def write_files(example: Trade, home: Path, notify: Notify) -> dict[Path, tuple[Site, Path]]:
     """Write an example's schema and tables; return each site and its file by the organisation's folder.
 
     Raises:
@@ -271,19 +271,19 @@ def write_files(example: Trade, home: Path, tell: Tell) -> dict[Path, tuple[Site
     """
     sites = example.load()
     home.mkdir(parents=True, exist_ok=True)
-    tell(f"{example.question}\nData: {example.credit}.{f' {example.note}' if example.note else ''}")
+    notify(f"{example.question}\nData: {example.credit}.{f' {example.note}' if example.note else ''}")
     (home / SCHEMA).write_text(example.schema, encoding="utf-8")
     files = {}
     for number, site in enumerate(sites, 1):
         file = home / f"{re.sub(r'[^a-z ]', '', site.name.lower()).replace(' ', '-')}{site.habit.suffix}"
         site.habit.write(file, list(site.records[0]), site.records)
         files[home / ".network" / f"org{number}"] = site, file
-        tell(f"{site.name}: {len(site.records)} records in {file.name}")
+        notify(f"{site.name}: {len(site.records)} records in {file.name}")
     return files
 
 
 @contextmanager
-def network_in(home: Path, members: int, tell: Tell, engine: str | None = "devnet") -> Iterator[str]:
+def network_in(home: Path, members: int, notify: Notify, engine: str | None = "devnet") -> Iterator[str]:
     """Run a network in `home/.network` until the context exits, and yield the name of its engine.
 
     An in-memory network cannot be continued, so its folder is deleted on exit.
@@ -297,7 +297,7 @@ def network_in(home: Path, members: int, tell: Tell, engine: str | None = "devne
     in_memory = engine == "devnet"
     try:
         consortium = Consortium.default(members).on_free_ports()
-        yield network.up(consortium, home=folder, engine=engine, memory=in_memory, tell=tell).plan.engine
+        yield network.up(consortium, home=folder, engine=engine, memory=in_memory, tell=notify).plan.engine
     finally:
         network.down(folder, wipe=in_memory)
 
@@ -349,7 +349,7 @@ def _specification(trade: str, example: Trade, members: list[str], kind: str) ->
     }
 
 
-def finished(profile: Path, process: subprocess.Popen[str]) -> str:
+def wait_for_output(profile: Path, process: subprocess.Popen[str]) -> str:
     """Wait for an organisation's process, and return what it has printed.
 
     Raises:
@@ -363,7 +363,7 @@ def finished(profile: Path, process: subprocess.Popen[str]) -> str:
 
 
 def _result(profile: Path, process: subprocess.Popen[str]) -> dict[str, Any]:
-    result: dict[str, Any] = json.loads(finished(profile, process))
+    result: dict[str, Any] = json.loads(wait_for_output(profile, process))
     return result
 
 

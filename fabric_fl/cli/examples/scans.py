@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.cli.examples.run import Processes, Tell, finished, network_in, running_processes
+from fabric_fl.cli.examples.run import Notify, Processes, network_in, running_processes, wait_for_output
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.examples import scans
@@ -19,12 +19,12 @@ from fabric_fl.learning.torch.runtime import require_torch
 from fabric_fl.models import CommittedModels
 
 
-def run_scans(home: Path, tell: Tell, *, plain: bool) -> list[dict[str, Any]]:
+def run_scans(home: Path, notify: Notify, *, plain: bool) -> list[dict[str, Any]]:
     """Train a common model and each clinic's own model, and return their accuracies.
 
     Args:
         home: Folder for the files and the network.
-        tell: Receives progress messages.
+        notify: Receives progress messages.
         plain: Whether validators read each update.
 
     Returns:
@@ -40,12 +40,12 @@ def run_scans(home: Path, tell: Tell, *, plain: bool) -> list[dict[str, Any]]:
     clinics, held_out = scans.load()
     home = home.resolve()
     files = scans.write_files(home, clinics, held_out)
-    tell(f"{scans.QUESTION}\nData: {scans.CREDIT}. {scans.NOTE}")
+    notify(f"{scans.QUESTION}\nData: {scans.CREDIT}. {scans.NOTE}")
     for (name, theirs), file in zip(clinics.items(), files, strict=True):
-        tell(f"{name}: {len(theirs.y)} scans in {file.name}, mostly of {', '.join(map(str, scans.OFTEN[name]))}")
-    with network_in(home, len(files), tell):
-        common = _train_common_model(home / ".network", dict(zip(clinics, files, strict=True)), tell, plain=plain)
-    tell("each also trains the same network on its own data, for as many epochs")
+        notify(f"{name}: {len(theirs.y)} scans in {file.name}, mostly of {', '.join(map(str, scans.OFTEN[name]))}")
+    with network_in(home, len(files), notify):
+        common = _train_common_model(home / ".network", dict(zip(clinics, files, strict=True)), notify, plain=plain)
+    notify("each also trains the same network on its own data, for as many epochs")
     predicted = {
         name: _predict_digits(_train_local_model(file), held_out) for name, file in zip(clinics, files, strict=True)
     }
@@ -64,7 +64,7 @@ def run_scans(home: Path, tell: Tell, *, plain: bool) -> list[dict[str, Any]]:
     ]
 
 
-def _train_common_model(folder: Path, files: dict[str, Path], tell: Tell, *, plain: bool) -> Any:
+def _train_common_model(folder: Path, files: dict[str, Path], notify: Notify, *, plain: bool) -> Any:
     profiles = {folder / f"org{number}": file for number, file in enumerate(files.values(), 1)}
     for profile, name in zip(profiles, files, strict=True):
         with open_session(profile) as session:
@@ -74,7 +74,7 @@ def _train_common_model(folder: Path, files: dict[str, Path], tell: Tell, *, pla
         if plain:
             del draft.spec["masking"]
         task = create_task(session.ledger, session.store, session.msp_id, draft)
-        tell(f"all train together for {task.rounds} rounds, each with take_part.py")
+        notify(f"all train together for {task.rounds} rounds, each with take_part.py")
         script = str(folder.parent / "take_part.py")
         commands = {profile: [sys.executable, script, str(profile), str(file)] for profile, file in profiles.items()}
         # threads of several processes would wait for each other on the same cores
@@ -97,7 +97,7 @@ def _importing_from(folder: Path) -> Iterator[None]:
 
 def _wait(processes: Processes) -> None:
     for profile, process in processes.items():
-        finished(profile, process)
+        wait_for_output(profile, process)
 
 
 def _train_local_model(file: Path) -> Any:

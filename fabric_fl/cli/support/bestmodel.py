@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from fabric_fl.ledger import FLLedger
 
 
-def model_to_take(ledger: FLLedger, task: str, number: int | None) -> int:
+def choose_model_number(ledger: FLLedger, task: str, number: int | None) -> int:
     """Return `number`, or else the best model's number, with a note on stderr if that is not the newest.
 
     Args:

@@ -29,7 +29,7 @@ def remember_address(profile: Path, public: str, local: str) -> None:
         write_atomically(profile / "coordinator" / _ADDRESS, address, mode=PRIVATE)
 
 
-def started(profile: Path) -> str:
+def saved_address(profile: Path) -> str:
     """Return the saved address of the web interface that was last started with this profile."""
     try:
         return (profile / "coordinator" / _ADDRESS).read_text(encoding="utf-8")

@@ -43,13 +43,13 @@ def rows(replay: TaskReplay) -> Iterator[tuple[object, ...]]:
         yield "", "", "", "", finding
 
 
-def value(replay: TaskReplay) -> dict[str, Any]:
+def replay_json(replay: TaskReplay) -> dict[str, Any]:
     """Return the replay's result as a dict for JSON output."""
     return {
         "task": replay.task,
         "identical": replay.identical,
         "outcome": replay.outcome,
-        "first": first(replay),
+        "first": first_difference(replay),
         "not_recomputed": [*_expired_rounds(replay), *_lost_rounds(replay)],
         "rounds": [
             {**dataclasses.asdict(replayed), "identical": replayed.identical, "outcome": replayed.outcome}
@@ -62,7 +62,7 @@ def value(replay: TaskReplay) -> dict[str, Any]:
 
 def sentences(replay: TaskReplay) -> Iterator[str]:
     """Yield notes on the first difference, on rounds that were not recomputed, and on a task without commits."""
-    differs = first(replay)
+    differs = first_difference(replay)
     if differs:
         yield differs
     lost = _lost_rounds(replay)
@@ -98,7 +98,7 @@ def verdict(replay: TaskReplay) -> str:
     return f"Verdict: {replay.task} holds: {same}. {NOT_PROVEN}"
 
 
-def first(replay: TaskReplay) -> str | None:
+def first_difference(replay: TaskReplay) -> str | None:
     """Describe the first round that differs and who caused it, or else a difference in the task's account."""
     for replayed in _rounds(replay):
         findings = [finding for finding in replayed.findings if finding.what != "blob"]

@@ -22,7 +22,7 @@ _FILE = "data.json"
 
 
 @dataclass(frozen=True)
-class OwnData:
+class SavedDataOptions:
     """The data options that `participant run` was given for a task.
 
     Attributes:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-ASKED = "fabric_fl.asked"
+QUERIED_PROFILE = "fabric_fl.asked"
 """Key in click's context of the profile with which the command has queried the ledger."""
 _PATIENCE_SECONDS = 15.0  # short, because a person is waiting
 
@@ -111,7 +111,7 @@ def open_session(profile: Path) -> Iterator[Session]:
         ledger = FLLedger.on(network, settings.chaincode, patience=_PATIENCE_SECONDS)
         yield _ConnectedSession(network, ledger, loaded)
     if (context := click.get_current_context(silent=True)) is not None:
-        context.find_root().meta[ASKED] = profile
+        context.find_root().meta[QUERIED_PROFILE] = profile
 
 
 class _Folder(click.Path):

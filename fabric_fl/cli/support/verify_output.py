@@ -52,7 +52,7 @@ def verified_value(verification: Verification) -> dict[str, Any]:
     }
 
 
-def numbered(rounds: Sequence[int]) -> str:
+def rounds_phrase(rounds: Sequence[int]) -> str:
     return f"round{'s' if len(rounds) > 1 else ''} {', '.join(map(str, rounds))}"
 
 

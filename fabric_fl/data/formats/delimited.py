@@ -18,7 +18,15 @@ from fabric_fl.data.clarifications import QUOTED_ROWS
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.source import HEAD, ROWS_OF_PART, Layout, Multiline, Row
 from fabric_fl.data.parsing.header import header_row
-from fl_device.textfile import BLANKS, OR_WINDOWS, Encoding, encoding_of, joined, mended, told_of
+from fl_device.textfile import (
+    BLANKS,
+    OR_WINDOWS,
+    Encoding,
+    blanks_to_separator,
+    encoding_of,
+    encoding_warning,
+    repair_torn_lines,
+)
 
 if TYPE_CHECKING:
     from _csv import Reader
@@ -56,7 +64,7 @@ def text_layouts(
             "Then name the folder instead of the file.",
         )
     chosen = _detect_encoding(path, known) if encoding is None else _explicit_encoding(encoding)
-    note = told_of(chosen.guess)
+    note = encoding_warning(chosen.guess)
     notes = () if note is None else (note,)
     layouts: list[Layout] = []
     errors: list[TableError] = []
@@ -193,7 +201,7 @@ class _Text:
         return Multiline(row, self.separator) if "\n" in text or "\r" in text else row
 
     def _separated(self, lines: Iterator[str]) -> Iterator[str]:
-        return map(joined, lines) if self.separator == BLANKS else lines
+        return map(blanks_to_separator, lines) if self.separator == BLANKS else lines
 
     def _reader(self, lines: Iterable[str]) -> Reader:
         return csv.reader(lines, delimiter=self.separator, skipinitialspace=True, strict=True)
@@ -239,7 +247,7 @@ def _lines(file: TextIO, path: Path) -> Iterator[str]:
                 remedy="This is not a table with a row on each line: export it again as CSV.",
             )
         if len(part) < MAX_LINE or part.endswith(("\n", "\r")):
-            yield mended(line)
+            yield repair_torn_lines(line)
             line = ""
     if line:
-        yield mended(line)
+        yield repair_torn_lines(line)

@@ -78,7 +78,7 @@ class RowAccount:
     def check_quotes(self, numbers: Iterable[int], rows: Sequence[Row]) -> None:
         """Note the rows in which a cell holds whole records."""
         for number, row in zip(numbers, rows, strict=True):
-            if isinstance(row, Multiline) and (count := self._shape.swallowed(row, row.separator)):
+            if isinstance(row, Multiline) and (count := self._shape.count_joined_records(row, row.separator)):
                 self._joined.add(int(number))
                 self._swallowed += count
 

@@ -10,7 +10,7 @@ from scenes import SCHEMA
 
 from fabric_fl.analyses.presentation import Headline, Undescribed
 from fabric_fl.analyses.report import Report
-from fabric_fl.cli.results import printed
+from fabric_fl.cli.results import report_lines
 from fabric_fl.data import DataSpec
 from fabric_fl.web.charts.analysis_charts import pictures
 from fabric_fl.web.queries.results import WIDTH, chart_layout
@@ -133,7 +133,7 @@ def test_importance_is_drawn_as_bars():
 
 
 def test_printed_table_lets_a_long_note_span_columns():
-    lines = list(printed(RATIOS))
+    lines = list(report_lines(RATIOS))
     assert lines[1:5] == [
         "            odds ratio  95 % interval       p",
         "<b>age</b>       2.000  0.500 to 8.000  0.500",

@@ -26,7 +26,7 @@ class Profile:
 @pytest.fixture
 def file(tmp_path, monkeypatch):
     """Where an organisation has its table, for a question about age and death."""
-    monkeypatch.setattr(data, "_terms", lambda _task, _profile: DataSpec(SCHEMA))
+    monkeypatch.setattr(data, "_load_data_spec", lambda _task, _profile: DataSpec(SCHEMA))
     monkeypatch.setattr(ConnectionProfile, "load", lambda _: Profile(tmp_path))
     return tmp_path / "list.csv"
 

@@ -4,21 +4,21 @@ import shlex
 
 import pytest
 
-from fabric_fl.cli.support.icon import forwarding_file, remember_address, started, write_icon
+from fabric_fl.cli.support.icon import forwarding_file, remember_address, saved_address, write_icon
 from fabric_fl.errors import FabricFLError
 
 
 def test_address_of_the_last_started_web_interface_is_remembered(tmp_path):
     (tmp_path / "coordinator").mkdir()
     with pytest.raises(FabricFLError, match="no web interface was started"):
-        started(tmp_path)
+        saved_address(tmp_path)
 
     remember_address(tmp_path, "", "http://127.0.0.1:8686/")
-    assert started(tmp_path) == "http://localhost:8686"
+    assert saved_address(tmp_path) == "http://localhost:8686"
     remember_address(tmp_path, "https://fl.hospital.example", "")
-    assert started(tmp_path) == "https://fl.hospital.example"
+    assert saved_address(tmp_path) == "https://fl.hospital.example"
     remember_address(tmp_path, "", "")  # others reach it by a name that only they know
-    assert started(tmp_path) == "https://fl.hospital.example"
+    assert saved_address(tmp_path) == "https://fl.hospital.example"
 
 
 def test_icon_command_quotes_any_folder_name(tmp_path, monkeypatch):

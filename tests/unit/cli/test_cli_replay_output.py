@@ -61,7 +61,7 @@ def test_audit_status_and_sentences_distinguish_differences_from_unchecked_round
     replay = TaskReplay("t", rounds, uncommitted, findings)
     assert (replay_output.status(replay), list(replay_output.sentences(replay))) == (status, said)
     whole = status == 0 and PAST not in rounds
-    assert replay_output.value(replay)["identical"] is (None if not rounds and status == 3 else whole)
+    assert replay_output.replay_json(replay)["identical"] is (None if not rounds and status == 3 else whole)
 
 
 def test_audit_rows_are_in_round_order_with_their_findings_and_dissents() -> None:

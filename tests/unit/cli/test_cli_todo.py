@@ -7,7 +7,7 @@ import pytest
 from specifications import specification
 
 from fabric_fl.cli import todo
-from fabric_fl.cli.support.saved_data_args import OwnData
+from fabric_fl.cli.support.saved_data_args import SavedDataOptions
 from fabric_fl.data import ReadingOptions
 
 
@@ -31,10 +31,10 @@ def test_todo_repeats_the_files_and_options_of_the_previous_run(call, clients, t
     monkeypatch.chdir(tmp_path)
     clients["Org1MSP"].create_task(specification(id="heart", start="joined", model__kind="numpy-mlp"))
     reading = ReadingOptions({"Body weight": "weight"}, missing=("n/a",), decimal=",", yes={"dead": ["2", "3"]})
-    own = OwnData(tmp_path / "our patients.csv", 0.2, reading)
+    own = SavedDataOptions(tmp_path / "our patients.csv", 0.2, reading)
     own.keep(tmp_path / "org1" / "private", "heart")
 
-    assert OwnData.kept(tmp_path / "org1" / "private", "heart") == own
+    assert SavedDataOptions.kept(tmp_path / "org1" / "private", "heart") == own
     assert call("todo").stdout.splitlines()[2] == (
         "  fabric-fl participant run heart --data 'our patients.csv' --holdout 0.2 --column 'Body weight=weight' "
         "--yes dead=2 --yes dead=3 --missing n/a --decimal ,"

@@ -77,9 +77,9 @@ def test_device_connects_through_the_proxy_in_the_environment(
     machine = Device(Identity.load(file), OwnData(plant.folder / "far.npz"))
 
     assert machine.step() >= 1  # nothing to do yet
-    machine.hang_up()
+    machine.disconnect()
 
     first, *headers = proxy.asked[0].split("\r\n")
     assert first.startswith("CONNECT plant.example:8443 HTTP/1.")
     assert "Proxy-Authorization: Basic cHJlc3M6c2VAY3JldA==" in headers  # press:se@cret
-    assert plant._trainer._gathering.register.ready() == {"far": 5}
+    assert plant._trainer._collector.register.ready() == {"far": 5}

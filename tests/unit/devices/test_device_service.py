@@ -123,7 +123,7 @@ def test_malformed_update_is_rejected_and_nothing_is_added(caller: Caller, plant
     assert caller.call("PUT", "/v1/updates/" + "0" * 64, ZEROS, X_Examples="5")[0] == 409
     assert caller.call("GET", "/v1/work?examples=-5")[0] == 422
     assert caller.call("GET", "/v1/work")[0] == 422
-    assert plant._trainer._gathering._round.shares == {}
+    assert plant._trainer._collector._round.shares == {}
 
 
 def test_an_update_counts_once_however_often_it_is_sent(caller: Caller, plant: Plant) -> None:
@@ -133,7 +133,7 @@ def test_an_update_counts_once_however_often_it_is_sent(caller: Caller, plant: P
         answers = list(side_by_side.map(lambda _: caller.call("PUT", path, ones, X_Examples="5"), range(4)))
 
     assert {(status, content) for status, _, content in answers} == {(200, b'{"state":"counted"}')}
-    round_ = plant._trainer._gathering._round
+    round_ = plant._trainer._collector._round
     assert round_.shares == {"press-0": 5}
     assert round_.sums.total().tolist() == [5] * SIZE
     assert caller.work()["state"] == "wait"
@@ -142,7 +142,7 @@ def test_an_update_counts_once_however_often_it_is_sent(caller: Caller, plant: P
 def test_device_weight_is_capped_at_three_times_the_median(caller: Caller, plant: Plant) -> None:
     caller.call("PUT", f"/v1/updates/{caller.work()['round']}", ZEROS, X_Examples="1000000")
 
-    assert plant._trainer._gathering._round.shares == {"press-0": 64}  # of 20, 21, 22 and 23: three times 21.5
+    assert plant._trainer._collector._round.shares == {"press-0": 64}  # of 20, 21, 22 and 23: three times 21.5
 
 
 def test_interrupted_upload_adds_nothing(caller: Caller, plant: Plant) -> None:
@@ -158,12 +158,12 @@ def test_interrupted_upload_adds_nothing(caller: Caller, plant: Plant) -> None:
         line.sendall(head.encode() + ZEROS[:50])
 
     assert caller.call("PUT", path, ZEROS, X_Examples="6")[0] == 200
-    assert plant._trainer._gathering._round.shares == {"press-0": 6}
+    assert plant._trainer._collector._round.shares == {"press-0": 6}
 
 
 def test_upload_gets_status_503_while_all_slots_are_busy(caller: Caller, plant: Plant) -> None:
     path = f"/v1/updates/{caller.work()['round']}"
-    serving = plant._trainer._gathering.service
+    serving = plant._trainer._collector.service
     serving._bodies, free, serving.patience_s = asyncio.Semaphore(0), serving._bodies, 0.1
 
     status, headers, _ = caller.call("PUT", path, ZEROS, X_Examples="5")
@@ -197,11 +197,11 @@ def test_device_verifies_root_and_host_name_but_ignores_certificate_dates(
 
 def test_a_device_that_is_added_under_another_name_is_served_without_a_restart(plant: Plant) -> None:
     plant.start()
-    before = certificate.vouch_for(plant.folder / "devices", "127.0.0.1")
+    before = certificate.ensure_certificate(plant.folder / "devices", "127.0.0.1")
     add_device(plant.folder / "devices", "press-8", "https://localhost:1", plant.folder / "press-8.json")
 
     assert Identity.load(plant.folder / "press-8.json").root == before
-    serving = plant._trainer._gathering.service
+    serving = plant._trainer._collector.service
     serving.renew()
     identity = plant.identity("press-8")
     caller = Caller(identity)

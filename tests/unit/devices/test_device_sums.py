@@ -8,13 +8,13 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fabric_fl.devices.sums import Sums, length_class
+from fabric_fl.devices.sums import ClippedSums, norm_class
 
 LARGEST = 2**31 - 1
 
 
 def test_the_mean_is_that_of_weighted_updates() -> None:
-    sums = Sums(2)
+    sums = ClippedSums(2)
     sums.add(np.array([3, -4], np.int32), 2)
     sums.add(np.array([4, 4], np.int32), 1)
 
@@ -26,7 +26,7 @@ def test_the_mean_is_that_of_weighted_updates() -> None:
 def test_length_class_is_the_exact_bit_length_of_the_norm(values: list[int]) -> None:
     squares = sum(value * value for value in values)
 
-    class_ = length_class(np.array(values, np.int32))
+    class_ = norm_class(np.array(values, np.int32))
 
     assert class_ == (0 if not squares else math.isqrt(squares).bit_length())
 
@@ -37,7 +37,7 @@ def test_the_order_of_arrival_changes_no_bit(order: list[int], seed: int) -> Non
     updates = [(random.normal(scale=10.0**power, size=5) * 1000).astype(np.int32) for power in np.arange(12) % 5]
     means = []
     for arrival in (range(12), order):
-        sums = Sums(5)
+        sums = ClippedSums(5)
         for number in arrival:
             sums.add(updates[number], number + 1)
         means.append(sums.mean().tobytes())
@@ -46,7 +46,7 @@ def test_the_order_of_arrival_changes_no_bit(order: list[int], seed: int) -> Non
 
 
 def test_update_with_an_outlying_norm_is_clipped() -> None:
-    sums = Sums(1)
+    sums = ClippedSums(1)
     for value in (5, 6, 7):  # lengths below 8
         sums.add(np.array([value], np.int32), 1)
     sums.add(np.array([-5 * 1024], np.int32), 1)  # below 8192: shortened by 8192 / 16
@@ -58,7 +58,7 @@ def test_update_with_an_outlying_norm_is_clipped() -> None:
 def test_fifth_of_malicious_devices_does_not_flip_the_mean() -> None:
     random = np.random.default_rng(3)
     honest = random.normal(1.0, 0.5, size=(80, 50)) * 2**20
-    sums = Sums(50)
+    sums = ClippedSums(50)
     for update in honest:
         sums.add(update.astype(np.int32), 1)
     for update in honest[:20]:

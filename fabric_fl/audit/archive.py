@@ -24,9 +24,9 @@ BLOCK = 512
 END = bytes(2 * BLOCK)
 MANIFEST = "manifest.json"
 SUM = "manifest.sha256"
-_LARGEST_MANIFEST = 1 << 25
+_MAX_MANIFEST_BYTES = 1 << 25
 """Maximum size of a manifest in bytes (about 200,000 files). Parsed JSON takes up to twenty times as much memory."""
-_LARGEST_WHOLE = 1 << 27
+_MAX_MEMBER_BYTES = 1 << 27
 """Maximum size in bytes of a member that is read into memory. gRPC delivers no block of more than 100 MiB to a peer."""
 _STREAMED = "blobs/"
 _CHUNK = 1 << 20
@@ -110,7 +110,7 @@ def write(path: Path, about: Mapping[str, Any], files: Mapping[str, bytes | Path
                 digest.update(chunk)
             listed.append({"name": name, "sha256": digest.hexdigest(), "size": source.tell()})
     manifest = canonical.encode({**about, "files": listed})
-    if len(manifest) > _LARGEST_MANIFEST:
+    if len(manifest) > _MAX_MANIFEST_BYTES:
         raise FabricFLError(
             f"the list of {len(listed)} files is too long for an export",
             code="FL-AUDIT-EXPORT-SIZE",
@@ -132,7 +132,7 @@ def read(path: Path) -> Archive:
 
 def _read(path: Path, file: BinaryIO) -> Archive:
     size = _read_header_size(file, MANIFEST)
-    if size is None or size > _LARGEST_MANIFEST:
+    if size is None or size > _MAX_MANIFEST_BYTES:
         return _broken(path, f"the header of {MANIFEST}", 0)
     manifest = file.read(size)
     if len(manifest) != size or file.read(-size % BLOCK).strip(b"\0"):
@@ -165,7 +165,7 @@ def _parse_file_list(files: Any) -> list[Member]:
         if {name: type(value) for name, value in file.items()} != {"name": str, "size": int, "sha256": str}:
             raise ValueError(f"{file} describes no file")
         _header(file["name"], file["size"])
-        if file["size"] > _LARGEST_WHOLE and not file["name"].startswith(_STREAMED):
+        if file["size"] > _MAX_MEMBER_BYTES and not file["name"].startswith(_STREAMED):
             raise ValueError(f"{file} is too large for a file of its kind")
         members.append(Member(file["name"], 0, file["size"], file["sha256"]))
     if len({member.name for member in members}) != len(members):

@@ -11,7 +11,7 @@ from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Budget, Charge, Task, Update
 from hlf.gateway.errors import EvaluateError
 
-_NOTHING = (0,) * len(privacy_accountant.ORDERS)
+_NOTHING_SPENT = (0,) * len(privacy_accountant.ORDERS)
 
 
 def check_budgets(ledger: FLLedger, task: Task) -> Iterator[Finding]:
@@ -27,10 +27,10 @@ def check_budgets(ledger: FLLedger, task: Task) -> Iterator[Finding]:
         if noisy.purpose == task.purpose and noisy.privacy is not None:
             require_understood(noisy, f"the privacy budgets for {task.purpose} cannot be checked")
             for trainer, times in _charge_counts(ledger, noisy).items():
-                costs[trainer] = privacy_accountant.compose(costs.get(trainer, _NOTHING), noisy.cost, times)
+                costs[trainer] = privacy_accountant.compose(costs.get(trainer, _NOTHING_SPENT), noisy.cost, times)
     for trainer, budget in _budgets(ledger, task).items():
-        recalled = budget.recalled or _NOTHING  # what a ledger that was restored from a backup had forgotten
-        expected = privacy_accountant.compose(costs.get(trainer, _NOTHING), recalled)
+        recalled = budget.recalled or _NOTHING_SPENT  # what a ledger that was restored from a backup had forgotten
+        expected = privacy_accountant.compose(costs.get(trainer, _NOTHING_SPENT), recalled)
         if budget.spent != expected and budget == before.get(trainer):  # another task may have charged it meanwhile
             differs = f"holds {budget.spent[0]} at the first order, and its updates have cost {expected[0]}"
             yield Finding("budget", trainer, f"its privacy budget for {task.purpose} {differs}")

@@ -18,7 +18,7 @@ from fabric_protos.peer import transaction_pb2
 
 from fabric_fl.audit.finding import Finding
 from fabric_fl.audit.rebuilt_state import SnapshotState
-from fabric_fl.audit.reexecute import unexplained
+from fabric_fl.audit.reexecute import describe_deviation
 from hlf.channel.channelconfig import ChannelConfig, InvalidChannelConfig
 from hlf.channel.configvalidator import ConfigUpdateRefused, check_update, is_configuration
 from hlf.channel.policies import SignedData
@@ -99,7 +99,7 @@ class Chain:
         where = f"block {number}"
         try:
             block = _read(data)
-            findings = self._configure(block) if number == 0 else list(self._metadata(block, where))
+            findings = self._configure(block) if number == 0 else list(self._check_metadata(block, where))
             findings += self._commit(block, where)
         except ConfigUpdateRefused as error:
             raise ChainBroken(Finding("configuration", None, str(error), where)) from error
@@ -132,8 +132,8 @@ class Chain:
         configuration = is_configuration(block)
         if configuration:
             check_update(self.config, block, self._signatures)
-        codes = [VALID] if configuration else self._judged(again, recorded)
-        findings = [] if configuration else list(self._transactions(block, codes, where))
+        codes = [VALID] if configuration else self._validation_codes(again, recorded)
+        findings = [] if configuration else list(self._check_transactions(block, codes, where))
         statuses = self.ledger.commit(again, codes).statuses
         for index, status in enumerate(statuses):
             place = f"{where}, transaction {index}"
@@ -149,7 +149,7 @@ class Chain:
         if configuration:
             self._configure(block)
 
-    def _judged(self, block: common_pb2.Block, recorded: bytes) -> list[int]:
+    def _validation_codes(self, block: common_pb2.Block, recorded: bytes) -> list[int]:
         """Return each transaction's validation code, keeping the recorded one if only a peer can check endorsements."""
         codes = self._validator.validate(block)
         for index, unjudged in self._validator.unchecked.items():
@@ -161,9 +161,9 @@ class Chain:
 
     # ---------------------------------------------------------------- the orderer's part
 
-    def _metadata(self, block: common_pb2.Block, where: str) -> Iterator[Finding]:
+    def _check_metadata(self, block: common_pb2.Block, where: str) -> Iterator[Finding]:
         signed = block_metadata(block, SIGNATURES)
-        signatures = list(self._signed(signed, block_header_bytes(block.header)))
+        signatures = list(self._orderer_signatures(signed, block_header_bytes(block.header)))
         signers = self._signatures.valid_identities(signatures)
         if not self.config.evaluate(_BLOCK_POLICY, signers) or len(signers) != len(signatures):
             yield Finding("orderer", None, "it has no valid signature of one of the channel's orderers", where)
@@ -182,7 +182,7 @@ class Chain:
         for signer in signers:
             yield from _check_certificate_period(signer, max(moments, default=None), "the orderer", where)
 
-    def _signed(self, metadata: common_pb2.Metadata, header: bytes) -> Iterator[SignedData]:
+    def _orderer_signatures(self, metadata: common_pb2.Metadata, header: bytes) -> Iterator[SignedData]:
         """Yield the orderers' signatures. Raft's carry a certificate, SmartBFT's a consenter ID from the config."""
         for signature in metadata.signatures:
             if signature.signature_header:
@@ -196,18 +196,20 @@ class Chain:
 
     # ---------------------------------------------------------------- transactions
 
-    def _transactions(self, block: common_pb2.Block, codes: list[int], where: str) -> Iterator[tuple[int, Finding]]:
+    def _check_transactions(
+        self, block: common_pb2.Block, codes: list[int], where: str
+    ) -> Iterator[tuple[int, Finding]]:
         with self.ledger.snapshot() as snapshot:
             for index, (data, code) in enumerate(zip(block.data.data, codes, strict=True)):
                 if code != VALID:
                     continue
                 place = f"{where}, transaction {index}"
                 envelope = unpack_envelope(data)
-                for finding in self._certificates(envelope, _timestamp(data), place):
+                for finding in self._check_certificates(envelope, _timestamp(data), place):
                     yield index, finding
                 call = unpack_transaction(envelope.payload.data)
                 action = call.chaincode_action
-                message = unexplained(
+                message = describe_deviation(
                     SnapshotState(snapshot, self._chaincode),
                     action.chaincode_id.name,
                     envelope.signature_header.creator,
@@ -217,7 +219,7 @@ class Chain:
                 if message:
                     yield index, Finding("contract", _creator(data), message, place)
 
-    def _certificates(
+    def _check_certificates(
         self, envelope: UnpackedEnvelope, moment: datetime.datetime | None, place: str
     ) -> Iterator[Finding]:
         """Check that every signer's certificate was valid at the transaction's own timestamp.

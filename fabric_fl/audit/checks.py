@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import astuple, dataclass
 
 from fabric_fl.audit.finding import Finding
-from fabric_fl.audit.round_context import Circumstances
+from fabric_fl.audit.round_context import RoundContext
 from fabric_fl.ledger.status import Attested, ScoredRound, SubmittedUpdate
 from fl_chaincode import hashes
 from fl_chaincode.incentives import settlement
@@ -27,7 +27,7 @@ class RoundRecords:
         before: The previous round; None for the first.
         refused: Error code by organisation, for the rejected updates of the previous model.
         scored: The round's settlement, if there is one.
-        standings: Contributions according to the earlier settlements. Checking the round adds its own.
+        cumulative_scores: Contributions according to the earlier settlements. Checking the round adds its own.
     """
 
     task: Task
@@ -38,27 +38,27 @@ class RoundRecords:
     updates: tuple[SubmittedUpdate, ...]
     attested: tuple[Attested, ...]
     scored: ScoredRound | None
-    standings: CumulativeScores
+    cumulative_scores: CumulativeScores
 
 
-def check(records: RoundRecords, about: Circumstances) -> Iterator[Finding]:
+def check(records: RoundRecords, context: RoundContext) -> Iterator[Finding]:
     """Yield a finding for each record of a committed round that does not follow from the other records.
 
     A finding of the kind `undecided` means that the records are not sufficient to decide.
     """
     if records.model.base != records.round.base:
         yield Finding("base", None, f"round {records.round.number} and its model name different bases")
-    yield from check_selection(records.task, records.round, records.before, records.refused, about)
+    yield from check_selection(records.task, records.round, records.before, records.refused, context)
     yield from _check_commitments(records)
     yield from _check_proofs(records)
     openings = {opening.organisation: opening for _, opening in records.attested if opening is not None}
     yield from _check_scores(records, openings)
     if records.scored is not None and records.scored.settlement is not None:
-        yield from _check_scorers(records, records.scored.settlement, about)
+        yield from _check_scorers(records, records.scored.settlement, context)
         yield from _check_settlement(records, records.scored.settlement, openings)
 
 
-def escrow(task: Task, head: Head, settlements: Sequence[Settlement], held: int) -> Iterator[Finding]:
+def check_escrow(task: Task, head: Head, settlements: Sequence[Settlement], held: int) -> Iterator[Finding]:
     """Yield a finding unless a task's escrow holds its unpaid reward budget, or 0 once the task is fully settled.
 
     Args:
@@ -74,25 +74,25 @@ def escrow(task: Task, head: Head, settlements: Sequence[Settlement], held: int)
         yield Finding("payments", task.sponsor, message)
 
 
-def check_standings(held: Iterable[Standing | Merit], computed: CumulativeScores) -> Iterator[Finding]:
+def check_cumulative_scores(held: Iterable[Standing | Merit], computed: CumulativeScores) -> Iterator[Finding]:
     """Yield a finding for each organisation whose recorded contribution does not follow from the settlements."""
-    recorded = {standing.participant: standing for standing in held}
+    recorded = {record.participant: record for record in held}
     for organisation in sorted({*recorded, *computed.changed}):
-        was, expected = (_format_standing(standings.get(organisation)) for standings in (recorded, computed.changed))
+        was, expected = (_format_cumulative(standings.get(organisation)) for standings in (recorded, computed.changed))
         if was != expected:
             yield Finding(
                 "standings", organisation, f"its contribution is {was}; by the opened scores it is {expected}"
             )
 
 
-def _format_standing(standing: Standing | Merit | None) -> str:
-    if isinstance(standing, Merit):
-        return f"helped {astuple(standing.helped)}, new {astuple(standing.new)}"
-    return f"{standing.credit}, {standing.mean}, {standing.doubt}" if standing else "none"
+def _format_cumulative(record: Standing | Merit | None) -> str:
+    if isinstance(record, Merit):
+        return f"helped {astuple(record.helped)}, new {astuple(record.new)}"
+    return f"{record.credit}, {record.mean}, {record.doubt}" if record else "none"
 
 
 def check_selection(
-    task: Task, round_: Round, before: Round | None, refused: Mapping[str, str], about: Circumstances
+    task: Task, round_: Round, before: Round | None, refused: Mapping[str, str], context: RoundContext
 ) -> Iterator[Finding]:
     """Yield mistakes in a selection: the first k eligible trainers, in an order that follows from the base model.
 
@@ -101,7 +101,7 @@ def check_selection(
         round_: The round, committed or not.
         before: The previous round; None for the first.
         refused: Error code by organisation, for the rejected updates of the previous model.
-        about: Source of each trainer's eligibility at that time.
+        context: Source of each trainer's eligibility at that time.
     """
     if before is None and task.joined and not round_.selected:
         return  # the task ended before its trainers had joined
@@ -112,7 +112,7 @@ def check_selection(
             "selection", who, f"the trainers that come last should be {_names(moved)}, not {_names(round_.moved)}"
         )
     for participant in round_.selected:
-        if about.declared(participant, round_.number) is False:
+        if context.declared(participant, round_.number) is False:
             yield Finding("selection", participant, "was selected and has declared no data that covers this round")
     if task.scoring.is_cumulative:
         yield from _check_turns(round_.turns or {}, selection.turns_after(before))
@@ -123,7 +123,7 @@ def check_selection(
         yield Finding("selection", None, f"the round's groups are {round_.groups}; by the task they are {selected}")
     if round_.selected == tuple(order[: task.k]):
         return
-    eligible = {organisation: about.eligible(organisation, round_.number) for organisation in order}
+    eligible = {organisation: context.eligible(organisation, round_.number) for organisation in order}
     for group in groups:  # a group is eligible only if all its members are
         together = [eligible[member] for member in group]
         eligible |= dict.fromkeys(group, False if False in together else None if None in together else True)
@@ -141,7 +141,7 @@ def check_selection(
         )
         return
     for participant in order[: order.index(expected[-1])] if len(expected) == task.k else order:
-        if participant not in round_.selected and eligible[participant] is None and not about.is_executed:
+        if participant not in round_.selected and eligible[participant] is None and not context.is_executed:
             message = (
                 "was skipped, and this ledger's records do not show whether it was active and had declared data "
                 "then; `fabric-fl audit verify FILE`, with an export, executes the selection itself"
@@ -215,7 +215,7 @@ def _check_scores(records: RoundRecords, openings: Mapping[str, Opening]) -> Ite
             yield Finding("scores", opening.organisation, "the opened scores are not those that were committed to")
 
 
-def _check_scorers(records: RoundRecords, held: Settlement, about: Circumstances) -> Iterator[Finding]:
+def _check_scorers(records: RoundRecords, held: Settlement, context: RoundContext) -> Iterator[Finding]:
     """Yield validators whose committed scores were ignored. Only q votes or a cancellation allow such a settlement."""
     for attestation, _ in records.attested:
         organisation = attestation.organisation
@@ -225,12 +225,12 @@ def _check_scorers(records: RoundRecords, held: Settlement, about: Circumstances
             or not settlement.agrees(attestation, records.model)
         ):
             continue
-        if about.settled_as_it_stood(records.round):
+        if context.could_settle_early(records.round):
             return
         if organisation in records.model.attested_by:
             message = "attested with the quorum; its scores were left out of the settlement, without q votes to settle"
             yield Finding("scores", organisation, message)
-        elif not about.is_executed:
+        elif not context.is_executed:
             message = (
                 "is not a scorer, and this ledger's records do not show whether it attested before the settlement; "
                 "`fabric-fl audit verify FILE`, with an export, executes the settlement itself"
@@ -250,7 +250,7 @@ def _check_settlement(records: RoundRecords, held: Settlement, openings: Mapping
     # scores that were opened after the settlement did not count
     counted = {organisation: openings[organisation] for organisation in held.scorers if organisation in openings}
     evidence = settlement.Evidence(records.model, counted, unopened=(), all_attested=True)
-    conclusion = settlement.compute_settlement(records.task, records.round, evidence, records.standings)
+    conclusion = settlement.compute_settlement(records.task, records.round, evidence, records.cumulative_scores)
     for organisation, was, expected in _differing(held.scores, conclusion.scores):
         yield Finding("medians", organisation, f"its score is {was}; the median of the opened ones is {expected}")
     for organisation, was, expected in _differing(held.grades or {}, conclusion.grades or {}):
@@ -286,7 +286,7 @@ def check_missed(
     round_: Round,
     updates: Sequence[SubmittedUpdate],
     attested: Sequence[Attested],
-    about: Circumstances,
+    context: RoundContext,
     *,
     ends: bool,
 ) -> Iterator[Finding]:
@@ -296,7 +296,7 @@ def check_missed(
         round_: An aborted round. A committed round does not demote trainers for missing updates.
         updates: The round's updates.
         attested: The round's attestations.
-        about: Source of the votes to abort.
+        context: Source of the votes to abort.
         ends: Whether the task ended with this round. If that caused the abort, no trainer is blamed.
     """
     expected = _missed_trainers(round_, updates, attested)
@@ -310,7 +310,7 @@ def check_missed(
                 else "failed, but is not recorded as missed"
             )
             yield Finding("missed", participant, f"its update {problem}")
-    blamed = abort.blamed_by_quorum(round_, about.abort_votes(round_)) if round_.refused else {}
+    blamed = abort.blamed_by_quorum(round_, context.abort_votes(round_)) if round_.refused else {}
     for participant, code in round_.refused.items():
         if blamed.get(participant) != code:
             yield Finding("missed", participant, f"its update is recorded as {code}, but fewer than q votes say so")

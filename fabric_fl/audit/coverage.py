@@ -17,8 +17,8 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fl_chaincode.records import COMMITTED
 
-_PAST = "its blobs are not kept any more"
-_LEFT_OUT = "its updates were left out, because the organisation that exported the task does not validate it"
+_EXPIRED_REASON = "its blobs are not kept any more"
+_WITHHELD_REASON = "its updates were left out, because the organisation that exported the task does not validate it"
 
 _log = logging.getLogger(__name__)
 
@@ -88,12 +88,12 @@ def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], di
                         replayed.number,
                         replayed.j,
                         replayed.committed,
-                        _LEFT_OUT if replayed.number in withheld else _PAST,
+                        _WITHHELD_REASON if replayed.number in withheld else _EXPIRED_REASON,
                         replayed.dissents,
                     )
                 else:
                     rounds.append(replayed)
-            findings += replay.left
+            findings += replay.task_findings
     except (LedgerRefused, LedgerFormatError) as error:
         findings.append(Finding("task", None, str(error)))
     except (BlobCorruptError, BlobUnavailableError, BlobError) as error:

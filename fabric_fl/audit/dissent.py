@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from fabric_fl.aggregation import AggregationResult
 from fabric_fl.audit.finding import Finding
 from fabric_fl.audit.recomputation import Recomputation
-from fabric_fl.audit.round_context import Circumstances
+from fabric_fl.audit.round_context import RoundContext
 from fabric_fl.ledger.status import Attested
 from fl_chaincode import hashes
 from fl_chaincode.records import Attestation, Model, Round
@@ -19,7 +19,11 @@ from fl_chaincode.training.quorum import is_proven
 
 
 def dissents(
-    round_: Round, model: Model | None, attested: Iterable[Attested], recomputation: Recomputation, about: Circumstances
+    round_: Round,
+    model: Model | None,
+    attested: Iterable[Attested],
+    recomputation: Recomputation,
+    context: RoundContext,
 ) -> Iterator[Finding]:
     """Yield a finding of the kind `dissent` for each attestation that differs from what is computed again.
 
@@ -31,10 +35,10 @@ def dissents(
         model: The model that the round committed, or None.
         attested: The round's attestations, of any attempt.
         recomputation: Recomputes the round's result.
-        about: Source of the earlier versions of corrected attestations.
+        context: Source of the earlier versions of corrected attestations.
     """
     for newest, _ in attested:
-        earlier = about.corrected(newest)
+        earlier = context.earlier_versions(newest)
         if earlier is None:
             message = "has corrected its attestation, and this peer keeps no history of what it attested before"
             yield Finding("undecided", newest.organisation, message, _where(newest))

@@ -10,7 +10,7 @@ import numpy as np
 from fabric_fl.aggregation.codec import decode_masked_update
 from fabric_fl.aggregation.errors import BlobError
 from fabric_fl.audit.finding import Finding
-from fabric_fl.audit.recomputation import Means
+from fabric_fl.audit.recomputation import TaskInputs
 from fabric_fl.blobs import BlobUnavailableError
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import listed
@@ -19,7 +19,7 @@ from fl_chaincode.records import Round, Task
 
 
 def check_exchanges(
-    ledger: FLLedger, task: Task, round_: Round, updates: Iterable[SubmittedUpdate], means: Means
+    ledger: FLLedger, task: Task, round_: Round, updates: Iterable[SubmittedUpdate], task_inputs: TaskInputs
 ) -> Iterator[Finding]:
     """Yield a finding for each party whose posted digests disagree with another party's or with its own update.
 
@@ -40,7 +40,9 @@ def check_exchanges(
         if reveal is None:
             continue
         try:
-            path = means.reader.fetch(reveal.digest, reveal.size, means.models.sources([update.participant]))
+            path = task_inputs.reader.fetch(
+                reveal.digest, reveal.size, task_inputs.models.sources([update.participant])
+            )
             tensors = decode_masked_update(path.read_bytes()).tensors
         except (BlobUnavailableError, BlobError):  # reported when the round's result is checked
             continue

@@ -9,7 +9,7 @@ from pathlib import Path
 from cryptography import x509
 
 from fabric_fl.audit import archive
-from fabric_fl.audit.export_blobs import Blobs, collect, validated
+from fabric_fl.audit.export_blobs import Blobs, collect, validated_rounds
 from fabric_fl.audit.roots import root_certificates
 from fabric_fl.blobs import BlobReader
 from fabric_fl.ledger import FLLedger
@@ -78,7 +78,7 @@ def export(
     blobs, without = Blobs({}, (), ()), "they were not requested"
     if reader is not None:
         without = ""
-        if validated(ledger.rounds(task_id), organisation):
+        if validated_rounds(ledger.rounds(task_id), organisation):
             blobs = collect(ledger, reader, task, organisation)
         else:
             without = f"they are for validators, and {organisation} validates no round of {task_id}"

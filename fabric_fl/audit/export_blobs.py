@@ -28,7 +28,7 @@ class Blobs:
     withheld: tuple[int, ...]
 
 
-def validated(rounds: Iterable[Round], organisation: str | None) -> set[int]:
+def validated_rounds(rounds: Iterable[Round], organisation: str | None) -> set[int]:
     """Return the numbers of the rounds that list an organisation as a validator.
 
     Args:
@@ -47,7 +47,7 @@ def collect(ledger: FLLedger, reader: BlobReader, task: Task, organisation: str 
     collected = _BlobCollector(reader, models)
     collected.model(0, task.model.initial)
     rounds = ledger.rounds(task.id)
-    own, withheld = validated(rounds, organisation), []
+    own, withheld = validated_rounds(rounds, organisation), []
     for round_ in rounds:
         if round_.status != COMMITTED:
             continue

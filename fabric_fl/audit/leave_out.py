@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fabric_fl.aggregation import AggregationError, AggregationResult, BlobFile, RoundInputs, aggregate
-from fabric_fl.audit.recomputation import Means, round_inputs
+from fabric_fl.audit.recomputation import TaskInputs, round_inputs
 from fabric_fl.blobs import BlobReader
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
@@ -44,7 +44,7 @@ class RebuiltRound:
     kept: str = ""
 
 
-def without(
+def rebuild_without(
     ledger: FLLedger,
     reader: BlobReader,
     task_id: str,
@@ -60,7 +60,7 @@ def without(
         task_id: The task.
         organisation: The organisation or organisations to exclude. In a masked task they must form whole groups.
         directory: Folder for the models of all rounds. The caller removes them.
-        target: File for the last model. `state_beside` gives the path of its state.
+        target: File for the last model. `state_path` gives the path of its state.
 
     Raises:
         FabricFLError: The organisation does not train for the task (FL-AUDIT-ORGANISATION), or is a part of a masked
@@ -78,7 +78,7 @@ def without(
             remedy="Run this again after the first round.",
         )
     models = CommittedModels(ledger, reader, task, patience=0)
-    means = Means(task, models, reader, models.layout(0), Weights(ledger, task_id))
+    means = TaskInputs(task, models, reader, models.layout(0), Weights(ledger, task_id))
     files: tuple[BlobFile, BlobFile | None] = models.weights(0), None
     for round_ in committed:
         record = models.record(round_.j)
@@ -94,7 +94,7 @@ def without(
         yield RebuiltRound(round_.number, round_.j, record.digest, included, files[0].digest, state, kept)
     shutil.copyfile(files[0].path, target)
     if files[1] is not None:
-        shutil.copyfile(files[1].path, state_beside(target))
+        shutil.copyfile(files[1].path, state_path(target))
 
 
 def _require_trainers(task: Task, left_out: set[str]) -> None:
@@ -124,7 +124,7 @@ def _require_trainers(task: Task, left_out: set[str]) -> None:
             )
 
 
-def state_beside(target: Path) -> Path:
+def state_path(target: Path) -> Path:
     """Return the path of the server optimiser state that belongs to the model file `target`."""
     return target.with_suffix(".state.safetensors")
 
@@ -138,3 +138,7 @@ def _result(inputs: RoundInputs, folder: Path) -> tuple[AggregationResult | None
         if error.code != "FL-AGGREGATE-EMPTY":
             raise
         return None, error.message
+
+
+without = rebuild_without
+"""The earlier name, which released programs use."""

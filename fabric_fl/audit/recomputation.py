@@ -44,7 +44,7 @@ _BASE_UNAVAILABLE = Finding("blob", None, "the model before it has expired or ca
 
 
 @dataclass(frozen=True)
-class Means:
+class TaskInputs:
     """The inputs that the recomputations of all rounds of a task share.
 
     Attributes:
@@ -62,7 +62,7 @@ class Recomputation:
     """Recomputes one round, and caches the result for each set of updates.
 
     Args:
-        means: Inputs shared by all rounds of the task.
+        task_inputs: Inputs shared by all rounds of the task.
         round_: The round.
         start: Model and state that the round starts from, or a finding that says why they are unavailable.
         updates: All updates of the round on the ledger.
@@ -70,9 +70,14 @@ class Recomputation:
     """
 
     def __init__(
-        self, means: Means, round_: Round, start: Files | Finding, updates: Iterable[SubmittedUpdate], directory: Path
+        self,
+        task_inputs: TaskInputs,
+        round_: Round,
+        start: Files | Finding,
+        updates: Iterable[SubmittedUpdate],
+        directory: Path,
     ) -> None:
-        self._means = means
+        self._task_inputs = task_inputs
         self._round = round_
         self._start = start
         self._updates = tuple(updates)
@@ -102,7 +107,7 @@ class Recomputation:
         folder = self._directory / str(len(self._found))
         folder.mkdir(parents=True, exist_ok=True)
         try:
-            inputs = round_inputs(self._means, self._round, self._updates, participants, self._start)
+            inputs = round_inputs(self._task_inputs, self._round, self._updates, participants, self._start)
             result = aggregate(inputs, folder)
         except BlobUnavailableError as error:
             return Finding("blob", None, f"a blob has expired or cannot be read: {error.message}")
@@ -118,24 +123,28 @@ class Recomputation:
 
 
 def round_inputs(
-    means: Means, round_: Round, updates: Iterable[SubmittedUpdate], participants: Iterable[str], start: Files
+    task_inputs: TaskInputs,
+    round_: Round,
+    updates: Iterable[SubmittedUpdate],
+    participants: Iterable[str],
+    start: Files,
 ) -> RoundInputs:
     """Return the inputs for aggregating these participants' updates onto the model and state in `start`.
 
     Raises:
         BlobUnavailableError: An update is unavailable.
     """
-    task, wanted, groups = means.task, frozenset(participants), means.weights.of(round_)
+    task, wanted, groups = task_inputs.task, frozenset(participants), task_inputs.weights.of(round_)
     inputs, pieces = [], pieces_of(task, round_)
     for update, reveal in updates:
         if reveal is None or update.participant not in wanted:
             continue
         header = expected_header(task, round_, update.participant, reveal.num_examples)
         path = None
-        expected = header_of(header, means.layout, task.quantisation.bound, groups, pieces)
+        expected = header_of(header, task_inputs.layout, task.quantisation.bound, groups, pieces)
         if expected and reveal.size == expected.file_size:  # validators do not read an update of another size
-            sources = means.models.sources([update.participant, *round_.validators])
-            path = means.reader.fetch(reveal.digest, reveal.size, sources)
+            sources = task_inputs.models.sources([update.participant, *round_.validators])
+            path = task_inputs.reader.fetch(reveal.digest, reveal.size, sources)
         inputs.append(UpdateInput(update.participant, path, reveal.digest, reveal.size, reveal.num_examples))
     return RoundInputs(
         task=task.id,
@@ -156,7 +165,7 @@ def round_inputs(
     )
 
 
-def are_model(files: Files, task: Task, layout: Layout) -> bool:
+def is_valid_model(files: Files, task: Task, layout: Layout) -> bool:
     """Return whether these files are a valid model and state for the task. A matching digest does not prove that."""
     model, state = files
     if not _is_valid_tensor_file(model, model_header(layout)):
@@ -179,7 +188,7 @@ def _is_valid_tensor_file(file: BlobFile, header: Header) -> bool:
 
 
 @dataclass(frozen=True)
-class Start:
+class RoundStart:
     """The model and state from which the next round is recomputed.
 
     Attributes:
@@ -194,19 +203,19 @@ class Start:
     recomputed: Files | None = None
 
     @classmethod
-    def after(cls, means: Means, record: Model, outcome: AggregationResult | Finding) -> Self:
+    def after(cls, task_inputs: TaskInputs, record: Model, outcome: AggregationResult | Finding) -> Self:
         """Return the starting point after a committed round whose recomputation gave `outcome`."""
         if isinstance(outcome, Finding):
-            return cls(record.digest, _committed_files(means, record))
+            return cls(record.digest, _committed_files(task_inputs, record))
         files = outcome.model, outcome.state
         if (outcome.model.digest, outcome.state.digest) == (record.digest, record.state):
             return cls(record.digest, files, files)
-        return cls(record.digest, _committed_files(means, record), files)
+        return cls(record.digest, _committed_files(task_inputs, record), files)
 
     @classmethod
-    def committed_by(cls, means: Means, record: Model) -> Self:
+    def committed_by(cls, task_inputs: TaskInputs, record: Model) -> Self:
         """Return where rounds start after a committed one that is not recomputed."""
-        return cls(record.digest, _committed_files(means, record))
+        return cls(record.digest, _committed_files(task_inputs, record))
 
     def of(self, base: str) -> Files | Finding:
         """Return what a round with this base starts from, or why it cannot be recomputed."""
@@ -221,15 +230,15 @@ class Start:
         return self.committed
 
 
-def _committed_files(means: Means, record: Model) -> Files | Finding:
+def _committed_files(task_inputs: TaskInputs, record: Model) -> Files | Finding:
     try:
-        committed = means.models.files(record.j)
+        committed = task_inputs.models.files(record.j)
     except BlobUnavailableError:
         return _BASE_UNAVAILABLE
     except BlobError as error:
         return Finding("base", None, f"the model before it is not valid: {error.message}")
     files = committed.model, committed.state
-    if not are_model(files, means.task, means.layout):
+    if not is_valid_model(files, task_inputs.task, task_inputs.layout):
         message = "what was committed before it is not a model of this task, or not a state of its server step"
         return Finding("base", None, message)
     return files

@@ -22,7 +22,7 @@ from hlf.ledger.rwset import NsRWSet, TxRWSet, is_delete
 _log = logging.getLogger(__name__)
 
 
-def unexplained(
+def describe_deviation(
     state: SnapshotState, invoked: str, creator: bytes, args: Sequence[bytes], rwset: TxRWSet
 ) -> str | None:
     """Return a description of how a transaction's read/write set deviates from the contract, or None if it does not.

@@ -13,13 +13,20 @@ from pathlib import Path
 
 from fabric_fl.aggregation import AggregationResult, BlobError, Layout
 from fabric_fl.audit.budgets import check_budgets
-from fabric_fl.audit.checks import RoundRecords, check, check_missed, check_selection, check_standings, escrow
+from fabric_fl.audit.checks import (
+    RoundRecords,
+    check,
+    check_cumulative_scores,
+    check_escrow,
+    check_missed,
+    check_selection,
+)
 from fabric_fl.audit.dissent import dissents
 from fabric_fl.audit.exchanges import check_exchanges
 from fabric_fl.audit.finding import Finding
-from fabric_fl.audit.recomputation import Means, Recomputation, Start, check_by_kind
+from fabric_fl.audit.recomputation import Recomputation, RoundStart, TaskInputs, check_by_kind
 from fabric_fl.audit.replay_result import RoundReplay, TaskReplay, UncommittedRound
-from fabric_fl.audit.round_context import Circumstances
+from fabric_fl.audit.round_context import RoundContext
 from fabric_fl.blobs import BlobReader
 from fabric_fl.learning.registry import require_kind
 from fabric_fl.ledger import FLLedger
@@ -34,7 +41,7 @@ __all__ = ["RoundReplay", "replay", "replay_task"]
 
 _NO_LAYOUT = Layout(("000:none",), ((0,),))
 """Placeholder for the layout of an invalid initial model. Nothing is computed from it."""
-_PAST = Finding("blob", None, "not kept any more")
+_EXPIRED = Finding("blob", None, "not kept any more")
 
 
 def replay(ledger: FLLedger, reader: BlobReader, task_id: str, directory: Path) -> Iterator[RoundReplay]:
@@ -72,7 +79,7 @@ def replay_task(ledger: FLLedger, reader: BlobReader, task_id: str, directory: P
         task=task_id,
         rounds=tuple(replayed for replayed in rounds if isinstance(replayed, RoundReplay)),
         uncommitted=tuple(replayed for replayed in rounds if isinstance(replayed, UncommittedRound)),
-        findings=tuple(running.left),
+        findings=tuple(running.task_findings),
     )
 
 
@@ -82,7 +89,7 @@ class Replay:
     Pass `is_executed` if every transaction of the ledger was executed again, as for an export.
 
     Attributes:
-        left: Findings about the task as a whole. Complete once `rounds` is exhausted.
+        task_findings: Findings about the task as a whole. Complete once `rounds` is exhausted.
     """
 
     def __init__(
@@ -96,17 +103,17 @@ class Replay:
         initial, layout = models.weights(0), _NO_LAYOUT
         try:
             layout = models.layout(0)
-            self._start = Start(task.model.initial, (initial, None))
+            self._start = RoundStart(task.model.initial, (initial, None))
         except BlobError as error:  # then no honest organisation ever had anything to start from
             message = f"the task's initial model is not valid: {error.message}"
-            self._start = Start(task.model.initial, Finding("base", task.sponsor, message))
-        self._means = Means(task, models, reader, layout, Weights(ledger, task_id))
-        self._about = Circumstances(ledger, task, is_executed=is_executed)
+            self._start = RoundStart(task.model.initial, Finding("base", task.sponsor, message))
+        self._task_inputs = TaskInputs(task, models, reader, layout, Weights(ledger, task_id))
+        self._context = RoundContext(ledger, task, is_executed=is_executed)
         scores, self._head, self._held, self._recorded = _accounts(ledger, task)
-        self._standings = CumulativeScores(task_id)
+        self._cumulative_scores = CumulativeScores(task_id)
         self._settled = {scored.round: scored for scored in scores}
         self._settlements = [scored.settlement for scored in scores if scored.settlement is not None]
-        self.left: list[Finding] = []
+        self.task_findings: list[Finding] = []
 
     def rounds(self) -> Iterator[RoundReplay | UncommittedRound]:
         """Recompute the task's rounds, in order."""
@@ -117,12 +124,12 @@ class Replay:
             if round_.status == COMMITTED:
                 last = round_.j == self._head.j
                 yield self._committed(round_, before, refused, last=last)
-                refused, counted = self._means.models.record(round_.j).refused, counted or last
+                refused, counted = self._task_inputs.models.record(round_.j).refused, counted or last
             else:
                 yield self._uncommitted(round_, before, refused)
             before = round_
         if not counted:
-            self.left += self._accounted()
+            self.task_findings += self._check_accounts()
 
     def round(self, number: int) -> RoundReplay | UncommittedRound:
         """Recompute a single round, from what was committed before it.
@@ -137,50 +144,50 @@ class Replay:
         for round_ in self._ledger.rounds(self._task.id)[: number - 1]:
             if round_.status == COMMITTED:
                 if self._task.scoring.is_cumulative:  # grades follow from all rounds before
-                    deque(check(self._records(round_, before, refused), self._about), maxlen=0)
-                committed = self._means.models.record(round_.j)
+                    deque(check(self._records(round_, before, refused), self._context), maxlen=0)
+                committed = self._task_inputs.models.record(round_.j)
                 refused = committed.refused
             before = round_
         if committed is not None:
-            self._start = Start.committed_by(self._means, committed)
+            self._start = RoundStart.committed_by(self._task_inputs, committed)
         if wanted.status == COMMITTED:
             return self._committed(wanted, before, refused, last=False)
         return self._uncommitted(wanted, before, refused)
 
-    def _accounted(self) -> Iterator[Finding]:
-        yield from escrow(self._task, self._head, self._settlements, self._held)
-        yield from check_standings(self._recorded, self._standings)
+    def _check_accounts(self) -> Iterator[Finding]:
+        yield from check_escrow(self._task, self._head, self._settlements, self._held)
+        yield from check_cumulative_scores(self._recorded, self._cumulative_scores)
         yield from check_budgets(self._ledger, self._task)
 
     def _records(self, round_: Round, before: Round | None, refused: Mapping[str, str]) -> RoundRecords:
         return RoundRecords(
             task=self._task,
             round=round_,
-            model=self._means.models.record(round_.j),
+            model=self._task_inputs.models.record(round_.j),
             before=before,
             refused=refused,
             updates=self._ledger.updates(self._task.id, round_.number),
             attested=self._ledger.attestations(self._task.id, round_.number),
             scored=self._settled.get(round_.number),
-            standings=self._standings,
+            cumulative_scores=self._cumulative_scores,
         )
 
     def _committed(self, round_: Round, before: Round | None, refused: Mapping[str, str], *, last: bool) -> RoundReplay:
         records = self._records(round_, before, refused)
         record = records.model
-        findings = list(check(records, self._about))
+        findings = list(check(records, self._context))
         if last:
-            findings += self._accounted()
+            findings += self._check_accounts()
         recomputation = self._recomputation(round_, records.updates)
         outcome = recomputation.of((*record.included, *record.refused))
         findings += _check_result(record, outcome)
         findings += check_by_kind(self._task, self._start.of(round_.base), outcome)
-        findings += dissents(round_, record, records.attested, recomputation, self._about)
-        findings += check_exchanges(self._ledger, self._task, round_, records.updates, self._means)
-        self._start = Start.after(self._means, record, outcome)
+        findings += dissents(round_, record, records.attested, recomputation, self._context)
+        findings += check_exchanges(self._ledger, self._task, round_, records.updates, self._task_inputs)
+        self._start = RoundStart.after(self._task_inputs, record, outcome)
         past = round_.j <= self._head.j - self._task.horizon_rounds and any(lost.what == "blob" for lost in findings)
         if past:
-            findings = [_PAST if finding.what == "blob" else finding for finding in findings]
+            findings = [_EXPIRED if finding.what == "blob" else finding for finding in findings]
         return RoundReplay(
             round_.number,
             round_.j,
@@ -193,37 +200,37 @@ class Replay:
     def _uncommitted(self, round_: Round, before: Round | None, refused: Mapping[str, str]) -> UncommittedRound:
         updates = self._ledger.updates(self._task.id, round_.number)
         attested = self._ledger.attestations(self._task.id, round_.number)
-        findings = list(check_selection(self._task, round_, before, refused, self._about))
+        findings = list(check_selection(self._task, round_, before, refused, self._context))
         if round_.status == ABORTED:
             ends = round_.number == self._head.round and self._head.status != RUNNING
-            findings += check_missed(round_, updates, attested, self._about, ends=ends)
+            findings += check_missed(round_, updates, attested, self._context, ends=ends)
         if attested:
-            findings += dissents(round_, None, attested, self._recomputation(round_, updates), self._about)
-        findings += check_exchanges(self._ledger, self._task, round_, updates, self._means)
+            findings += dissents(round_, None, attested, self._recomputation(round_, updates), self._context)
+        findings += check_exchanges(self._ledger, self._task, round_, updates, self._task_inputs)
         return UncommittedRound(round_.number, round_.j, round_.status, *_split_findings(findings))
 
     def _recomputation(self, round_: Round, updates: tuple[SubmittedUpdate, ...]) -> Recomputation:
         directory = self._directory / f"{round_.number:08d}"
-        return Recomputation(self._means, round_, self._start.of(round_.base), updates, directory)
+        return Recomputation(self._task_inputs, round_, self._start.of(round_.base), updates, directory)
 
 
 def _accounts(ledger: FLLedger, task: Task) -> tuple[tuple[ScoredRound, ...], Head, int, tuple[Standing | Merit, ...]]:
-    """Return a consistent snapshot of settlements, head, escrow and standings, even while the task is running."""
+    """Return a consistent snapshot of settlements, head, escrow and scores, even while the task is running."""
     while True:
         head, held = ledger.status(task.id).head, ledger.record(Escrow.key_of(task.id))
         scores = ledger.scores(task.id).rounds
-        standings = tuple(
+        cumulative_scores = tuple(
             ledger.records(cumulative_record_type(task), {"task": task.id}) if task.scoring.is_cumulative else ()
         )
         if (ledger.status(task.id).head, ledger.record(Escrow.key_of(task.id))) == (head, held):
-            return scores, head, held["amount"], standings
+            return scores, head, held["amount"], cumulative_scores
 
 
 def _check_result(record: Model, result: AggregationResult | Finding) -> Iterator[Finding]:
     if isinstance(result, Finding):
         yield result
         if result.what != "blob":
-            yield from _attested(record)
+            yield from _false_attestations(record)
         return
     results = {
         "model": (record.digest, result.model.digest),
@@ -240,10 +247,10 @@ def _check_result(record: Model, result: AggregationResult | Finding) -> Iterato
         if was != expected:
             yield Finding("included", participant, f"the ledger holds {was}, the replay gives {expected}")
     if record.result != result.result:
-        yield from _attested(record)
+        yield from _false_attestations(record)
 
 
-def _attested(record: Model) -> Iterator[Finding]:
+def _false_attestations(record: Model) -> Iterator[Finding]:
     for organisation in record.attested_by:
         yield Finding("attestation", organisation, "has attested a result that does not follow from the updates")
 

@@ -46,14 +46,16 @@ class RoundReplay:
         return IDENTICAL if self.recomputed == self.committed else DIFFERS
 
     @property
-    def told(self) -> str:
+    def summary(self) -> str:
         """The findings as one line of text, or the outcome if there are none."""
         return "; ".join(map(str, self.findings)) or self.outcome
 
     @property
-    def beside(self) -> tuple[Finding, ...]:
+    def remarks(self) -> tuple[Finding, ...]:
         """The findings that do not affect the outcome: dissents and undecided questions."""
         return (*self.dissents, *self.undecided)
+
+    told, beside = summary, remarks  # the earlier names, which released programs use
 
 
 @dataclass(frozen=True)
@@ -74,15 +76,17 @@ class UncommittedRound:
     undecided: tuple[Finding, ...] = ()
 
     @property
-    def told(self) -> str:
+    def summary(self) -> str:
         """The round's status, followed by any findings, as one line of text."""
         wrong = "; ".join(map(str, self.findings))
         return f"{self.status}: {wrong}" if wrong else str(self.status)
 
     @property
-    def beside(self) -> tuple[Finding, ...]:
+    def remarks(self) -> tuple[Finding, ...]:
         """The findings that do not affect the outcome: dissents and undecided questions."""
         return (*self.dissents, *self.undecided)
+
+    told, beside = summary, remarks  # the earlier names, which released programs use
 
 
 @dataclass(frozen=True)

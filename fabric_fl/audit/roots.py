@@ -45,7 +45,7 @@ def fingerprint(certificate: x509.Certificate) -> str:
     return certificate.fingerprint(hashes.SHA256()).hex()
 
 
-def compared(
+def compare_roots(
     roots: Mapping[str, Mapping[x509.Certificate, int]], trusted: Sequence[x509.Certificate]
 ) -> Iterator[Finding]:
     """Check that a channel's root certificates are exactly those that its reader trusts.

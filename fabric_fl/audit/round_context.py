@@ -28,7 +28,7 @@ from fl_chaincode.records import (
 from hlf.gateway.errors import EvaluateError
 
 
-class Circumstances:
+class RoundContext:
     """Answers questions about a task's rounds from the ledger's other records.
 
     Args:
@@ -80,7 +80,7 @@ class Circumstances:
         revoked = any(declaration.revoked for declaration in self._declared[trainer])
         return True if all(reaching) and not revoked else None
 
-    def settled_as_it_stood(self, round_: Round) -> bool:
+    def could_settle_early(self, round_: Round) -> bool:
         """Return whether q votes or a cancellation allowed a round to be settled with unrevealed scores."""
         voters = {vote.organisation for vote in self._votes(round_, SETTLE)}
         if len(voters & {*round_.validators}) >= round_.q:
@@ -91,7 +91,7 @@ class Circumstances:
         """Return the votes of a round's validators to abort its last attempt."""
         return tuple(vote for vote in self._votes(round_, ABORT) if vote.organisation in round_.validators)
 
-    def corrected(self, newest: Attestation) -> tuple[Attestation, ...] | None:
+    def earlier_versions(self, newest: Attestation) -> tuple[Attestation, ...] | None:
         """Return the earlier versions of an attestation, the newest first; None where the peer keeps no history."""
         if newest.version == 1:
             return ()

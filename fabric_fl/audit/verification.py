@@ -19,7 +19,7 @@ from fabric_fl.audit.export import ABOUT, SCHEMA
 from fabric_fl.audit.finding import Finding
 from fabric_fl.audit.rebuilt_state import derived_ledger
 from fabric_fl.audit.replay_result import RoundReplay, UncommittedRound
-from fabric_fl.audit.roots import compared, fingerprint, root_certificates
+from fabric_fl.audit.roots import compare_roots, fingerprint, root_certificates
 from fabric_fl.blobs import BlobCorruptError, BlobReader, BlobStore, BlobStoreError
 from fabric_fl.ledger import FLLedger
 
@@ -148,7 +148,7 @@ def _check_roots(archive: Archive, chain: Chain, trusted: Sequence[x509.Certific
         for name in sorted({*own, *listed})
         if name not in own or name not in listed or archive.content(name) != own[name]
     ]
-    return findings if trusted is None else [*findings, *compared(chain.roots, trusted)]
+    return findings if trusted is None else [*findings, *compare_roots(chain.roots, trusted)]
 
 
 def _recompute_rounds(archive: Archive, ledger: FLLedger) -> Recomputed:

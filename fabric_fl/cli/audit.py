@@ -174,7 +174,7 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
     A file whose name ends in .keras becomes a plain Keras model, as `models export` writes it. The server step's state
     is written to FILE.state.safetensors.
     """
-    from fabric_fl.audit.leave_out import state_beside, without
+    from fabric_fl.audit.leave_out import rebuild_without, state_path
 
     target = output or Path(f"{task}-without-{'-'.join(organisations)}.safetensors")
     with new_file(target) as file, tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
@@ -182,7 +182,7 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
         with open_session(profile) as session:
             record = session.ledger.task(task)
             left_out = tuple(map(session.msp_id_of, organisations))
-            rounds = list(without(session.ledger, session.reader, task, left_out, Path(folder), rebuilt_file))
+            rounds = list(rebuild_without(session.ledger, session.reader, task, left_out, Path(folder), rebuilt_file))
         if target.suffix == ".keras":
             from fabric_fl.aggregation import read_model
             from fabric_fl.learning.models.export import (
@@ -196,8 +196,8 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
         else:
             shutil.copyfile(rebuilt_file, file)
         if rounds[-1].state is not None:
-            with new_file(state_beside(target)) as state_file:
-                shutil.copyfile(state_beside(rebuilt_file), state_file)
+            with new_file(state_path(target)) as state_file:
+                shutil.copyfile(state_path(rebuilt_file), state_file)
     rows = [
         (rebuilt.number, rebuilt.j, rebuilt.committed[:16], rebuilt.rebuilt[:16], rebuilt.kept or rebuilt.included)
         for rebuilt in rounds
@@ -206,7 +206,7 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
         "task": task,
         "without": organisations[0] if len(organisations) == 1 else list(organisations),
         "file": str(target),
-        "state": None if rounds[-1].state is None else str(state_beside(target)),
+        "state": None if rounds[-1].state is None else str(state_path(target)),
         "rounds": [dataclasses.asdict(rebuilt) for rebuilt in rounds],
     }
     out.table(("ROUND", "MODEL", "COMMITTED", "REBUILT", "FROM"), rows, value)

@@ -27,7 +27,7 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
         FabricFLError: The round is not committed or has too many updates, or blobs or examples cannot be read.
     """
     from fabric_fl.aggregation import AggregationWorker, ModelBlob
-    from fabric_fl.audit.recomputation import Means, round_inputs
+    from fabric_fl.audit.recomputation import TaskInputs, round_inputs
     from fabric_fl.cli.support.dataset import trainer_for
     from fabric_fl.learning import TrainingTask
     from fabric_fl.ledger.weights import Weights
@@ -54,7 +54,7 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
         tempfile.TemporaryDirectory(prefix="fabric-fl-shapley-") as folder,
     ):
         start = models.files(round_.j - 1)
-        means = Means(task, models, session.reader, models.layout(0), weights)
+        means = TaskInputs(task, models, session.reader, models.layout(0), weights)
         updates = ledger.updates(task_id, round_.number)
         inputs = round_inputs(means, round_, updates, included, (start.model, start.state))
         shares = shapley_round(inputs, included, worker.aggregate, loss, Path(folder))

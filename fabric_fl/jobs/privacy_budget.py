@@ -22,7 +22,7 @@ from cryptography import x509
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.journal import make_folder, writing
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.budgets import as_told, spent_of
+from fabric_fl.ledger.budgets import spent_at, spent_of
 from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Budget
 from hlf.osutil import portability
@@ -195,7 +195,7 @@ class Spending:
 
     def set_stated_epsilon(self, budget: Budget, epsilon: float) -> Budget:
         """Raise a budget's spent amount to the epsilon that the user states, if that is higher. Return the budget."""
-        stated = as_told(budget, epsilon)
+        stated = spent_at(budget, epsilon)
         if stated != budget.spent:
             budget = self._ledger.recall_spent(budget.purpose, stated)
         if self._file is not None:

@@ -12,7 +12,7 @@ def spent_of(budget: Budget) -> str:
     return f"{whole // 100}.{whole % 100:02}"
 
 
-def as_told(budget: Budget, epsilon: float) -> tuple[int, ...]:
+def spent_at(budget: Budget, epsilon: float) -> tuple[int, ...]:
     """Convert a stated epsilon to spent divergences, as if it came from the Gaussian mechanism without subsampling.
 
     The result is never less than what the ledger has recorded.

@@ -60,7 +60,10 @@ def creator(network: Network, transaction: str) -> Creator:
 
 
 def signed_call(
-    ask: Callable[..., bytes], channel: str, transaction: str, vouch: Callable[[Identity], None] | None = None
+    ask: Callable[..., bytes],
+    channel: str,
+    transaction: str,
+    check_certificate: Callable[[Identity], None] | None = None,
 ) -> SignedCall:
     """Return who signed a valid transaction, and what it called.
 
@@ -68,17 +71,17 @@ def signed_call(
         ask: Function that evaluates a `qscc` query on a peer.
         channel: The channel's name.
         transaction: The transaction's ID.
-        vouch: Function that rejects a certificate not issued under its organisation's roots, such as
+        check_certificate: Function that rejects a certificate not issued under its organisation's roots, such as
             `ChannelRoots.require`. The peer could otherwise forge one, so without it every certificate is rejected.
 
     Raises:
         As `creator`.
     """
     envelope, identity = _verified_envelope(ask(*_qscc_query(channel, transaction)), transaction)
-    if vouch is None:
+    if check_certificate is None:
         raise _mismatch_error(transaction, f"only this peer vouches for the certificate of {identity.msp_id}")
     try:
-        vouch(identity)
+        check_certificate(identity)
     except InvalidIdentity as error:
         raise _mismatch_error(transaction, f"no root of {identity.msp_id} vouches for its certificate") from error
     try:

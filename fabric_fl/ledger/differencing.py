@@ -35,21 +35,21 @@ class ExposedUpdate:
         member: The member whose update is exposed.
         to: The only member that can compute it, by subtracting its own update; None if anyone can.
         tasks: The IDs of the tasks whose sums expose it, starting with the task being checked.
-        nearly: Whether only an approximation follows, because these tasks train from different models.
+        is_approximate: Whether only an approximation follows, because these tasks train from different models.
     """
 
     member: str
     to: str | None
     tasks: tuple[str, ...]
-    nearly: bool = False
+    is_approximate: bool = False
 
     def __str__(self) -> str:
         who = "everybody" if self.to is None else called(self.to)
-        about = "an approximation of the update of " if self.nearly else "the update of "
+        about = "an approximation of the update of " if self.is_approximate else "the update of "
         return f"{who} could work out {about}{called(self.member)} from the sums of {listed(self.tasks)}"
 
 
-class ShownError(FabricFLError):
+class ExposureError(FabricFLError):
     """A masked task, combined with other tasks, would expose a member's update."""
 
     code = "FL-MASK-SHOWN"
@@ -82,7 +82,7 @@ def same_data(ledger: FLLedger) -> Mapping[str, str]:
     return {purpose: root(purpose) for purpose in first}
 
 
-def shown_beside(
+def exposed_updates(
     task: Task, others: Iterable[Task], same: Mapping[str, str] | None = None, weights: Weights | None = None
 ) -> tuple[ExposedUpdate, ...]:
     """Return the updates that a masked task exposes in combination with others, sorted by member.
@@ -108,31 +108,31 @@ def shown_beside(
     cases: dict[str, ExposedUpdate] = {}
     for purpose in sorted(purposes, key=str):
         together = [other for other in masked if other.purpose in (None, purpose)]
-        for case in _exposed_updates(task, together, weights or {}):
+        for case in _exposures_from_sums(task, together, weights or {}):
             if case.member not in cases or case.to is None:
                 cases[case.member] = case
     return tuple(cases[member] for member in sorted(cases))
 
 
-def answers_for(task: Task, shown: Sequence[ExposedUpdate], member: str) -> tuple[ExposedUpdate, ...]:
+def exposures_to_accept(task: Task, exposures: Sequence[ExposedUpdate], member: str) -> tuple[ExposedUpdate, ...]:
     """Return the exposures that a member must accept: its own, and those of organisations outside the task."""
-    return tuple(case for case in shown if case.member == member or case.member not in task.trainers)
+    return tuple(case for case in exposures if case.member == member or case.member not in task.trainers)
 
 
-def passing(
+def safe_trainers_hint(
     task: Task,
     others: Sequence[Task],
-    shown: Sequence[ExposedUpdate],
+    exposures: Sequence[ExposedUpdate],
     same: Mapping[str, str] | None = None,
     weights: Weights | None = None,
 ) -> str:
     """Return a sentence that suggests trainers with which the task would expose no update."""
-    involved = {name for case in shown for name in case.tasks}
+    involved = {name for case in exposures for name in case.tasks}
     for other in reversed(others):
         if other.id not in involved or other.masking is None:
             continue
         again = replace(task, trainers=other.trainers, masking=replace(other.masking, v=MASKING))
-        if not shown_beside(again, others, same, weights):
+        if not exposed_updates(again, others, same, weights):
             others_again = f"the trainers of {other.id} ({listed(other.trainers)}) again"
             return (
                 f"This would reveal no update: {others_again}, or three more or three fewer of them at once, in one "
@@ -141,7 +141,7 @@ def passing(
     return "Choose other trainers, or name a separate `purpose` if the data are different."
 
 
-def _exposed_updates(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[ExposedUpdate]:
+def _exposures_from_sums(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[ExposedUpdate]:
     """Yield the updates that the tasks' sums expose, if a sum of `task` is needed for that or can replace one."""
     tasks = (task, *others)
     sums = dict(zip((task.id for task in tasks), _reduced_sums(tasks, weights), strict=True))

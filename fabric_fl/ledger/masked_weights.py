@@ -24,16 +24,16 @@ from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.differencing import (
     ExposedUpdate,
     Weights,
+    exposed_updates,
     masked_tasks,
-    passing,
     readable_by_two,
+    safe_trainers_hint,
     same_data,
-    shown_beside,
 )
 from fabric_fl.ledger.display_names import called
 from fabric_fl.ledger.newer_tasks import require_understood
 from fabric_fl.ledger.populations import may_share_people
-from fabric_fl.ledger.table_versions import Tables
+from fabric_fl.ledger.table_versions import TableVersions
 from fl_chaincode.records import Masking, Model, Task
 
 
@@ -55,19 +55,19 @@ class MaskedTasks:
         self.same = same_data(ledger)
         joined = ledger.records(Masking)
         self.weights: Weights = {(record.task, record.participant): record.num_examples for record in joined}
-        self.tables = Tables.of(joined)
+        self.tables = TableVersions.of(joined)
         self._models: dict[str, frozenset[str]] = {}
 
-    def but(self, ended: str) -> Self:
+    def without(self, ended: str) -> Self:
         """Return these tasks without `ended`: a task that ends before its first round reveals nothing."""
         return type(self)(self._ledger, (task for task in self.tasks if task.id != ended))
 
-    def shown(self, task: Task, *, weighed: bool = True) -> tuple[ExposedUpdate, ...]:
+    def exposed(self, task: Task, *, use_weights: bool = True) -> tuple[ExposedUpdate, ...]:
         """Return the updates that a task would expose in combination with the tasks of its family.
 
         Args:
             task: The task to check, which need not be on the ledger yet.
-            weighed: Whether to use the weights and table versions with which members have joined, or only who takes
+            use_weights: Whether to use the weights and table versions with which members have joined, or only who takes
                 part.
 
         Raises:
@@ -76,12 +76,14 @@ class MaskedTasks:
         family = self._family(task)
         for other in _connected(task, [other for other in family if self._same_data(task, other)]):
             require_understood(other, f"it cannot be checked whether {task.id} reveals an organisation's update")
-        shown = shown_beside(task, family, self.same, self.weights if weighed else None)
+        shown = exposed_updates(task, family, self.same, self.weights if use_weights else None)
         if not shown or not _is_analysis(task):
             return shown
-        return (self.tables if weighed else self.tables.without(task.id)).still(shown, [task, *family])
+        return (self.tables if use_weights else self.tables.without(task.id)).remaining_exposures(
+            shown, [task, *family]
+        )
 
-    def nearly(self, task: Task) -> tuple[ExposedUpdate, ...]:
+    def approximately_exposed(self, task: Task) -> tuple[ExposedUpdate, ...]:
         """Return the updates that a task would approximately expose, with other tasks that train the same network."""
         family = self._family(task)
         alike = [
@@ -91,9 +93,9 @@ class MaskedTasks:
         ]
         if not alike:
             return ()
-        exact = {case.member for case in self.shown(task)}
-        cases = shown_beside(task, [*family, *alike], self.same, self.weights)
-        return tuple(replace(case, nearly=True) for case in cases if case.member not in exact)
+        exact = {case.member for case in self.exposed(task)}
+        cases = exposed_updates(task, [*family, *alike], self.same, self.weights)
+        return tuple(replace(case, is_approximate=True) for case in cases if case.member not in exact)
 
     def readable_by_two(self, task: Task) -> tuple[tuple[str, ...], ...]:
         """Return each triple in which two colluding members can read the third one's update by combining tasks."""
@@ -103,11 +105,11 @@ class MaskedTasks:
             three for three in readable if not _is_analysis(task) or self.tables.readable(three, [task, *family])
         )
 
-    def passing(self, task: Task, shown: tuple[ExposedUpdate, ...]) -> str:
+    def safe_trainers_hint(self, task: Task, exposures: tuple[ExposedUpdate, ...]) -> str:
         """Return a sentence that suggests trainers with which the task would expose no update."""
-        return passing(task, self._family(task), shown, self.same, self.weights)
+        return safe_trainers_hint(task, self._family(task), exposures, self.same, self.weights)
 
-    def kept(self, task: Task, member: str) -> int | None:
+    def kept_weight(self, task: Task, member: str) -> int | None:
         """Return the weight that a member keeps from other tasks on the same data; None if it has joined none.
 
         Earlier versions changed the weight when the data grew. In that case the most frequent weight is returned.
@@ -125,10 +127,10 @@ class MaskedTasks:
         )
         return max(counted, key=lambda weight: (counted[weight], weight), default=None)
 
-    def too_few(self, task: Task) -> Iterator[tuple[str, int]]:
+    def overweight_trainers(self, task: Task) -> Iterator[tuple[str, int]]:
         """Yield each trainer whose kept weight exceeds the task's `max_examples`, as a `Sentence`, with that weight."""
         for member in task.trainers:
-            kept = None if _is_analysis(task) else self.kept(task, member)
+            kept = None if _is_analysis(task) else self.kept_weight(task, member)
             if kept is not None and kept > task.max_examples:
                 yield called(member), kept
 

@@ -23,7 +23,7 @@ from fl_chaincode.records import (
     Participant,
 )
 
-_LONGEST = 56  # characters of a request_id, before its number
+_MAX_ID_STEM = 56  # characters of a request_id, before its number
 
 
 class MemberCalls(ContractCalls):
@@ -70,16 +70,16 @@ class MemberCalls(ContractCalls):
         still_open = [motion for motion in same if not motion.carried]
         if still_open:
             return min(still_open, key=lambda motion: (-len(motion.votes), motion.request_id)).request_id
-        if same and self._is_so(kind, subject):
+        if same and self._still_holds(kind, subject):
             return same[-1].request_id
-        about = re.sub("[^a-z0-9]+", "-", f"{kind}-{subject}".lower())[:_LONGEST]
+        about = re.sub("[^a-z0-9]+", "-", f"{kind}-{subject}".lower())[:_MAX_ID_STEM]
         return next(name for name in chain([about], (f"{about}-{n}" for n in count(2))) if name not in motions)
 
     def oppose_motion(self, request_id: str) -> Motion:
         """Vote against a motion that is not yet carried. The organisation is then no longer asked to vote on it."""
         return self._write(Motion, "consortium:Oppose", request_id)
 
-    def _is_so(self, kind: str, subject: str) -> bool:
+    def _still_holds(self, kind: str, subject: str) -> bool:
         """Return whether a carried motion still holds: a member may have come back, but a cancelled task never does."""
         if kind == DISMISS:
             return all(each.status != ACTIVE for each in self.participants() if each.msp_id == subject)

@@ -20,7 +20,7 @@ _Table = tuple[str, str]
 
 
 @dataclass(frozen=True)
-class Tables:
+class TableVersions:
     """The table versions with which members have joined tasks.
 
     Attributes:
@@ -31,15 +31,15 @@ class Tables:
     numbers: Mapping[tuple[str, str], int]
 
     @classmethod
-    def of(cls, records: Iterable[Masking]) -> Tables:
+    def of(cls, records: Iterable[Masking]) -> TableVersions:
         """Return the versions in the members' join records."""
         return cls({(record.task, record.participant): record.number for record in records})
 
-    def without(self, task: str) -> Tables:
+    def without(self, task: str) -> TableVersions:
         """Return what was known before anybody joined a task."""
-        return Tables({key: number for key, number in self.numbers.items() if key[0] != task})
+        return TableVersions({key: number for key, number in self.numbers.items() if key[0] != task})
 
-    def still(self, cases: Iterable[ExposedUpdate], tasks: Sequence[Task]) -> tuple[ExposedUpdate, ...]:
+    def remaining_exposures(self, cases: Iterable[ExposedUpdate], tasks: Sequence[Task]) -> tuple[ExposedUpdate, ...]:
         """Return the exposures that remain when different table versions count as different data."""
         sums = self._sums(tasks)
         several = sorted({member for sum_ in sums for member, table in sum_ if table != "1"})

@@ -51,10 +51,10 @@ class Standstill(Wait):
     """A wait that no organisation can end by starting its job. This base class means too few selectable trainers."""
 
     def __str__(self) -> str:
-        return self.told
+        return self.sentence
 
     @property
-    def told(self) -> Sentence:
+    def sentence(self) -> Sentence:
         """What the task does, as the end of a sentence, without a full stop."""
         return Sentence("waits, because too few of its trainers can be selected")
 
@@ -64,7 +64,7 @@ class Stopped(Standstill):
     """A task that can never continue, because `organisations` have left the consortium."""
 
     @property
-    def told(self) -> Sentence:
+    def sentence(self) -> Sentence:
         """What the task does, as the end of a sentence, without a full stop."""
         which = "which has" if len(self.organisations) == 1 else "which have"
         return "has stopped: it cannot continue without " + all_of(self.organisations) + f", {which} left"
@@ -85,7 +85,7 @@ class NewPatients(Standstill):
     least: int = 0
 
     @property
-    def told(self) -> Sentence:
+    def sentence(self) -> Sentence:
         """What the task does, as the end of a sentence, and another one without its full stop."""
         patients = f"{in_words(self.least)} new patients"
         have = "has" if len(self.renewed) == 1 else "have"

@@ -34,7 +34,7 @@ class Weights:
         return tuple({member: self._found[member] for member in group} for group in round_.groups)
 
 
-def outweighed(weights: Mapping[str, int]) -> str | None:
+def unequal_weights_warning(weights: Mapping[str, int]) -> str | None:
     """Return a warning if one member so outweighs another that the group's sum reveals much of its update."""
     heaviest = max(sorted(weights), key=lambda member: weights[member])
     if weights[heaviest] <= UNEQUAL * min(weights.values()):

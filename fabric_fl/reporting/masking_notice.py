@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import called, joined, organisations
-from fabric_fl.ledger.weights import outweighed
+from fabric_fl.ledger.weights import unequal_weights_warning
 from fl_chaincode.records import OPEN, Round, Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
@@ -71,7 +71,7 @@ def graded_together(task: Task) -> tuple[tuple[str, ...], ...]:
 
 def warnings(groups: tuple[Mapping[str, int], ...]) -> Iterator[str]:
     """Yield a warning for each masked group in which one member's weight dominates."""
-    yield from (notice for notice in map(outweighed, groups) if notice is not None)
+    yield from (notice for notice in map(unequal_weights_warning, groups) if notice is not None)
 
 
 def awaited(round_: Round, submitted: tuple[str, ...]) -> str | None:

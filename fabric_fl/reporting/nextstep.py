@@ -130,7 +130,9 @@ def next_steps(
         away = left.union(refused)
         if left and (stop := stopped(ledger, status)) is not None:
             steps.append(
-                _continue_without(ledger, status.task, stop.organisations, f"{name_of(status.task)} " + stop.told + ".")
+                _continue_without(
+                    ledger, status.task, stop.organisations, f"{name_of(status.task)} " + stop.sentence + "."
+                )
             )
             continue
         steps += _start_participant_steps(status, msp_id, runs, quiet_s, gone, away, started=started)

@@ -90,7 +90,12 @@ def purpose_report(ledger: FLLedger, purpose: str) -> PurposeReport:
     if not tasks and not declared and not budgets:
         raise LedgerRefused("FL-RECORD-UNKNOWN", f"nobody has declared data for {purpose}")
     masked = MaskedTasks(ledger)
-    cases = [case for task in tasks if task in masked.tasks for case in (*masked.shown(task), *masked.nearly(task))]
+    cases = [
+        case
+        for task in tasks
+        if task in masked.tasks
+        for case in (*masked.exposed(task), *masked.approximately_exposed(task))
+    ]
     shown = {(case.member, case.to, frozenset(case.tasks)): str(case) for case in cases}  # without duplicates
     people = [
         participant.msp_id

@@ -54,7 +54,7 @@ def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str])
     trainers = tuple(trainer for trainer in task.trainers if trainer not in absent)
     masking = replace(task.masking, groups=min(task.masking.groups, len(trainers) // MIN_GROUP_SIZE), v=MASKING)
     try:
-        shown = MaskedTasks(ledger).shown(replace(task, id=name, trainers=trainers, masking=masking))
+        shown = MaskedTasks(ledger).exposed(replace(task, id=name, trainers=trainers, masking=masking))
     except LedgerFormatError:  # No waiver is recommended, so creating the continuation refuses and names the cause.
         return ""
     if not shown:

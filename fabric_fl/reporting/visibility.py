@@ -54,7 +54,7 @@ def _clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Itera
     if task.masking is None or known is None:
         return
     try:
-        cases = (*known.shown(task), *known.nearly(task))
+        cases = (*known.exposed(task), *known.approximately_exposed(task))
     except LedgerFormatError as error:  # Creating and joining refuse then. A description only says so.
         yield SEVERAL, error.message
         return

@@ -8,7 +8,7 @@ from typing import Any
 from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.client import with_newest_versions
-from fabric_fl.ledger.differencing import ShownError
+from fabric_fl.ledger.differencing import ExposureError
 from fabric_fl.ledger.display_names import joined
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fl_chaincode import canonical
@@ -43,17 +43,17 @@ def require_no_exposed_update(ledger: FLLedger, spec: Mapping[str, Any], ending:
         return ()
     others = MaskedTasks(ledger)
     if ending is not None and ledger.round(ending, 1).status == WAITING:
-        others = others.but(ending)
-    more = dict(others.too_few(task))
+        others = others.without(ending)
+    more = dict(others.overweight_trainers(task))
     if more:
         weigh = joined(" and ", (f"{member} with {kept} examples" for member, kept in more.items()))
-        raise ShownError(
+        raise ExposureError(
             f"`max_examples: {task.max_examples}` would give organisations other weights than in earlier tasks on the "
             f"same data, which counted {weigh}. Several sums with different weights reveal each single update",
             remedy=f"Write `max_examples: {max(more.values())}` or more, or leave it out. If the data are different, "
             f"name a separate `purpose`. {_ACCEPTED}",
         )
-    shown = others.shown(task)
+    shown = others.exposed(task)
     if shown:
-        raise ShownError("; ".join(map(str, shown)), remedy=f"{others.passing(task, shown)} {_ACCEPTED}")
-    return tuple(map(str, others.nearly(task)))
+        raise ExposureError("; ".join(map(str, shown)), remedy=f"{others.safe_trainers_hint(task, shown)} {_ACCEPTED}")
+    return tuple(map(str, others.approximately_exposed(task)))

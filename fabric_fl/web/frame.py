@@ -15,7 +15,7 @@ from starlette.routing import Route
 
 from fabric_fl.analyses.text.headline import Headline
 from fabric_fl.errors import FabricFLError
-from fabric_fl.ledger.mirror import Following, Snapshot, mirrored_ledger
+from fabric_fl.ledger.mirror import MirrorProgress, Snapshot, mirrored_ledger
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web import queries
 from fabric_fl.web.auth.sessions import Person
@@ -58,7 +58,7 @@ class Frame:
     """Returns whether the reader can make a decision here, given its name."""
     done: ActionResult[Any] | None
     """The outcome of the action that the user has just submitted."""
-    following: Following
+    following: MirrorProgress
     """How up to date the copy of the ledger is."""
     news: int
     """The number of the last change that the page includes."""

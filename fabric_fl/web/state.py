@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from fabric_protos.common import common_pb2
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.ledger.mirror import Follower, Following, Mirror, Snapshot
+from fabric_fl.ledger.mirror import Follower, Mirror, MirrorProgress, Snapshot
 from fabric_fl.ledger.mirror.follower import Blocks
 from fabric_fl.web.queries import Finding, has_ended
 from fl_chaincode.caller import Caller
@@ -72,7 +72,7 @@ class Service:
         self._health_thread = threading.Thread(target=self._check_health, name="health", daemon=True)
 
     @property
-    def following(self) -> Following:
+    def following(self) -> MirrorProgress:
         return self._follower.following
 
     def start(self) -> None:

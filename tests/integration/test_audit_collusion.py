@@ -16,7 +16,7 @@ from forged_transactions import Transaction, insider, node, rehashed
 from fabric_fl.audit import Verification, archive, export, verify
 from fabric_fl.audit.chain import Chain
 from fabric_fl.audit.rebuilt_state import SnapshotState, derived_ledger
-from fabric_fl.audit.reexecute import unexplained
+from fabric_fl.audit.reexecute import describe_deviation
 from fl_chaincode import canonical, dispatch
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import Entry, Round
@@ -251,7 +251,7 @@ def test_a_call_that_fails_on_records_of_the_wrong_kind_is_a_finding(payment: Pa
             ledger.commit(block, list(block.metadata.metadata[TRANSACTIONS_FILTER]) or [0])
         with ledger.snapshot() as snapshot:
             told = [
-                unexplained(state(snapshot, "fl"), "fl", transaction.creator, transaction.args, rwset)
+                describe_deviation(state(snapshot, "fl"), "fl", transaction.creator, transaction.args, rwset)
                 for state in (SnapshotState, Odd)
             ]
     assert told[0] is None

@@ -24,7 +24,7 @@ from waiting import wait_for
 from fabric_fl.audit import archive, export, verify
 from fabric_fl.audit.chain import Chain
 from fabric_fl.audit.rebuilt_state import SnapshotState
-from fabric_fl.audit.reexecute import unexplained
+from fabric_fl.audit.reexecute import describe_deviation
 from fabric_fl.blobs import BlobReader, BlobStore
 from hlf.gateway import Network
 from hlf.ledger.rwset import TxRWSet
@@ -312,7 +312,7 @@ def writing_calls(path: Path) -> Iterator[tuple[TxRWSet, kv_rwset_pb2.KVRWSet, J
                     with chain.ledger.snapshot() as snapshot:
 
                         def judge(given: TxRWSet, snapshot=snapshot, creator=creator, args=args) -> str | None:
-                            return unexplained(SnapshotState(snapshot, "fl"), "fl", creator, args, given)
+                            return describe_deviation(SnapshotState(snapshot, "fl"), "fl", creator, args, given)
 
                         assert judge(rwset) is None
                         yield rwset, own[0], judge

@@ -21,7 +21,7 @@ from soaking import times
 
 from fabric_fl.audit import archive, export, verify
 from fabric_fl.audit.rebuilt_state import SnapshotState
-from fabric_fl.audit.reexecute import unexplained
+from fabric_fl.audit.reexecute import describe_deviation
 from fabric_fl.blobs import BlobReader, BlobStore
 from hlf.ledger.kvledger import KVLedger
 from hlf.ledger.rwset import RWSetBuilder, RWSetError, TxRWSet
@@ -209,7 +209,7 @@ def test_arguments_that_are_no_text_are_a_finding() -> None:
         state = SnapshotState(snapshot, "fl")
         rwset = TxRWSet.parse(written("model/task-1/00000001", b"{}"))
         for args in ([b"\xff"], [], [b"rounds:Commit", b"\xff"]):
-            difference = unexplained(state, "fl", b"", args, rwset)
+            difference = describe_deviation(state, "fl", b"", args, rwset)
             assert difference is not None
             assert "the contract refuses" in difference
 

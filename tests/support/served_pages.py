@@ -14,7 +14,7 @@ from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.cli.support.session import Session
 from fabric_fl.cli.support.web_backend import ConnectedOrganisation
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.ledger.mirror import Following
+from fabric_fl.ledger.mirror import MirrorProgress
 from fabric_fl.web.app import create_app
 from fabric_fl.web.auth.login_client import log_in
 from fabric_fl.web.auth.middleware import cookie_name
@@ -128,7 +128,9 @@ class ServedPages:
         mirror = copy(self.ledger, self._copy)
         caller = Caller(organisation.msp_id, "user", "client", ATTRIBUTES)
         self.service = Service(None, "fl", caller, mirror, **service)
-        self.service._follower.following = Following(height=len(self.ledger.blocks), problem="")  # nobody follows it
+        self.service._follower.following = MirrorProgress(
+            height=len(self.ledger.blocks), problem=""
+        )  # nobody follows it
         client = FLLedger(FollowedClient(self.ledger.contract(caller), self.follow), patience=0)
         self.store = BlobStore(folder / "store")
         session = Session(organisation.msp_id, None, client, self.store, BlobReader(self.store, {}))

@@ -36,8 +36,8 @@ def rows(replay: TaskReplay) -> Iterator[tuple[object, ...]]:
             if isinstance(replayed, RoundReplay)
             else ("", "")
         )
-        yield replayed.number, replayed.j, *digests, replayed.told
-        for finding in replayed.beside:
+        yield replayed.number, replayed.j, *digests, replayed.summary
+        for finding in replayed.remarks:
             yield replayed.number, replayed.j, "", "", f"{finding.what}: {finding}"
     for finding in replay.findings:
         yield "", "", "", "", finding

@@ -60,14 +60,14 @@ def _rows(verification: Verification) -> Iterator[Row]:
     for finding in verification.findings:
         yield "finding", finding.where, finding.organisation, finding.message
     for round_ in verification.rounds:
-        yield f"round {round_.number}", str(round_.committed)[:16], "", round_.told
-        yield from map(_dissent_row, round_.beside)
+        yield f"round {round_.number}", str(round_.committed)[:16], "", round_.summary
+        yield from map(_dissent_row, round_.remarks)
     for unchecked in verification.unchecked:
         yield f"round {unchecked.number}", str(unchecked.committed)[:16], "", f"not recomputed: {unchecked.why}"
         yield from map(_dissent_row, unchecked.dissents)
     for other in verification.uncommitted:
-        yield f"round {other.number}", "", "", other.told
-        yield from map(_dissent_row, other.beside)
+        yield f"round {other.number}", "", "", other.summary
+        yield from map(_dissent_row, other.remarks)
     for (chaincode, why), count in verification.unjudged.items():
         yield "not judged", f"{count} tx", "", f"who endorsed {chaincode}: {why}"
     if verification.tip:

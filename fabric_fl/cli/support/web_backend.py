@@ -80,8 +80,8 @@ class ConnectedOrganisation:
                 yield _recomputed(replay.round(number))
                 return
             yield from map(_recomputed, replay.rounds())
-            if replay.left:
-                yield RecomputedRound(0, "", "", "differs", tuple(map(str, replay.left)))
+            if replay.task_findings:
+                yield RecomputedRound(0, "", "", "differs", tuple(map(str, replay.task_findings)))
 
     def export(self, task: str, file: Path, *, blobs: bool) -> None:
         """Write the evidence for an audit of the task to `file`."""
@@ -165,7 +165,7 @@ class ConnectedOrganisation:
 
 
 def _recomputed(replayed: RoundReplay | UncommittedRound) -> RecomputedRound:
-    findings = tuple(map(str, (*replayed.findings, *replayed.beside)))
+    findings = tuple(map(str, (*replayed.findings, *replayed.remarks)))
     if isinstance(replayed, UncommittedRound):
         return RecomputedRound(replayed.number, "", "", "differs" if replayed.findings else replayed.status, findings)
     return RecomputedRound(replayed.number, replayed.committed, replayed.recomputed or "", replayed.outcome, findings)

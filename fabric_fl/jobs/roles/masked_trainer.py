@@ -24,11 +24,11 @@ from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import require_count
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.ledger.differencing import ExposedUpdate, ShownError, answers_for
+from fabric_fl.ledger.differencing import ExposedUpdate, ExposureError, exposures_to_accept
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.ledger.populations import population_in
 from fabric_fl.ledger.status import TaskStatus
-from fabric_fl.ledger.weights import outweighed
+from fabric_fl.ledger.weights import unequal_weights_warning
 from fl_chaincode.canonical import decode
 from fl_chaincode.records import OPEN, RUNNING, Head, Masking, Round, Task
 
@@ -134,9 +134,11 @@ class MaskedRole:
     def _require_accepted(self) -> None:
         """Reject joining if differencing with other masked tasks would expose an update, unless that is waived."""
         others = self._masked_tasks()
-        shown = others.shown(self._context.task)
-        self._reject_exposures(shown, lambda: others.passing(self._context.task, shown))
-        for case in answers_for(self._context.task, others.nearly(self._context.task), self._context.msp_id):
+        shown = others.exposed(self._context.task)
+        self._reject_exposures(shown, lambda: others.safe_trainers_hint(self._context.task, shown))
+        for case in exposures_to_accept(
+            self._context.task, others.approximately_exposed(self._context.task), self._context.msp_id
+        ):
             logger.warning("%s: %s", self._context.task.id, case)
 
     def _require_weights(self) -> None:
@@ -145,8 +147,8 @@ class MaskedRole:
         Exposure that follows from the membership itself was checked before this organisation joined.
         """
         task, others = self._context.task, self._masked_tasks()
-        known = {(case.member, case.to) for case in others.shown(task, weighed=False)}
-        shown = tuple(case for case in others.shown(task) if (case.member, case.to) not in known)
+        known = {(case.member, case.to) for case in others.exposed(task, use_weights=False)}
+        shown = tuple(case for case in others.exposed(task) if (case.member, case.to) not in known)
         why = "use the same table as in" if task.max_examples == 1 else "have other weights than in"
         self._reject_exposures(
             shown,
@@ -167,12 +169,12 @@ class MaskedRole:
     def _reject_exposures(self, shown: tuple[ExposedUpdate, ...], remedy: Callable[[], str]) -> None:
         """Raise an error for exposed updates that this organisation is responsible for; only warn if that is waived."""
         context = self._context
-        concerned = answers_for(context.task, shown, context.msp_id)
+        concerned = exposures_to_accept(context.task, shown, context.msp_id)
         if shown and self._same_populations():  # The others may not know that two populations are the same people.
-            visible = {case.member for case in MaskedTasks(context.ledger).shown(context.task)}
+            visible = {case.member for case in MaskedTasks(context.ledger).exposed(context.task)}
             concerned = tuple(case for case in shown if case in concerned or case.member not in visible)
         if concerned and REVEALED_UPDATE not in waived(context.options.accept):
-            raise ShownError(
+            raise ExposureError(
                 "; ".join(map(str, concerned)),
                 remedy=f"{remedy()} To take part anyway, pass {how_to_waive(REVEALED_UPDATE)}.",
             )
@@ -217,7 +219,7 @@ class MaskedRole:
             examples = self._trained[round_.j].num_examples
         else:
             examples = require_count(count(context.training), f"{type(context.trainer).__name__}.num_examples returned")
-        kept = MaskedTasks(context.ledger).kept(context.task, context.msp_id)
+        kept = MaskedTasks(context.ledger).kept_weight(context.task, context.msp_id)
         if kept is not None and kept != examples and context.task.max_examples > 1:
             text = (
                 "%s counts with %d examples in %s, as in earlier tasks, although it has %d now. Others cannot work out "
@@ -263,7 +265,7 @@ class MaskedRole:
             if member != context.msp_id:
                 self._require_signed_key(records[member])
         members = {member: Member(records[member].public, records[member].num_examples) for member in group}
-        warning = outweighed({name: member.num_examples for name, member in members.items()})
+        warning = unequal_weights_warning({name: member.num_examples for name, member in members.items()})
         if warning is not None:
             logger.warning("%s: %s", context.task.id, warning)
         self._require_weights()

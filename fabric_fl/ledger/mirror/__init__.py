@@ -8,7 +8,7 @@ The file may be deleted at any moment: it is made again from the ledger.
 from fabric_fl.ledger.mirror.blocks import Call, CopiedBlock, read_block
 from fabric_fl.ledger.mirror.contract import MirrorContract, mirrored_ledger
 from fabric_fl.ledger.mirror.database import Mirror, Reading, Snapshot
-from fabric_fl.ledger.mirror.follower import Follower, Following
+from fabric_fl.ledger.mirror.follower import Follower, Following, MirrorProgress
 
 __all__ = [
     "Call",
@@ -17,6 +17,7 @@ __all__ = [
     "Following",
     "Mirror",
     "MirrorContract",
+    "MirrorProgress",
     "Reading",
     "Snapshot",
     "mirrored_ledger",

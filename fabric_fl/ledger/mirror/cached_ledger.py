@@ -16,7 +16,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.creators import SignedCall
 from fabric_fl.ledger.mirror.contract import MirrorState
 from fabric_fl.ledger.mirror.database import Mirror
-from fabric_fl.ledger.mirror.follower import Follower, Following
+from fabric_fl.ledger.mirror.follower import Follower, MirrorProgress
 from fabric_fl.ledger.transport import PATIENCE
 from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
@@ -49,7 +49,7 @@ def followed_ledger(
         yield FLLedger(contract, lambda: _Events(network.chaincode_events(chaincode), contract.hear), signed=signed)
     finally:
         follower.close()
-        contract.note(Following())
+        contract.note(MirrorProgress())
 
 
 class _FollowedContract:
@@ -57,12 +57,12 @@ class _FollowedContract:
         self._network, self._caller, self._mirror = network, caller, mirror
         self._peer = RetryingContract(network.contract(chaincode), PATIENCE)
         self._changed = threading.Condition()
-        self._following = Following()
+        self._following = MirrorProgress()
         self._is_live = False  # Only a new block shows that the copy is of this ledger, and not from before a restore.
         self._heard = 0  # The ledger's height by its events.
         self._answered: int | None = None  # The height of the copy's last answer; None if the peer knows better.
 
-    def note(self, following: Following) -> None:
+    def note(self, following: MirrorProgress) -> None:
         """Record the mirror's progress."""
         with self._changed:
             before, self._following = self._following, following

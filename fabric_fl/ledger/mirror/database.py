@@ -34,7 +34,7 @@ CREATE TABLE trade (key TEXT PRIMARY KEY, block INTEGER NOT NULL, position INTEG
 CREATE INDEX trade_in_order ON trade (block, position);
 """
 _TRADES = tuple(f"{kind.PREFIX}/" for kind in (Transfer, Spending, Order, Offer))
-"""The records for which the table `trade` says when they last changed. They have no time of their own."""
+"""The records for which the table `trade` says when they last changed. They contain no timestamp."""
 MEDIAN = ""
 """The value of `metric.msp_id` for the median of all validators' metrics."""
 

@@ -19,7 +19,7 @@ from hlf.protoutil import MalformedMessage, block_header_hash
 _log = logging.getLogger(__name__)
 _PAUSE = 1.0  # seconds between two tries to reach the ledger
 _REFUSED_PAUSE = 60.0  # seconds, if the peer lacks the blocks or denies access to them
-_LOOK_S = 20.0  # seconds after which a ledger that sends no blocks is asked whether it is there
+_WATCH_INTERVAL_S = 20.0  # seconds after which a ledger that sends no blocks is asked whether it is there
 
 
 class Blocks(Protocol):
@@ -33,7 +33,7 @@ class Blocks(Protocol):
 
 
 @dataclass(frozen=True)
-class Following:
+class MirrorProgress:
     """The mirror's progress in following the ledger.
 
     Attributes:
@@ -67,7 +67,7 @@ class Follower:
         network: Blocks,
         chaincode: str,
         mirror: Mirror,
-        changed: Callable[[Following], None] = lambda _: None,
+        changed: Callable[[MirrorProgress], None] = lambda _: None,
         *,
         is_quiet: bool = False,
     ) -> None:
@@ -80,7 +80,7 @@ class Follower:
         self._blocks: Any = None
         self._thread = threading.Thread(target=self._run, name="ledger", daemon=True)
         self._watcher = threading.Thread(target=self._watch, name="ledger watch", daemon=True)
-        self.following = Following(since=time.time())
+        self.following = MirrorProgress(since=time.time())
 
     def start(self) -> None:
         self._thread.start()
@@ -111,12 +111,12 @@ class Follower:
                     said = (error.message, error.remedy) if isinstance(error, FabricFLError) else (str(error), "")
                     if said[0] != self.following.problem and not self._is_quiet:  # once, however often it is tried
                         _log.warning("the ledger cannot be followed: %s", error, exc_info=not expected)
-                    self._tell(problem=said[0], remedy=said[1])
+                    self._update_progress(problem=said[0], remedy=said[1])
                     self._closed.wait(_REFUSED_PAUSE if _is_refusal(error) else _PAUSE)
 
     def _watch(self) -> None:
         """Close the stream if the ledger stops responding: it would otherwise retry silently for minutes."""
-        while not self._closed.wait(_LOOK_S):
+        while not self._closed.wait(_WATCH_INTERVAL_S):
             if self.following.problem:
                 continue  # the other thread tries already
             try:
@@ -128,7 +128,7 @@ class Follower:
         self._mirror.prepare()
         self._check_channel()
         start, end = self._mirror.height(), self._network.height()
-        self._tell(height=start, behind=max(0, end - start), problem="")
+        self._update_progress(height=start, behind=max(0, end - start), problem="")
         with self._mirror.kept_open(), self._network.block_events(start_block=start) as blocks:
             self._blocks = blocks
             if self._closed.is_set():  # `close` came before there was a stream to end.
@@ -143,7 +143,7 @@ class Follower:
                     return
                 if not self._is_quiet:
                     _log_calls(copied)
-                self._tell(height=copied.number + 1, behind=max(0, end - copied.number - 1), problem="")
+                self._update_progress(height=copied.number + 1, behind=max(0, end - copied.number - 1), problem="")
 
     def _check_channel(self) -> None:
         """Empty a copy of another channel, such as of a network that was deleted and made again."""
@@ -159,7 +159,7 @@ class Follower:
             if block_header_hash(first.header) != genesis:
                 raise ForeignBlock("the channel has another first block")
 
-    def _tell(self, **changes: Any) -> None:
+    def _update_progress(self, **changes: Any) -> None:
         now = replace(self.following, **({"remedy": ""} | changes))
         if now.problem != self.following.problem:
             now = replace(now, since=time.time())
@@ -181,3 +181,7 @@ def _log_calls(block: CopiedBlock) -> None:
             *(call.msp_id, call.function, block.number),
             extra=about | {"organisation": call.msp_id, "transaction": call.transaction},
         )
+
+
+Following = MirrorProgress
+"""The earlier name, which released programs use."""

@@ -60,7 +60,7 @@ def why_no_benefit(ledger: FLLedger, task: Task) -> str:
     elif ledger.round(judging.id, 1).status != WAITING:
         return ""
     try:
-        exposed = MaskedTasks(ledger).shown(judging)
+        exposed = MaskedTasks(ledger).exposed(judging)
     except LedgerFormatError as error:
         return f"The combined benefit is not computed: {error.message}."
     if not exposed:

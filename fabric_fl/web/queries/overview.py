@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from fabric_fl.ledger.mirror import Following, Snapshot, mirrored_ledger
+from fabric_fl.ledger.mirror import MirrorProgress, Snapshot, mirrored_ledger
 from fabric_fl.ledger.waiting import Wait, declined, waits_or_stop
 from fabric_fl.web.queries.tasks import running
 from fabric_fl.web.queries.todo import Duty, duties
@@ -54,7 +54,7 @@ class Overview:
     """
 
     right: bool
-    following: Following
+    following: MirrorProgress
     findings: tuple[Finding, ...]
     tasks: tuple[RunningTask, ...]
     participants: int
@@ -62,7 +62,9 @@ class Overview:
     duties: tuple[Duty, ...]
 
 
-def overview(snapshot: Snapshot, caller: Caller, following: Following, findings: Sequence[Finding] = ()) -> Overview:
+def overview(
+    snapshot: Snapshot, caller: Caller, following: MirrorProgress, findings: Sequence[Finding] = ()
+) -> Overview:
     """Return the overall status, as the caller's organisation sees it."""
     ledger = mirrored_ledger(snapshot, caller)
     tasks = []

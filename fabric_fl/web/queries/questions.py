@@ -143,7 +143,7 @@ def _progress(ledger: FLLedger, question: Question, plan: Plan) -> Progress:
         return Progress(LAPSED, absent, refusing)
     for wait in waits_or_stop(ledger, status):
         if isinstance(wait, Standstill):
-            return Progress(STOPPED, absent, refusing, Sentence("The question ") + wait.told + ".")
+            return Progress(STOPPED, absent, refusing, Sentence("The question ") + wait.sentence + ".")
     if absent and refusing:
         why = all_of(refusing) + f" {'does' if len(refusing) == 1 else 'do'} not take part."
         return Progress(STOPPED, absent, refusing, why)

@@ -132,7 +132,7 @@ def test_audit_names_the_round_in_which_a_member_wrote_other_trees(study, monkey
     reader = BlobReader(BlobStore(tmp_path / "own"), release.consortium.stores)
     rounds = list(replay(release.consortium.ledgers["Org1MSP"], reader, "release", tmp_path / "replay"))
     assert [round_.outcome for round_ in rounds] == ["identical", "differs"]
-    assert "not write the same trees" in rounds[1].told
+    assert "not write the same trees" in rounds[1].summary
 
 
 def test_analysis_table_returns_a_data_frame(study):

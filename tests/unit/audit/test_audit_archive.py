@@ -189,7 +189,7 @@ def test_blob_is_extracted_without_being_loaded_into_memory(tmp_path: Path) -> N
 
 
 def test_write_rejects_a_manifest_that_is_too_large_to_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(archive, "_LARGEST_MANIFEST", 100)
+    monkeypatch.setattr(archive, "_MAX_MANIFEST_BYTES", 100)
     with pytest.raises(FabricFLError, match="the list of 3 files is too long") as refused:
         archive.write(tmp_path / "export.tar", ABOUT, FILES)
     assert refused.value.code == "FL-AUDIT-EXPORT-SIZE"

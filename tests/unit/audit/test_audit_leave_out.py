@@ -14,7 +14,7 @@ import pytest
 from organisations import ORGANISATIONS, TASK, Consortium
 from specifications import specification
 
-from fabric_fl.audit import RebuiltRound, without
+from fabric_fl.audit import RebuiltRound, rebuild_without
 from fabric_fl.blobs import BlobReader, BlobStore, BlobUnavailableError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
@@ -37,7 +37,7 @@ def finished(consortium: Consortium, **changes: Any) -> FLLedger:
 def rebuilt(consortium: Consortium, folder: Path, organisation: str = GONE, **stores: BlobStore) -> list[RebuiltRound]:
     reader = BlobReader(BlobStore(folder / "own"), consortium.stores | stores)
     target = folder / "rebuilt.safetensors"
-    return list(without(consortium.ledgers["Org1MSP"], reader, TASK, organisation, folder / "work", target))
+    return list(rebuild_without(consortium.ledgers["Org1MSP"], reader, TASK, organisation, folder / "work", target))
 
 
 def blob(consortium: Consortium, digest: str) -> bytes:
@@ -158,7 +158,11 @@ def test_masked_task_allows_leaving_out_only_whole_groups_and_not_all_of_them(tm
 
     def remedy(*organisations: str) -> str:
         with pytest.raises(FabricFLError, match="FL-AUDIT-GROUP") as refusal:
-            list(without(ledger, BlobReader(BlobStore(tmp_path), {}), task.id, organisations, tmp_path, tmp_path / "m"))
+            list(
+                rebuild_without(
+                    ledger, BlobReader(BlobStore(tmp_path), {}), task.id, organisations, tmp_path, tmp_path / "m"
+                )
+            )
         return refusal.value.remedy
 
     assert remedy(first[0]) == f"Leave out whole groups: {' '.join(f'--without {group}' for group in sorted(first))}."

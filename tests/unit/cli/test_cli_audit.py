@@ -153,7 +153,7 @@ def test_audit_replay_rejects_a_missing_output_folder_before_rebuilding(
     call: Any, consortium: Consortium, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     finish(consortium, tmp_path)
-    monkeypatch.setattr(leave_out, "without", lambda *_: pytest.fail("the work was done first"))
+    monkeypatch.setattr(leave_out, "rebuild_without", lambda *_: pytest.fail("the work was done first"))
     done = call("audit", "replay", TASK, "--without", "Org2MSP", "--output", tmp_path / "no" / "such" / "file")
     assert done.exit_code == 1
     assert done.stderr.startswith("error FL-OUTPUT-FILE: cannot write ")

@@ -45,7 +45,7 @@ def test_task_survives_failing_buckets_and_keeps_only_blobs_within_its_horizon(s
         reader = BlobReader(consortium.stores["Org1MSP"], consortium.stores)
         audited = replay_task(consortium.ledgers["Org1MSP"], reader, TASK, tmp_path / "replay").rounds
 
-    assert [round_.told for round_ in audited] == ["not kept any more"] * 2 + ["identical"] * 2
+    assert [round_.summary for round_ in audited] == ["not kept any more"] * 2 + ["identical"] * 2
     assert next(refused) > 20
     assert {model.number for model in consortium.models.values()} == {ROUNDS}
     assert len({model.digest for model in consortium.models.values()}) == 1

@@ -67,7 +67,7 @@ def test_linked_regression_matches_the_fit_on_the_joined_records(worker: Aggrega
         four.ledgers["Org4MSP"], BlobReader(four.stores["Org4MSP"], four.stores), TASK, tmp_path / "replay"
     )
     assert replayed.identical
-    assert not any(round_.beside for round_ in replayed.rounds)
+    assert not any(round_.remarks for round_ in replayed.rounds)
 
 
 class KilledError(BaseException):

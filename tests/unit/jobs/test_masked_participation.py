@@ -17,7 +17,7 @@ from organisations import ORGANISATIONS, TASK, Consortium
 
 from fabric_fl.aggregation import MaskedBlob, MaskingError, decode, decode_masked
 from fabric_fl.audit import replay_task
-from fabric_fl.audit.leave_out import without
+from fabric_fl.audit.leave_out import rebuild_without
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.journal import tasks_with_keys
@@ -63,9 +63,9 @@ def test_a_rebuilt_model_lacks_a_whole_group_and_never_a_single_member(consortiu
     reader = BlobReader(BlobStore(tmp_path / "auditor"), consortium.stores)
     ledger = consortium.ledgers["Org1MSP"]
     with pytest.raises(FabricFLError, match="FL-AUDIT-GROUP") as refusal:
-        list(without(ledger, reader, TASK, "Org2MSP", tmp_path, tmp_path / "model"))
+        list(rebuild_without(ledger, reader, TASK, "Org2MSP", tmp_path, tmp_path / "model"))
     assert refusal.value.remedy.startswith("Without all of them, no model is left.")  # all are in one group
-    rounds = list(without(ledger, reader, TASK, ORGANISATIONS, tmp_path, tmp_path / "model"))
+    rounds = list(rebuild_without(ledger, reader, TASK, ORGANISATIONS, tmp_path, tmp_path / "model"))
     assert [round_.included for round_ in rounds] == [(), (), ()]
 
 

@@ -10,7 +10,7 @@ from organisations import ORGANISATIONS, TASK, Consortium, task_specification
 from test_masked_participation import MASKED, AwayError, gone_after_joining
 
 from fabric_fl.aggregation.masking.keys import MaskingKey
-from fabric_fl.ledger.differencing import ShownError
+from fabric_fl.ledger.differencing import ExposureError
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fl_chaincode.records import Masking
@@ -60,7 +60,7 @@ def test_a_task_that_would_lower_a_weight_is_refused(members: Consortium) -> Non
     join(members, "before", dict(zip(ORGANISATIONS, (3, 4, 5), strict=True)))
     spec = {**create(members, "after"), "id": "lower", "max_examples": 4}
     ledger = members.ledgers["Org1MSP"]
-    with pytest.raises(ShownError, match="which counted Org3MSP with 5 examples") as refused:
+    with pytest.raises(ExposureError, match="which counted Org3MSP with 5 examples") as refused:
         require_no_exposed_update(ledger, spec)
     assert "Write `max_examples: 5` or more" in refused.value.remedy
     assert require_no_exposed_update(ledger, {**spec, "max_examples": 5}) == ()
@@ -73,7 +73,7 @@ def test_member_sends_nothing_if_the_others_weights_would_expose_an_update(membe
     with members.participant("Org3MSP", on_step=gone_after_joining) as me, pytest.raises(AwayError):
         me.run("w2")
     join(members, "w2", {"Org1MSP": 100, "Org2MSP": 100})  # less w1, this is the update of Org2MSP
-    with members.participant("Org3MSP") as me, pytest.raises(ShownError) as refused:
+    with members.participant("Org3MSP") as me, pytest.raises(ExposureError) as refused:
         me.run("w2")
     assert refused.value.message == "Org1MSP could work out the update of Org3MSP from the sums of w2 and w1"
     assert "Nothing was sent." in refused.value.remedy
@@ -93,7 +93,7 @@ def test_exposure_is_a_warning_from_another_initial_model_and_an_error_from_the_
         "everybody could work out an approximation of the update of Org4MSP"
     ]
     newest = {**larger, "model": {**larger["model"], "initial": ledger.latest_model(TASK).digest}}
-    with pytest.raises(ShownError, match="everybody could work out the update of Org4MSP"):
+    with pytest.raises(ExposureError, match="everybody could work out the update of Org4MSP"):
         require_no_exposed_update(ledger, newest)
 
 
@@ -103,4 +103,4 @@ def test_differencing_check_compares_analyses_whatever_their_models(members: Con
     task = ledger.task("risk")
     model = dataclasses.replace(task.model, initial="12" * 32, architecture="other", size=7)
     fewer = dataclasses.replace(task, id="other", model=model, trainers=(*ORGANISATIONS, "Org4MSP"))
-    assert [case.member for case in MaskedTasks(ledger).shown(fewer)] == ["Org4MSP"]
+    assert [case.member for case in MaskedTasks(ledger).exposed(fewer)] == ["Org4MSP"]

@@ -19,8 +19,8 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.journal import Journal
 from fabric_fl.jobs.roles import mask_check
 from fabric_fl.jobs.roles.mask_check import RehearsalResult, rehearse_masks
-from fabric_fl.ledger.differencing import ShownError, masked_tasks
-from fabric_fl.ledger.weights import outweighed
+from fabric_fl.ledger.differencing import ExposureError, masked_tasks
+from fabric_fl.ledger.weights import unequal_weights_warning
 from fabric_fl.reporting.masking_notice import awaited, difference, privacy, readers
 from fabric_fl.tasks.continuation import next_task
 from fabric_fl.tasks.masking_check import require_no_exposed_update
@@ -115,8 +115,8 @@ def test_masking_notices_name_readers_awaited_members_and_a_dominant_weight(join
     plain = dataclasses.replace(status.round, groups=None)
     assert awaited(plain, ("Org1MSP", "Org2MSP")) == "waits for Org3MSP"
     assert [task.awaits for task in progress(ledger, TASK)] == [""]
-    assert outweighed({"A": 3, "B": 1, "C": 2}) is None
-    assert (outweighed({"A": 10, "B": 1, "C": 1}) or "").startswith("A has 10 of its group's 12 examples")
+    assert unequal_weights_warning({"A": 3, "B": 1, "C": 2}) is None
+    assert (unequal_weights_warning({"A": 10, "B": 1, "C": 1}) or "").startswith("A has 10 of its group's 12 examples")
 
 
 def test_the_task_after_a_member_has_left_starts_from_the_newest_model(joined: Consortium) -> None:
@@ -159,7 +159,7 @@ def test_require_hidden_names_the_exposed_member_and_a_safe_set_of_trainers(join
     ledger = joined.ledgers["Org1MSP"]
     joined.chain.client("Org4MSP").register("Org4MSP")
     spec = with_a_fourth_one(joined)
-    with pytest.raises(ShownError, match="everybody could work out the update of Org4MSP from") as refused:
+    with pytest.raises(ExposureError, match="everybody could work out the update of Org4MSP from") as refused:
         require_no_exposed_update(ledger, spec)
     assert "the trainers of task-1 (Org1MSP, Org2MSP and Org3MSP) again" in refused.value.remedy
     require_no_exposed_update(ledger, spec | {"id": "again", "trainers": list(ORGANISATIONS), "k": 3, "min_updates": 3})
@@ -185,9 +185,9 @@ def test_exposed_member_joins_only_if_it_accepts_the_exposure(
 
     with pytest.raises(AwayError):
         join("Org1MSP")
-    with pytest.raises(ShownError, match="FL-MASK-SHOWN: everybody could work out the update of Org4MSP"):
+    with pytest.raises(ExposureError, match="FL-MASK-SHOWN: everybody could work out the update of Org4MSP"):
         join("Org4MSP")
-    with pytest.raises(ShownError, match='accept="revealed-update"'):
+    with pytest.raises(ExposureError, match='accept="revealed-update"'):
         join("Org4MSP", accept=["noisy-model"])
     with pytest.raises(FabricFLError, match="'everything', and there is no such check"):
         join("Org4MSP", accept="everything")

@@ -9,7 +9,7 @@ from organisations import ORGANISATIONS
 
 from fabric_fl.learning.disclosure.history_store import AnalysisHistory
 from fabric_fl.learning.disclosure.populations import SamePatientsError
-from fabric_fl.ledger.differencing import ShownError
+from fabric_fl.ledger.differencing import ExposureError
 from fabric_fl.ledger.populations import populations_on
 from fabric_fl.tasks.taskgroup import Question
 from fl_chaincode.records import Masking
@@ -48,7 +48,7 @@ def test_new_hospital_can_join_and_ask_questions_about_a_new_population(hospital
 
     assert hospitals.ask("livers", "Cirrhosis", livers).flow.analysed == 120
     assert hospitals.ask("again", "Cirrhosis", livers, creator="Org4MSP").flow.analysed == 120
-    with pytest.raises(ShownError, match="could work out the update of Org4MSP"):  # the same patients, with one more
+    with pytest.raises(ExposureError, match="could work out the update of Org4MSP"):  # the same patients, with one more
         hospitals.send("hearts-2", "Heart failure", at_each(30, 2, *HEARTS, hospitals=HOSPITALS))
 
 
@@ -93,7 +93,7 @@ def test_renamed_population_does_not_bypass_the_differencing_check(hospitals):
     hospitals.admit_fourth()
     hospitals.answers = {"same-patients:heart-failure": "yes"}
 
-    with pytest.raises(ShownError, match="could work out the update of Org4MSP"):
+    with pytest.raises(ExposureError, match="could work out the update of Org4MSP"):
         hospitals.answer(hospitals.send("second", "Invented", tables))
     assert joined(hospitals, "second") <= {"Org4MSP"}
 

@@ -11,7 +11,7 @@ from test_dp_participation import NOISY
 
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.jobs.privacy_budget import Spending, SpentError, SpentFile
-from fabric_fl.ledger.budgets import as_told, spent_of
+from fabric_fl.ledger.budgets import spent_at, spent_of
 from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Budget
 
@@ -107,6 +107,6 @@ def test_spent_file_never_lowers_an_amount(tmp_path: Path) -> None:
 @pytest.mark.parametrize("epsilon", [0.5, 1.63, 7.4])
 def test_stated_epsilon_is_shown_as_spent_and_cannot_lower_the_amount(epsilon: float) -> None:
     nothing = Budget("Org1MSP", "credit", "3", "0.00001", (0,) * 16)
-    told = Budget("Org1MSP", "credit", "3", "0.00001", as_told(nothing, epsilon))
+    told = Budget("Org1MSP", "credit", "3", "0.00001", spent_at(nothing, epsilon))
     assert spent_of(told) == f"{epsilon:.2f}"
-    assert as_told(told, epsilon / 2) == told.spent
+    assert spent_at(told, epsilon / 2) == told.spent

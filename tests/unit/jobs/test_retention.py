@@ -65,7 +65,7 @@ def test_horizon_retention_keeps_recent_rounds_and_the_best_model(consortium, tm
         assert sorted(path.name for path in folder.glob("0*")) == ["00000005", "00000006"]
     reader = BlobReader(consortium.stores["Org1MSP"], consortium.stores)
     audited = replay_task(consortium.ledgers["Org1MSP"], reader, TASK, tmp_path).rounds
-    assert [round_.told for round_ in audited] == ["not kept any more"] * 4 + ["identical"] * 2
+    assert [round_.summary for round_ in audited] == ["not kept any more"] * 4 + ["identical"] * 2
 
 
 @pytest.mark.soak

@@ -8,7 +8,7 @@ import random
 import pytest
 import specifications
 
-from fabric_fl.ledger.differencing import ExposedUpdate, answers_for, passing, shown_beside
+from fabric_fl.ledger.differencing import ExposedUpdate, exposed_updates, exposures_to_accept, safe_trainers_hint
 from fl_chaincode.records import MASKING, MaskingSpec, Task
 
 FOUR = ("Org1MSP", "Org2MSP", "Org3MSP", "Org4MSP")
@@ -56,14 +56,14 @@ def shown_alone_or_to_one(groups: list[tuple[str, ...]]) -> set[tuple[str, str |
 def test_sum_of_four_minus_sum_of_three_exposes_the_fourth_member() -> None:
     before = task("cancer", FOUR)
     after = task("cancer-2", FOUR[:3])
-    assert shown_beside(after, [before]) == (ExposedUpdate("Org4MSP", None, ("cancer-2", "cancer")),)
+    assert exposed_updates(after, [before]) == (ExposedUpdate("Org4MSP", None, ("cancer-2", "cancer")),)
     told = "everybody could work out the update of Org4MSP from the sums of cancer-2 and cancer"
-    assert str(shown_beside(after, [before])[0]) == told
-    assert shown_beside(task("cancer-2", FOUR), [before]) == ()
+    assert str(exposed_updates(after, [before])[0]) == told
+    assert exposed_updates(task("cancer-2", FOUR), [before]) == ()
 
 
 def test_swapping_one_member_exposes_each_of_the_two_to_the_other() -> None:
-    shown = shown_beside(task("b", (*FOUR[1:], "Org5MSP")), [task("a", FOUR)])
+    shown = exposed_updates(task("b", (*FOUR[1:], "Org5MSP")), [task("a", FOUR)])
     assert {(disclosure.member, disclosure.to) for disclosure in shown} == {
         ("Org1MSP", "Org5MSP"),
         ("Org5MSP", "Org1MSP"),
@@ -72,8 +72,8 @@ def test_swapping_one_member_exposes_each_of_the_two_to_the_other() -> None:
 
 def test_difference_of_three_members_exposes_nobody() -> None:
     six = (*FOUR, "Org5MSP", "Org6MSP")
-    assert shown_beside(task("b", six[:3]), [task("a", six)]) == ()
-    assert [disclosure.to for disclosure in shown_beside(task("b", six[:4]), [task("a", six)])] == [
+    assert exposed_updates(task("b", six[:3]), [task("a", six)]) == ()
+    assert [disclosure.to for disclosure in exposed_updates(task("b", six[:4]), [task("a", six)])] == [
         "Org6MSP",
         "Org5MSP",
     ]
@@ -81,32 +81,32 @@ def test_difference_of_three_members_exposes_nobody() -> None:
 
 def test_tasks_with_different_purposes_are_not_compared() -> None:
     before = [task("a", FOUR, purpose="sepsis")]
-    assert shown_beside(task("b", FOUR[:3], purpose="cancer"), before) == ()
-    assert shown_beside(task("b", FOUR[:3], purpose="sepsis"), before) != ()
-    assert shown_beside(task("b", FOUR[:3]), before) != ()
-    assert shown_beside(task("c", FOUR[1:]), [*before, task("b", FOUR[:3], purpose="cancer")]) != ()
+    assert exposed_updates(task("b", FOUR[:3], purpose="cancer"), before) == ()
+    assert exposed_updates(task("b", FOUR[:3], purpose="sepsis"), before) != ()
+    assert exposed_updates(task("b", FOUR[:3]), before) != ()
+    assert exposed_updates(task("c", FOUR[1:]), [*before, task("b", FOUR[:3], purpose="cancer")]) != ()
 
 
 def test_earlier_exposure_is_not_reported_for_a_task_that_adds_nothing_to_it() -> None:
     before = [task("a", FOUR), task("b", FOUR[:3])]
     others = ("Org7MSP", "Org8MSP", "Org9MSP")
-    assert shown_beside(task("c", others), before) == ()
-    assert shown_beside(task("c", (*FOUR[:3], *others)), before) == ()
-    assert [disclosure.member for disclosure in shown_beside(task("c", FOUR), before)] == ["Org4MSP"]
+    assert exposed_updates(task("c", others), before) == ()
+    assert exposed_updates(task("c", (*FOUR[:3], *others)), before) == ()
+    assert [disclosure.member for disclosure in exposed_updates(task("c", FOUR), before)] == ["Org4MSP"]
 
 
 def test_exposed_trainer_decides_for_itself_and_all_trainers_decide_for_an_absent_one() -> None:
     before = task("a", FOUR)
     smaller = task("b", FOUR[:3])
-    assert all(answers_for(smaller, shown_beside(smaller, [before]), member) for member in FOUR[:3])
+    assert all(exposures_to_accept(smaller, exposed_updates(smaller, [before]), member) for member in FOUR[:3])
     larger = task("c", (*FOUR, "Org5MSP"))
-    shown = shown_beside(larger, [before])
-    assert [bool(answers_for(larger, shown, trainer)) for trainer in larger.trainers] == [False] * 4 + [True]
+    shown = exposed_updates(larger, [before])
+    assert [bool(exposures_to_accept(larger, shown, trainer)) for trainer in larger.trainers] == [False] * 4 + [True]
 
 
 def test_remedy_names_a_set_of_trainers_that_exposes_nobody() -> None:
     before, after = task("a", FOUR), task("b", FOUR[:3])
-    told = passing(after, [before], shown_beside(after, [before]))
+    told = safe_trainers_hint(after, [before], exposed_updates(after, [before]))
     assert told.startswith(
         "This would reveal no update: the trainers of a (Org1MSP, Org2MSP, Org3MSP and Org4MSP) again"
     )
@@ -129,9 +129,9 @@ def test_tasks_joined_without_accepting_an_exposure_never_expose_a_member(seed: 
         if change == "any":
             trainers = draw.sample(members, draw.randint(3, len(members)))
         new = task(f"t{number}", tuple(trainers), draw.randint(1, len(trainers) // 3))
-        shown = shown_beside(new, ledger)
+        shown = exposed_updates(new, ledger)
         ledger.append(new)
-        if not any(answers_for(new, shown, member) for member in new.trainers):
+        if not any(exposures_to_accept(new, shown, member) for member in new.trainers):
             unaccepted.append(new)
     groups = [group for task_ in unaccepted for group in task_.groups]
     assert shown_alone_or_to_one(groups) == set()
@@ -150,7 +150,7 @@ def test_exposed_members_match_the_oracle_over_all_subsets_of_tasks() -> None:
                 groups = [group for other in chosen for group in other.groups]
                 expected |= shown_alone_or_to_one([*groups, *new.groups]) - shown_alone_or_to_one(groups)
         named, could = (
-            {disclosure.member for disclosure in shown_beside(new, others)},
+            {disclosure.member for disclosure in exposed_updates(new, others)},
             {member for member, _ in expected},
         )
         before = {
@@ -163,9 +163,9 @@ def test_exposed_members_match_the_oracle_over_all_subsets_of_tasks() -> None:
 def test_purposes_declared_with_the_same_data_are_compared() -> None:
     before = [task("a", FOUR, purpose="sepsis"), task("other", FOUR, purpose="teeth")]
     new = task("b", FOUR[:3], purpose="cancer")
-    assert shown_beside(new, before) == ()
+    assert exposed_updates(new, before) == ()
     same = {"cancer": "cancer", "sepsis": "cancer", "teeth": "teeth"}
-    assert [shown.tasks for shown in shown_beside(new, before, same)] == [("b", "a")]
+    assert [shown.tasks for shown in exposed_updates(new, before, same)] == [("b", "a")]
 
 
 @pytest.mark.parametrize("seed", range(8))
@@ -182,7 +182,7 @@ def test_exposure_with_weights_matches_integer_gaussian_elimination(seed: int) -
     expected = {
         member for place, member in enumerate(FOUR) if any(shows(place, *{other} - {place}) for other in range(4))
     }
-    told = {shown.member for new in tasks for shown in shown_beside(new, tasks, weights=sizes)}
+    told = {shown.member for new in tasks for shown in exposed_updates(new, tasks, weights=sizes)}
     assert told == expected
 
 
@@ -190,10 +190,10 @@ def test_same_trainers_with_different_weights_expose_each_of_them() -> None:
     three = [task(name, FOUR[:3]) for name in ("w1", "w2", "w3")]
     capped = {"w1": (100, 150, 300), "w2": (100, 100, 100), "w3": (100, 150, 150)}
     weights = {(name, member): weight for name, of in capped.items() for member, weight in zip(FOUR, of, strict=False)}
-    assert shown_beside(three[2], three[:2], weights=weights) == (
+    assert exposed_updates(three[2], three[:2], weights=weights) == (
         ExposedUpdate("Org1MSP", None, ("w3", "w2")),  # 1.5 times w2, less w3
         ExposedUpdate("Org2MSP", None, ("w3", "w1", "w2")),
         ExposedUpdate("Org3MSP", None, ("w3", "w1")),  # w1 less w3
     )
     kept = {(name, member): weight for (name, member), weight in weights.items() if name == "w1"}
-    assert shown_beside(three[2], three[:2], weights=kept) == ()
+    assert exposed_updates(three[2], three[:2], weights=kept) == ()

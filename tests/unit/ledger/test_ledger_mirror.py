@@ -12,7 +12,7 @@ from fabric_protos.peer import events_pb2
 from mirrored import RecordedLedger, block_hash, copy
 
 from fabric_fl.ledger import LedgerRefused
-from fabric_fl.ledger.mirror import CopiedBlock, Follower, Following, Mirror, mirrored_ledger
+from fabric_fl.ledger.mirror import CopiedBlock, Follower, Mirror, MirrorProgress, mirrored_ledger
 from fabric_fl.ledger.mirror.database import SCHEMA, ForeignBlock
 from fabric_fl.web.queries.rounds import round_report
 from hlf.gateway.block_events import blocks
@@ -151,11 +151,11 @@ class Peer:
         )
 
 
-def followed(peer: Peer, path, until) -> Following:
+def followed(peer: Peer, path, until) -> MirrorProgress:
     """Follow a peer until the condition holds, and return the state of the copy at that point."""
     reached, seen = threading.Event(), []
 
-    def changed(following: Following) -> None:
+    def changed(following: MirrorProgress) -> None:
         seen.append(following)
         if until(following):
             reached.set()
@@ -215,7 +215,7 @@ class SilentPeer(Peer):
 
 
 def test_follower_notices_a_silent_peer_although_its_stream_stays_open(tmp_path, monkeypatch):
-    monkeypatch.setattr("fabric_fl.ledger.mirror.follower._LOOK_S", 0.02)
+    monkeypatch.setattr("fabric_fl.ledger.mirror.follower._WATCH_INTERVAL_S", 0.02)
     told = followed(SilentPeer(), tmp_path / "copy.sqlite", lambda copy: copy.height == 1 and copy.problem)
     assert told.problem == "connection refused"
 

@@ -76,11 +76,11 @@ def test_differencing_check_fails_only_if_it_needs_the_newer_task(consortium, is
 
     if is_masked:
         with pytest.raises(LedgerFormatError, match=r"whether task-1 reveals .* created newer: .* training\.warmup"):
-            known.shown(task)
+            known.exposed(task)
         assert who_reads(task, known=known)[-1].startswith("it cannot be checked whether task-1 reveals")
         assert disclosure(ledger, replace(task, trainers=(*task.trainers, "Org4MSP")), "next", ["Org4MSP"]) == ""
     else:
-        assert known.shown(task) == ()
+        assert known.exposed(task) == ()
 
 
 @pytest.mark.parametrize("change", [{"sketch": 64}, {"schema": 2}])
@@ -94,7 +94,7 @@ def test_differencing_check_needs_a_newer_task_connected_through_a_third_one(con
     )
     newer = read_listed(other.to_json() | change)
 
-    assert [case.member for case in MaskedTasks(ledger, [third, other]).shown(task)] == ["G"]
-    assert MaskedTasks(ledger, [newer]).shown(task) == ()
+    assert [case.member for case in MaskedTasks(ledger, [third, other]).exposed(task)] == ["G"]
+    assert MaskedTasks(ledger, [newer]).exposed(task) == ()
     with pytest.raises(LedgerFormatError, match=f"created defg: this version does not know its {next(iter(change))}"):
-        MaskedTasks(ledger, [third, newer]).shown(task)
+        MaskedTasks(ledger, [third, newer]).exposed(task)

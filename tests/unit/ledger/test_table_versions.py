@@ -8,14 +8,14 @@ import pytest
 from test_ledger_differencing import FOUR, task
 
 from fabric_fl.ledger.differencing import ExposedUpdate
-from fabric_fl.ledger.table_versions import Tables, _reads
+from fabric_fl.ledger.table_versions import TableVersions, _reads
 
 THREE = FOUR[:3]
 
 
 def numbered(**studies):
     """Return with which tables members took part: `numbered(first="1111")`."""
-    return Tables(
+    return TableVersions(
         {
             (name, who): int(number)
             for name, numbers in studies.items()
@@ -36,17 +36,17 @@ def numbered(**studies):
 def test_a_new_organisation_is_hidden_among_the_new_patients_of_others(second, shown_to):
     tasks = [task("second", FOUR), task("first", THREE)]
     case = ExposedUpdate("Org4MSP", None, ("second", "first"))
-    left = numbered(first="111", second=second).still([case], tasks)
+    left = numbered(first="111", second=second).remaining_exposures([case], tasks)
     assert [(found.member, found.to) for found in left] == [("Org4MSP", to) for to in shown_to]
 
 
 def test_waiting_series_exposes_nobody_and_other_tasks_assume_the_newest_table():
     case, first = ExposedUpdate("Org4MSP", None, ("second", "first")), task("first", THREE)
     known = numbered(first="111")
-    assert known.still([case], [task("second", FOUR), first]) == (case,)
-    assert known.still([case], [replace(task("second", FOUR), series="first"), first]) == ()
+    assert known.remaining_exposures([case], [task("second", FOUR), first]) == (case,)
+    assert known.remaining_exposures([case], [replace(task("second", FOUR), series="first"), first]) == ()
     later = numbered(first="111", other="222")
-    assert later.still([case], [task("second", FOUR), first, task("other", THREE)]) == (case,)
+    assert later.remaining_exposures([case], [task("second", FOUR), first, task("other", THREE)]) == (case,)
 
 
 def test_readability_of_an_update_matches_the_linear_algebra_oracle():

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from scenes import RecordedScenario
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.ledger.mirror import Following, Snapshot
+from fabric_fl.ledger.mirror import MirrorProgress, Snapshot
 from fabric_fl.web import sse
 from fabric_fl.web.auth import local_user as peer_module
 from fabric_fl.web.auth import sessions
@@ -74,7 +74,7 @@ def test_login_link_works_for_a_user_who_is_already_logged_in(pages):
 
 def test_login_waits_until_the_mirror_has_the_block_that_admitted_the_organisation(pages, monkeypatch):
     service, configurations = pages.service, [MSPManager({"Org2MSP": ORG2.msp()}), pages.msps]
-    monkeypatch.setattr(service._follower, "following", Following(height=3, behind=40, problem=""))
+    monkeypatch.setattr(service._follower, "following", MirrorProgress(height=3, behind=40, problem=""))
     monkeypatch.setattr(Snapshot, "meta", lambda _, name: 1)
 
     def msps():

@@ -34,7 +34,7 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.cli.examples.run import network_in
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.data import ReadingOptions
-from fabric_fl.data.schema import LEAST
+from fabric_fl.data.schema import DEFAULT_MIN_COUNT
 from fabric_fl.examples.datasets import table
 from fabric_fl.learning import TrainingTask
 from fabric_fl.models import CommittedModels
@@ -115,7 +115,7 @@ def records(case: Case) -> Any:
     frame = data[[]].assign(**{name: (data.eval(text) * 1).round(2) for name, text in named.items() if text})
     frame["patient"] = data[case.patient or "rownames"].factorize()[0]
     frame["site"] = data[case.site].factorize()[0] if isinstance(case.site, str) else frame.patient % case.site
-    return frame[frame.groupby("site").patient.transform("nunique") >= LEAST]
+    return frame[frame.groupby("site").patient.transform("nunique") >= DEFAULT_MIN_COUNT]
 
 
 def schema(case: Case, frame: Any) -> str:

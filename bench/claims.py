@@ -27,8 +27,8 @@ from fabric_fl.analyses.registry import analysis_of, new_study
 from fabric_fl.analyses.report import Report
 from fabric_fl.data import DataSpec, Schema, SchemaError, Table
 from fabric_fl.data.analysis_plan import Plan
-from fabric_fl.data.counts import count_in_threes
-from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.data.counts import count_rounded
+from fabric_fl.data.random_rounding import keyed_uniform
 from fabric_fl.data.schemafile import schema_of
 from hlf.osutil.strictyaml import loads
 
@@ -196,8 +196,8 @@ def analysed(model: Model, effect: float, seed: int) -> tuple[Study, Report]:
     """Simulate one analysis, from the initial counts to its report."""
     random = np.random.default_rng(seed)
     tables = [_table(model, random, intercept, treated, effect) for intercept, treated in SITES]
-    chances = [chance_of(random.bytes(16)) for _ in tables]
-    own = [count_in_threes(table, chance) for table, chance in zip(tables, chances, strict=True)]
+    chances = [keyed_uniform(random.bytes(16)) for _ in tables]
+    own = [count_rounded(table, chance) for table, chance in zip(tables, chances, strict=True)]
     counts = {name: tuple(map(sum, zip(*(each[name] for each in own), strict=True))) for name in own[0]}
     terms = replace(DataSpec(tables[0].schema, counts, "question-data-2"), plan=Plan("?", about=model.about))
     study = new_study(model.kind, {"organisations": len(tables), **model.options}, terms)

@@ -29,7 +29,7 @@ from bench.usage import peak, processor
 from bench.workload import SIZES
 from fabric_fl.analyses.registry import study_class
 from fabric_fl.data import DataSpec, Table, read_schema, read_table
-from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.data.random_rounding import keyed_uniform
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.network.engine import find_program
@@ -137,7 +137,7 @@ def write_table(file: Path, records: int) -> None:
 def round_of_analysis(table: Table) -> Callable[[], object]:
     """Return what computes one organisation's totals for a round of a logistic regression."""
     study = study_class("logistic")("logistic", {"organisations": 3}, DataSpec(table.schema))
-    return partial(study.at_home(table, chance_of(b"bench")).totals, study.usable(table), None)
+    return partial(study.at_home(table, keyed_uniform(b"bench")).totals, study.usable(table), None)
 
 
 def main() -> None:

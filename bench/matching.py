@@ -19,7 +19,7 @@ from lifelines.datasets import load_gbsg2
 
 from fabric_fl.data import Schema, SchemaError, TableError
 from fabric_fl.data.mapping.infer_schema import draft_schema
-from fabric_fl.data.mapping.matching import matches, own_columns
+from fabric_fl.data.mapping.matching import matches, sample_columns
 from fabric_fl.data.schemafile import UNANSWERED, schema_of
 from hlf.osutil.strictyaml import loads
 
@@ -150,7 +150,7 @@ def measured(*, usual: bool) -> Counter[str]:
     counts = Counter[str]()
     for tables in fields():
         schemas = [schema_from(records[[*meanings]], usual=usual) for records, meanings in tables]
-        own = [own_columns(records) for records, _ in tables]
+        own = [sample_columns(records) for records, _ in tables]
         for one, other in permutations(range(len(tables)), 2):
             wanted, there = tables[one][1], tables[other][1]
             counts["pairs"] += 1

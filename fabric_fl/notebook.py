@@ -17,7 +17,7 @@ from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import waits
 from fabric_fl.reporting.contributions import Contributions
 from fabric_fl.reporting.history import history_rows, metrics_of_row
-from fabric_fl.reporting.model_quality import curve_metric, guesses, terms_of
+from fabric_fl.reporting.model_quality import baseline_metrics, curve_metric, terms_of
 from fabric_fl.tasks.taskgroup import name_of
 
 if TYPE_CHECKING:
@@ -180,7 +180,7 @@ def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | No
     lowest, highest = zip(*(metrics.range(chosen) for metrics in points.values()), strict=True)
     if lowest != highest:
         axes.fill_between(list(points), lowest, highest, color="#08685a", alpha=0.15, label="range of the validators")
-    guess = guesses(task.model.loss, terms_of(task.data)).get(chosen)
+    guess = baseline_metrics(task.model.loss, terms_of(task.data)).get(chosen)
     if guess is not None:
         axes.axhline(guess, color="#87949b", linestyle="--", label="simplest guess")
     axes.legend(frameon=False)

@@ -17,7 +17,7 @@ from fabric_fl.analyses.regression.design_matrix import Term, how_many
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.participant_flow import Flow, OwnFlow
-from fabric_fl.data.random_rounding import Chance
+from fabric_fl.data.random_rounding import KeyedUniform
 from fabric_fl.data.schema import YesNo, canonical
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
@@ -60,7 +60,7 @@ class Study(ABC):
     width = 4
     rounds = 1
     can_count_flow: ClassVar[bool] = False
-    _chance: Chance | None = None
+    _chance: KeyedUniform | None = None
     _table: Table | None = None
     _own_flow: OwnFlow | None = None
 
@@ -105,7 +105,7 @@ class Study(ABC):
         """Return the number of secret bytes that randomise an organisation's digits; see `encoding.py`."""
         return (self.width - 1) * self.count
 
-    def at_home(self, table: Table, chance: Chance) -> Study:
+    def at_home(self, table: Table, chance: KeyedUniform) -> Study:
         """Return a copy of the analysis that is bound to one organisation's table and random function.
 
         Args:
@@ -117,7 +117,7 @@ class Study(ABC):
         return own
 
     @property
-    def chance(self) -> Chance:
+    def chance(self) -> KeyedUniform:
         """Return the organisation's keyed random function, which `at_home` sets."""
         if self._chance is None:
             raise StudyError("an analysis counts in the name of an organisation: see Study.at_home")

@@ -17,7 +17,7 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.clarifications import Question
 from fabric_fl.data.errors import OpenQuestionError
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 
@@ -144,7 +144,7 @@ class Analysis(ABC):
     @cached_property
     def outcome(self) -> str:
         """Return what the target is called in a sentence."""
-        return spoken(self.target.name)
+        return as_words(self.target.name)
 
     @abstractmethod
     def planned(self) -> str:

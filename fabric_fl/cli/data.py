@@ -180,14 +180,14 @@ def _is_large(file: Path) -> bool:
 
 
 def _pairs(given: tuple[str, ...], option: str) -> dict[str, str]:
-    from fabric_fl.data.options import and_also, split_pair
+    from fabric_fl.data.options import merge_mappings, split_pair
 
     pairs: dict[str, str] = {}
     for text in given:
         left, right = split_pair(text)
         if not left or not right:
             raise click.BadParameter(f"{text!r} is not of the form NAME=NAME", param_hint=option)
-        pairs[left] = and_also(pairs.get(left, ""), right) if option == "--column" else right
+        pairs[left] = merge_mappings(pairs.get(left, ""), right) if option == "--column" else right
     return pairs
 
 
@@ -264,7 +264,7 @@ def check(
     values = click.get_current_context().with_resource(TemporaryDirectory()) if _is_large(file) else None
     examined = examine(file, terms, reading, None if values is None else Path(values))
     shown = sys.stdout.isatty() and not out.is_json if show_values is None else show_values
-    problems = [problem.told(shown) for problem in examined.problems]
+    problems = [problem.describe(shown) for problem in examined.problems]
     complete = int(examined.table.complete().sum()) if examined.table is not None else 0
     records = len(examined.table) if examined.table is not None else 0
     notes = list(examined.notes)
@@ -293,7 +293,7 @@ def check(
 
 def _first_missing_column(schema: Schema, problems: Sequence[Problem]) -> str | None:
     texts = {problem.text for problem in problems}
-    return next((column.name for column in schema.of_files if f"no column for {column.name}" in texts), None)
+    return next((column.name for column in schema.file_columns if f"no column for {column.name}" in texts), None)
 
 
 def _first_invalid_yes_no_column(schema: Schema, problems: Sequence[Problem]) -> str | None:
@@ -497,14 +497,14 @@ def sent(profile: Path, out: Output) -> None:
     """List everything that your organisation has sent, when, and who could read it."""
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.ledger.display_names import named
-    from fabric_fl.reporting.disclosure_log import by_history, departed, on_days
+    from fabric_fl.reporting.disclosure_log import by_history, departed, format_span
 
     with open_session(profile) as session:
         sent = departed(session.ledger, session.msp_id, by_history(session.ledger))
         names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
     lines = []
     for each in sent:
-        what = [f"  {on_days(when)}  {what}" for what, when in zip(each.what, each.when, strict=True)]
+        what = [f"  {format_span(when)}  {what}" for what, when in zip(each.what, each.when, strict=True)]
         lines += [each.task or "for all tasks", *(what or ["  nothing"])]
         lines += [f"  - {named(clause, names)}" for clause in each.readers]
     value = [

@@ -236,13 +236,13 @@ def _prompt_trainers(profile: Path | None) -> tuple[str, ...]:
 
 def _task_yaml(target: str, trainers: tuple[str, ...], population: Population | None) -> str:
     """Return the text of a task file with only the fields that the user must decide."""
-    from fabric_fl.data.mapping.infer_schema import flow
+    from fabric_fl.data.mapping.infer_schema import inline_yaml
     from fabric_fl.data.schemafile import UNANSWERED
 
     name = re.sub(r"[^a-z0-9]+", "-", target.lower()).strip("-")[:50] or "task"
     lines = [f"id: {name}", "data: schema.yaml"]
     if trainers:
-        lines.append(f"trainers: {flow(list(trainers))}")
+        lines.append(f"trainers: {inline_yaml(list(trainers))}")
     else:
         lines.append(f"trainers: {UNANSWERED}  # names as registered, such as [City Hospital, Clinic 2, Clinic 3]")
     if trainers and len(trainers) < _MIN_MASKED_TRAINERS:
@@ -252,7 +252,9 @@ def _task_yaml(target: str, trainers: tuple[str, ...], population: Population | 
         lines.append("masking: {groups: 1}  # no single organisation can read another's update")
     lines.append("scoring: {rule: merit}  # contribution scores need three or more trainers, and no masking")
     if population is not None:
-        lines.append(f"plan: {flow({'question': f'What predicts {target}?', 'population': population.to_json()})}")
+        lines.append(
+            f"plan: {inline_yaml({'question': f'What predicts {target}?', 'population': population.to_json()})}"
+        )
     return "\n".join(lines) + "\n"
 
 

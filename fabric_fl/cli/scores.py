@@ -82,9 +82,9 @@ def scores(
         refused = tuple(all_refusals(session.ledger, task)) if were_refused else ()
         findings = read_score_findings(session.ledger, record, settlements)
     from fabric_fl.reporting.contributions import contributions
-    from fabric_fl.reporting.round_scores import worth
+    from fabric_fl.reporting.round_scores import scores_of_round
 
-    round_scores = [worth(record, settlement) for settlement in settlements]
+    round_scores = [scores_of_round(record, settlement) for settlement in settlements]
     if out.is_json:
         out.value(with_decimals(_scores_json(record, board, round_scores, measured, refused, findings)))
         return

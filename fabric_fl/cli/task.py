@@ -78,7 +78,7 @@ def create(file: Path, wait: bool, plain: bool, accept: tuple[str, ...], profile
     """
     from fabric_fl.coordinator import count_data, create_task
     from fabric_fl.ledger.masked_weights import MaskedTasks
-    from fabric_fl.reporting.budgets import noise_told
+    from fabric_fl.reporting.budgets import privacy_sentences
     from fabric_fl.reporting.visibility import who_reads
     from fabric_fl.tasks.create import checked_draft
     from fabric_fl.tasks.taskgroup import Question
@@ -107,7 +107,7 @@ def create(file: Path, wait: bool, plain: bool, accept: tuple[str, ...], profile
             out.text("\n".join(lines), session.ledger.task(counting).to_json())
             return
         created = create_task(session.ledger, session.store, session.msp_id, ready, lambda note: _print_notes([note]))
-        noise = noise_told(session.ledger, created)
+        noise = privacy_sentences(session.ledger, created)
         read = who_reads(created, known=MaskedTasks(session.ledger) if created.masking else None)
     _print_created(created, out, noise, read)
 
@@ -158,14 +158,14 @@ def next_(
 
     An analysis is repeated from the start, with new patients.
     """
-    from fabric_fl.reporting.budgets import noise_told
+    from fabric_fl.reporting.budgets import privacy_sentences
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
         done = actions.continue_task(
             session, task, name, without=without, including=including, plain=plain, accept=accept
         )
-        noise = noise_told(session.ledger, done.record)
+        noise = privacy_sentences(session.ledger, done.record)
     _print_notes(f"{sentence} {runnable(command)}".rstrip() for sentence, command in done.notices)
     _print_created(done.record, out, noise)
 
@@ -260,7 +260,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
     from fabric_fl.ledger.waiting import Stopped, declined, waits_or_stop
     from fabric_fl.ledger.weights import Weights
     from fabric_fl.reporting.best_model import best_model
-    from fabric_fl.reporting.budgets import noise_told
+    from fabric_fl.reporting.budgets import privacy_sentences
     from fabric_fl.reporting.masking_notice import awaited, privacy, warnings
     from fabric_fl.reporting.revoked import revoked_data
     from fabric_fl.tasks.taskgroup import Question
@@ -272,7 +272,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
         groups = Weights(session.ledger, task).of(status.round)
         best = None if kind_of(status.task.model.kind).is_analysis else best_model(session.ledger.scores(task))
         names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
-        noise = noise_told(session.ledger, status.task)
+        noise = privacy_sentences(session.ledger, status.task)
         pending = waits_or_stop(session.ledger, status)
         stop = next((wait for wait in pending if isinstance(wait, Stopped)), None)
         stuck = () if every or out.is_json else tuple(_stuck_round_advice(session.ledger, status, stop))

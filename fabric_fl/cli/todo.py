@@ -52,13 +52,13 @@ def last_line(profile: Path) -> None:
 def _steps(profile: Path) -> tuple[tuple[Step, ...], dict[str, str], str]:
     """Return the next steps with runnable commands, all organisations' names, and this organisation's MSP ID."""
     from fabric_fl.jobs.lock import is_job_running
-    from fabric_fl.reporting.nextstep import next_steps, quiet_on
+    from fabric_fl.reporting.nextstep import idle_seconds, next_steps
     from hlf.profile import ConnectionProfile
 
     private = ConnectionProfile.load(profile).participant.private
     with open_session(profile) as session:
         me, ledger = session.msp_id, session.ledger
-        steps = next_steps(ledger, me, runs=partial(is_job_running, private), quiet_s=partial(quiet_on, ledger))
+        steps = next_steps(ledger, me, runs=partial(is_job_running, private), quiet_s=partial(idle_seconds, ledger))
         names = {participant.msp_id: participant.name for participant in ledger.participants()}
     return (
         tuple(

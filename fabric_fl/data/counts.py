@@ -15,11 +15,11 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.random_rounding import Chance, round_to_base_3
+from fabric_fl.data.random_rounding import KeyedUniform, round_to_base_3
 from fabric_fl.data.schema import CELLS, Column, Number, Schema
 from fabric_fl.data.table import Table
 
-MOST = 1 << 20
+MAX_COUNT = 1 << 20
 """The largest count that can be sent."""
 
 _DIGITS = 12  # Decimal places of a scaling constant.
@@ -36,7 +36,7 @@ def count(table: Table) -> Counts:
     """Count a table: `[missing, cells…]`, `[missing, rare, levels…]` or `[missing, no, yes]` for each column.
 
     Raises:
-        TableError: The table has too few records (FL-DATA-TOO-FEW), or a count exceeds `MOST` (FL-DATA-SIZE).
+        TableError: The table has too few records (FL-DATA-TOO-FEW), or a count exceeds `MAX_COUNT` (FL-DATA-SIZE).
     """
     require_enough(table, table.schema.least)
     counted = {column.name: _column_counts(table, column) for column in table.schema.columns}
@@ -44,11 +44,11 @@ def count(table: Table) -> Counts:
     return counted
 
 
-def count_in_threes(table: Table, chance: Chance) -> Counts:
+def count_rounded(table: Table, uniform: KeyedUniform) -> Counts:
     """Count all records in the layout of `count`, randomly rounded to base 3. Small counts are not suppressed.
 
     Raises:
-        TableError: The table has too few records (FL-DATA-TOO-FEW), or a count exceeds `MOST` (FL-DATA-SIZE).
+        TableError: The table has too few records (FL-DATA-TOO-FEW), or a count exceeds `MAX_COUNT` (FL-DATA-SIZE).
     """
     require_enough(table, table.schema.least, "")
     counted = {}
@@ -56,15 +56,17 @@ def count_in_threes(table: Table, chance: Chance) -> Counts:
         given = table.given(column.name)
         values = table.values[column.name][given].astype(np.int64)
         exact = [len(table) - len(values), *np.bincount(column.cells_of(values), minlength=column.cells).tolist()]
-        rounded = (round_to_base_3(size, f"{column.name} {index}", chance) for index, size in enumerate(exact))
+        rounded = (round_to_base_3(size, f"{column.name} {index}", uniform) for index, size in enumerate(exact))
         counted[column.name] = tuple(rounded)
     _check_max_count(counted)
     return counted
 
 
 def _check_max_count(counted: Counts) -> None:
-    if any(max(counts) > MOST for counts in counted.values()):
-        raise TableError(f"more than {MOST} records fall into one range", code="FL-DATA-SIZE", remedy="Take a sample.")
+    if any(max(counts) > MAX_COUNT for counts in counted.values()):
+        raise TableError(
+            f"more than {MAX_COUNT} records fall into one range", code="FL-DATA-SIZE", remedy="Take a sample."
+        )
 
 
 def require_enough(table: Table, least: int, which: str = "complete ") -> None:
@@ -137,7 +139,7 @@ def split(numbers: Sequence[int], schema: Schema) -> Counts:
     return parts
 
 
-def constants(column: Number, counts: Mapping[str, Sequence[int]] | None) -> tuple[str, str]:
+def scaling_constants(column: Number, counts: Mapping[str, Sequence[int]] | None) -> tuple[str, str]:
     """Return the centre and scale that standardise a numeric column, as decimal text that is equal on every machine.
 
     They are the middle and half the width of the schema's `usual` range. Without one, they are the mean and standard

@@ -12,7 +12,7 @@ CELL, MORE_CELLS, MEANING, RANGE = "cell", "more cells", "meaning", "range"
 
 
 class SchemaError(FabricFLError):
-    """The schema says something that cannot be."""
+    """A schema is not valid."""
 
     code = "FL-DATA-SCHEMA"
     remedy = "Correct that line; `fabric-fl docs data` shows a complete schema."
@@ -75,6 +75,8 @@ class Problem:
         """Return the problem for an unanswered question."""
         return cls(question.sentence, column=column, question=question)
 
-    def told(self, values: bool) -> str:
+    def describe(self, values: bool) -> str:
         """Return the problem's message, followed by the file's content if `values` is true."""
         return f"{self.text}: {self.shown}" if values and self.shown else self.text
+
+    told = describe  # Released programs use this name.

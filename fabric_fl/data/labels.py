@@ -61,7 +61,7 @@ scale score sign stage status syndrome test tumor tumour type
 """Words that often follow a person's name."""
 
 
-def spoken(name: str) -> str:
+def as_words(name: str) -> str:
     """Return a column's name as it is written in the middle of a sentence."""
     text = " ".join(name.replace("_", " ").split())
     if not text:
@@ -87,7 +87,7 @@ def had_none(name: str) -> str:
 
 def event_of(name: str) -> str:
     """Return the noun phrase for the event that a yes-no column records, such as "death" for "Died"."""
-    phrase = spoken(name)
+    phrase = as_words(name)
     is_participle = " " not in phrase and phrase.endswith("ed") and not phrase.endswith("eed")
     return f"the event “{phrase}”" if is_participle else phrase
 

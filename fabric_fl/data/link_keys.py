@@ -15,13 +15,13 @@ from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.packed import is_folder
 from fabric_fl.data.parsing.dates import ORDERS, days_of
 from fabric_fl.data.reader import numbered_rows
-from fabric_fl.data.subject_ids import ROUNDED, GroupCells, chosen, is_identity, is_rounded, rank
+from fabric_fl.data.subject_ids import ROUNDED, GroupCells, id_header_rank, is_identity, is_rounded, likeliest_id_column
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Integers, missing_in
 from fabric_fl.data.words import heading, word_of
 
 
-def people_of(
+def read_identifiers(
     data: Any, table: Table, headers: Mapping[str, str], dates: Sequence[str], options: ReadingOptions | None = None
 ) -> dict[str, list[str]]:
     """Return each record's identifiers, by identifier name; "" for an empty cell.
@@ -62,7 +62,7 @@ def people_of(
 
 
 def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = None) -> tuple[int, Integers] | None:
-    """Return the kind (see `subject_ids.rank`) and distinct fingerprints of a table's patient numbers, if any.
+    """Return the kind (see `id_header_rank`) and distinct fingerprints of a table's patient numbers, if any.
 
     They come from the schema's `group`, or else from a column of the file whose header says so.
 
@@ -72,15 +72,15 @@ def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = No
         options: The table's reading options.
     """
     if table.groups is not None and table.schema.group is not None:
-        kind, fingerprints = rank(table.schema.group.name), table.groups
+        kind, fingerprints = id_header_rank(table.schema.group.name), table.groups
     elif (isinstance(data, str | Path) and not is_folder(data)) or hasattr(data, "columns"):
         _, header, rows = numbered_rows(data, table.schema, options)
-        place = chosen({place: str(cell) for place, cell in enumerate(header) if is_identity(str(cell))})
+        place = likeliest_id_column({place: str(cell) for place, cell in enumerate(header) if is_identity(str(cell))})
         if place is None:
             return None
         cells = GroupCells(frozenset())
         kind, fingerprints = (
-            rank(str(header[place])),
+            id_header_rank(str(header[place])),
             cells.read([cells.glance([row[place] for _, row in rows])]).values,
         )
     else:
@@ -112,7 +112,8 @@ def _parse_dates(name: str, column: Sequence[object], options: ReadingOptions | 
     is_swapped = answers.get(f"{name}:{ORDER}") == "swapped"
     orders = (chosen_order,) if chosen_order else ORDERS
     read = {
-        order: days_of(column, order, answers, is_swapped=is_swapped, is_told=bool(chosen_order)) for order in orders
+        order: days_of(column, order, answers, is_swapped=is_swapped, is_order_given=bool(chosen_order))
+        for order in orders
     }
     counts = {order: sum(map(bool, days)) for order, days in read.items()}
     best = [order for order, count in counts.items() if count == max(counts.values())]

@@ -19,7 +19,7 @@ from fabric_fl.data.schema import Category, Column, Level, Number, Schema
 from fabric_fl.data.schemafile import UNANSWERED, claim_headers, column_of
 from hlf.osutil.strictyaml import Field, load
 
-WORDS = ("number", "name", "date")
+IDENTIFIER_KINDS = ("number", "name", "date")
 """The kinds of identifiers by which people are linked."""
 TRUSTED = "trusted"
 
@@ -30,14 +30,14 @@ _MAX_RECORDS = 1 << 24
 
 
 class CrossingFileError(SchemaError):
-    """Columns of different organisations cannot be analysed together as the files say."""
+    """A file of a linked analysis is not valid."""
 
     code = "FL-TASK-CROSSING"
     remedy = "Correct that line; `fabric-fl docs crossing` shows complete files."
 
 
 @dataclass(frozen=True)
-class Part:
+class LinkedParty:
     """One party of a linked analysis, without its columns.
 
     Attributes:
@@ -61,19 +61,19 @@ class Part:
 
 
 @dataclass(frozen=True)
-class Crossing:
+class LinkedLayout:
     """The layout of a linked analysis: the owner of each column, and the rules that link people.
 
     Attributes:
         parts: The organisations that contribute columns.
         owners: The owner of each column, by column name.
         cuts: Ascending cut points that divide a numeric column into levels, by column name.
-        words: The kind of each identifier (see `WORDS`), by identifier name.
+        words: The kind of each identifier (see `IDENTIFIER_KINDS`), by identifier name.
         by: The matching rules, in order. Each lists the identifiers that must be equal.
         trusted: Whether numeric columns may be used without being cut into levels.
     """
 
-    parts: tuple[Part, ...]
+    parts: tuple[LinkedParty, ...]
     owners: Mapping[str, str]
     cuts: Mapping[str, tuple[str, ...]]
     words: Mapping[str, str]
@@ -91,7 +91,7 @@ class Crossing:
         fields["link"] = {"words": dict(self.words), "by": [list(rule) for rule in self.by]}
         return fields | ({"numbers": TRUSTED} if self.trusted else {})
 
-    def part(self, owner: str) -> Part | None:
+    def part(self, owner: str) -> LinkedParty | None:
         """Return an organisation's part; None if it contributes no columns."""
         return next((part for part in self.parts if part.owner == owner), None)
 
@@ -101,7 +101,7 @@ class Crossing:
         columns = tuple(column for column in schema.columns if self.owners[column.name] == owner)
         return replace(schema, columns=columns, missing=part.missing if part else ())
 
-    def renamed(self, ids: Mapping[str, str], names: Mapping[str, str]) -> Crossing:
+    def renamed(self, ids: Mapping[str, str], names: Mapping[str, str]) -> LinkedLayout:
         """Return a copy in which owners are MSP ids, and each part also has its owner's registered name."""
         return replace(
             self,
@@ -150,7 +150,7 @@ class _ColumnCollector:
             self.cuts[column.name] = _parse_cuts(fields["cuts"], column)
 
 
-def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Schema, Crossing]:
+def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Schema, LinkedLayout]:
     """Read the part files of the organisations that contribute columns.
 
     Args:
@@ -162,7 +162,7 @@ def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Sc
         CrossingFileError: A file is invalid. The message names file, line and field.
     """
     words, rules = _parse_link(link)
-    known, parts, targets = _ColumnCollector(), list[Part](), list[tuple[Field, str]]()
+    known, parts, targets = _ColumnCollector(), list[LinkedParty](), list[tuple[Field, str]]()
     for path in paths:
         root = load(path, CrossingFileError)
         fields = root.mapping(("from", "records", "people", "columns"), ("target", "missing"))
@@ -183,12 +183,12 @@ def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Sc
     if target not in known.owners:
         raise place.error(f"no column is named {target!r}")
     schema = Schema(tuple(known.columns), target)
-    crossing = Crossing(tuple(parts), known.owners, known.cuts, words, rules, trusted)
+    crossing = LinkedLayout(tuple(parts), known.owners, known.cuts, words, rules, trusted)
     _check(schema, crossing)
     return schema, crossing
 
 
-def crossing_of(root: Field) -> tuple[Schema, Crossing]:
+def linked_schema_of(root: Field) -> tuple[Schema, LinkedLayout]:
     """Parse the schema and layout of a linked analysis from the `data` field of its task on the ledger.
 
     Raises:
@@ -215,7 +215,7 @@ def crossing_of(root: Field) -> tuple[Schema, Crossing]:
     if "numbers" in fields:
         fields["numbers"].string(TRUSTED, TRUSTED)
     schema = Schema(tuple(known.columns), target)
-    crossing = Crossing(parts, known.owners, known.cuts, words, rules, "numbers" in fields)
+    crossing = LinkedLayout(parts, known.owners, known.cuts, words, rules, "numbers" in fields)
     _check(schema, crossing)
     return schema, crossing
 
@@ -230,7 +230,7 @@ def _format_cut(value: Fraction) -> str:
     return f"{Decimal(value.numerator) / Decimal(value.denominator):.6g}" if value.denominator > 1 else str(value)
 
 
-def _check(schema: Schema, crossing: Crossing) -> None:
+def _check(schema: Schema, crossing: LinkedLayout) -> None:
     if not 2 <= len(crossing.parts) <= 4:
         raise CrossingFileError(f"{len(crossing.parts)} organisations provide columns; expected two to four")
     for part in crossing.parts:
@@ -259,7 +259,7 @@ def _parse_link(place: Field) -> tuple[dict[str, str], tuple[tuple[str, ...], ..
     """Return the kind of each identifier, and the matching rules."""
     fields = place.mapping(("words", "by"))
     words = {
-        word: kind.string("|".join(WORDS), "number, name or date")
+        word: kind.string("|".join(IDENTIFIER_KINDS), "number, name or date")
         for word, kind in fields["words"].named(_WORD, "a word")
     }
     rules = []
@@ -272,7 +272,7 @@ def _parse_link(place: Field) -> tuple[dict[str, str], tuple[tuple[str, ...], ..
     return words, tuple(rules)
 
 
-def _parse_part(fields: Mapping[str, Field], words: Mapping[str, str], rules: Sequence[Sequence[str]]) -> Part:
+def _parse_part(fields: Mapping[str, Field], words: Mapping[str, str], rules: Sequence[Sequence[str]]) -> LinkedParty:
     for place in (fields["from"], *(header for _, header in fields["people"].named(_WORD, "a word"))):
         if place.is_text(UNANSWERED):
             raise place.error("still to be answered")
@@ -283,7 +283,7 @@ def _parse_part(fields: Mapping[str, Field], words: Mapping[str, str], rules: Se
     if not any(all(word in people for word in rule) for rule in rules):
         wanted = " or ".join(" and ".join(rule) for rule in rules)
         raise fields["people"].error(f"this does not identify a person: name the headers of {wanted}")
-    return Part(
+    return LinkedParty(
         fields["from"].word(_TEXT, "the organisation that holds it"),
         fields["records"].integer(1, _MAX_RECORDS),
         people,
@@ -306,3 +306,11 @@ def _parse_cuts(place: Field, column: Column) -> tuple[str, ...]:
 def _decimals(place: Field) -> Iterator[str]:
     for number in place.sequence(1, _MAX_CUTS):
         yield number.word(r"-?[0-9]{1,15}(\.[0-9]{1,15})?", "a number")
+
+
+Crossing = LinkedLayout
+"""The earlier name, which released programs use."""
+
+
+Part = LinkedParty
+"""The earlier name, which released programs use."""

@@ -16,7 +16,7 @@ T = TypeVar("T")
 _DATE_SUFFIXES = (".since", ".until")
 
 
-def meanings(said: str) -> tuple[str, ...]:
+def mapping_targets(said: str) -> tuple[str, ...]:
     """Split a header's mapping into its targets: a column, or several dates, as in "age.until,follow-up.since"."""
     parts = said.split(",")
     return tuple(parts) if all(part.endswith(_DATE_SUFFIXES) for part in parts) else (said,)
@@ -44,9 +44,9 @@ def _escaped(name: str) -> str:
     return name.replace("=", "\\=")
 
 
-def and_also(before: str, said: str) -> str:
+def merge_mappings(before: str, said: str) -> str:
     """Combine a header's earlier mapping with a new one. Dates accumulate, because one date may serve two durations."""
-    ends = [part for part in (*meanings(before), *meanings(said)) if part.endswith(_DATE_SUFFIXES)]
+    ends = [part for part in (*mapping_targets(before), *mapping_targets(said)) if part.endswith(_DATE_SUFFIXES)]
     return ",".join(dict.fromkeys(ends)) if before and said.endswith(_DATE_SUFFIXES) else said
 
 
@@ -121,7 +121,7 @@ class ReadingOptions:
         """Return the options as JSON. Empty `answers` are omitted, so that the digests in older approvals match."""
         return {name: value for name, value in asdict(self).items() if value or name != "answers"}
 
-    def said(self, column: str, levels: Sequence[str] = ()) -> dict[str, int]:
+    def word_codes(self, column: str, levels: Sequence[str] = ()) -> dict[str, int]:
         """Return the value that the options give each word of a column: 1 for yes, 0 for no, or a level's index."""
         meant = {without_zeros(folded(word)): level for word, level in self.levels.get(column, {}).items()}
         return (
@@ -137,7 +137,7 @@ class ReadingOptions:
             word
             for option, given in pairs.items()
             for left, right in given.items()
-            for each in (meanings(right) if option == "--column" else (right,))
+            for each in (mapping_targets(right) if option == "--column" else (right,))
             for word in (option, f"{left}={_escaped(each)}")
         ]
         words += [
@@ -167,7 +167,7 @@ class ReadingOptions:
             return {name: value for name, value in given.items() if name not in columns}
 
         left = {
-            header: [name for name in meanings(value) if column_of(name) not in columns]
+            header: [name for name in mapping_targets(value) if column_of(name) not in columns]
             for header, value in self.columns.items()
         }
         return replace(
@@ -205,6 +205,8 @@ class ReadingOptions:
         """Return the words that `yes` or `no` lists for a column, normalised for comparison."""
         words = given.get(column, ())
         return [without_zeros(folded(word)) for word in ([words] if isinstance(words, str) else words)]
+
+    said = word_codes  # Released programs use this name.
 
 
 def reading_of(fields: Mapping[str, Any]) -> ReadingOptions:

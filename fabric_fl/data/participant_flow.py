@@ -6,7 +6,8 @@ single people. Trees also hold people out, to test the model. An organisation pu
 
 * how many it has analysed, exactly;
 * each reason with ten or more people, rounded to a multiple of three;
-* all its other reasons as one count, which is published as 0 or 12 if it is below ten as well.
+* all its other reasons as one count, which is published as 0 or 12 if it is below ten as well. Held-out people and
+  those in whom the outcome is impossible are never pooled, and are published as 0 or 12 if they are below ten.
 
 Each rounded count is right on average. "Available" is the sum of the published counts, so the flow always adds up.
 """
@@ -20,8 +21,8 @@ from typing import Any, Self
 import numpy as np
 
 from fabric_fl._text import count_of
-from fabric_fl.data.random_rounding import Chance, round_to_base_3
-from fabric_fl.data.schema import LEAST, YesNo
+from fabric_fl.data.random_rounding import KeyedUniform, round_to_base_3
+from fabric_fl.data.schema import DEFAULT_MIN_COUNT, YesNo
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Mask
 
@@ -287,18 +288,18 @@ class OwnFlow:
             return f"All {self.analysed:,} of your patients are analysed."
         return f"{self.analysed:,} of your {self.available:,} patients are analysed. Excluded: {reasons}."
 
-    def totals(self, chance: Chance) -> list[int]:
+    def totals(self, uniform: KeyedUniform) -> list[int]:
         """Return what the organisation adds to the others' counts: `Flow.size` numbers."""
-        pooled = [each for each in self.exclusions if each.people < LEAST and each.reason not in _PLANNED]
+        pooled = [each for each in self.exclusions if each.people < DEFAULT_MIN_COUNT and each.reason not in _PLANNED]
         small = sum(each.people for each in pooled)
         counts = [
-            0 if each in pooled else _rounded(each.people, f"{each.reason} {each.column}", chance)
+            0 if each in pooled else _rounded(each.people, f"{each.reason} {each.column}", uniform)
             for each in self.exclusions
         ]
         # The outcome of fewer than ten excluded people would describe them, however it is rounded.
-        with_outcome = self.excluded_with_outcome if _lost(self.exclusions) >= LEAST else 0
-        outcome = _rounded(with_outcome, "with outcome", chance)
-        return [self.analysed, self.records, outcome, *counts, _rounded(small, SEVERAL, chance)]
+        with_outcome = self.excluded_with_outcome if _lost(self.exclusions) >= DEFAULT_MIN_COUNT else 0
+        outcome = _rounded(with_outcome, "with outcome", uniform)
+        return [self.analysed, self.records, outcome, *counts, _rounded(small, SEVERAL, uniform)]
 
 
 def _lost(exclusions: Sequence[Exclusion]) -> int:
@@ -311,8 +312,8 @@ def _reasons(columns: Iterable[str], impossible: Iterable[str]) -> tuple[tuple[s
     return (*planned, (TOO_SMALL, ""), *missing, (HELD_OUT, ""), (PROTECTED, ""))
 
 
-def _rounded(count: int, label: str, chance: Chance) -> int:
+def _rounded(count: int, label: str, uniform: KeyedUniform) -> int:
     """Return a count for publication: unbiased, the same each time, and never from 1 to 8."""
-    if count >= LEAST:
-        return round_to_base_3(count, f"flow {label}", chance)
-    return _ROUNDED_UP * (chance(f"flow {label}\n{count}") < count / _ROUNDED_UP)
+    if count >= DEFAULT_MIN_COUNT:
+        return round_to_base_3(count, f"flow {label}", uniform)
+    return _ROUNDED_UP * (uniform(f"flow {label}\n{count}") < count / _ROUNDED_UP)

@@ -20,36 +20,36 @@ import numpy.typing as npt
 
 from fabric_fl.data.clarifications import ALL_SHEETS, QUOTED_ROWS, Question, meanings_of
 from fabric_fl.data.errors import MORE_CELLS, RANGE, OpenQuestionError, Problem, TableError
-from fabric_fl.data.formats.column_buffer import new_parts
+from fabric_fl.data.formats.column_buffer import new_buffer
 from fabric_fl.data.formats.delimited import text_layouts
 from fabric_fl.data.formats.sheets import joined_sheets, marked_rows_question, sheet_question
 from fabric_fl.data.formats.sniff import refuse_other_kinds
 from fabric_fl.data.formats.source import (
-    HEAD,
+    HEAD_ROWS,
     ROWS_OF_PART,
     Columns,
     Layout,
     Multiline,
     Row,
+    RowBlock,
     Skipped,
-    Stretch,
     TypedCells,
     columns_of,
     frame_layout,
 )
 from fabric_fl.data.formats.workbook import is_workbook, sheet_layouts
-from fabric_fl.data.options import ReadingOptions, meanings
+from fabric_fl.data.options import ReadingOptions, mapping_targets
 from fabric_fl.data.packed import is_folder, open_table
 from fabric_fl.data.parsing.booleans import Meanings
 from fabric_fl.data.parsing.categories import OTHER, words_of
 from fabric_fl.data.parsing.column_parser import (
     DATES,
     DECIMAL,
-    FOLLOWED,
+    MAX_TRACKED_MISFITS,
     NOTHING,
     READINGS,
     ColumnCandidate,
-    ColumnPlan,
+    ColumnParser,
 )
 from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST
 from fabric_fl.data.parsing.header import (
@@ -62,9 +62,9 @@ from fabric_fl.data.parsing.header import (
 )
 from fabric_fl.data.parsing.qualifiers import Qualifiers
 from fabric_fl.data.parsing.units import conversions, offered_units
-from fabric_fl.data.quality.constant_outcome import one_answer
+from fabric_fl.data.quality.constant_outcome import constant_outcome_question
 from fabric_fl.data.quality.row_account import MERGED, TOTALS, RowAccount
-from fabric_fl.data.quality.row_grain import RowMeaning
+from fabric_fl.data.quality.row_grain import RowGrain
 from fabric_fl.data.quality.total_rows import Totals
 from fabric_fl.data.read_report import Findings
 from fabric_fl.data.schema import Category, Number, Schema, YesNo
@@ -176,17 +176,17 @@ def examine(
         return Examination(open_table(Path(data), schema), ())
     finder = HeaderFinder(schema, chosen)
     layouts = layouts_of(data, chosen, schema, any_size=folder is not None)
-    layout, number, header, sheets = _best(layouts, finder, len(schema.of_files))
+    layout, number, header, sheets = _best(layouts, finder, len(schema.file_columns))
     missing = [
         column.name
-        for column in schema.of_files
+        for column in schema.file_columns
         if column.name not in header.places
         and column.name not in chosen.absent
-        and not (column is schema.group and schema.is_unanswered)
+        and not (column is schema.group and schema.is_for_prediction)
     ]
     problems = [
         *(_missing_column(name, layout.head[number], header) for name in missing),
-        *(Problem(said_twice(name, options)) for name, options in header.twice.items()),
+        *(Problem(duplicate_header_message(name, options)) for name, options in header.twice.items()),
     ]
     if problems:
         return Examination(None, tuple(problems), layout.notes)
@@ -194,13 +194,13 @@ def examine(
     return reading.run(sheet_question(sheets, layout.sheet) if len(sheets) > 1 else None)
 
 
-def said_twice(name: str, options: Sequence[str]) -> str:
+def duplicate_header_message(name: str, options: Sequence[str]) -> str:
     """Return the message for a column that several headers match, with the `--column` option that chooses each."""
     ways = " or ".join(shlex.join(("--column", option)) for option in options)
     return f"{len(options)} headers stand for {name}; name the right one: {ways}"
 
 
-def reading_as_usual(
+def with_earlier_options(
     data: Any, schema: Schema, reading: ReadingOptions | None, usual: ReadingOptions | None
 ) -> ReadingOptions:
     """Return a table's reading options, completed from those that its owner gave for earlier tables.
@@ -229,7 +229,7 @@ def reading_as_usual(
         header: column
         for header, column in usual.columns.items()
         if heading(header) in headers
-        and all(each.removesuffix(".since").removesuffix(".until") in known for each in meanings(column))
+        and all(each.removesuffix(".since").removesuffix(".until") in known for each in mapping_targets(column))
     }
     return replace(
         chosen,
@@ -254,7 +254,7 @@ def unread_headers(data: Any, schema: Schema, options: ReadingOptions | None = N
         return []
     chosen = options or ReadingOptions()
     layout, number, header, _ = _best(
-        layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.of_files)
+        layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.file_columns)
     )
     return [" ".join(str(layout.head[number][position]).split()) for position in header.unused]
 
@@ -268,7 +268,7 @@ def numbered_rows(
         TableError: As `examine`.
     """
     chosen = options or ReadingOptions()
-    layout, number, *_ = _best(layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.of_files))
+    layout, number, *_ = _best(layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.file_columns))
     width = len(layout.head[number])
     rows = enumerate(islice(layout.rows(), number + 1, None), layout.first + number + 1)
     return layout, layout.head[number], ((place, [*row[:width], *[""] * (width - len(row))]) for place, row in rows)
@@ -317,7 +317,7 @@ def layouts_of(
 
 
 def _check_options(schema: Schema, options: ReadingOptions) -> None:
-    columns = {column.name: column for column in schema.of_files}
+    columns = {column.name: column for column in schema.file_columns}
     for name in (*options.units, *options.absent, *options.yes, *options.no, *options.levels):
         if name not in columns and not schema.leaves_out(name):
             raise _option_error(f"the schema has no column {name!r}", f"Name one of {', '.join(columns)}.")
@@ -374,7 +374,7 @@ def _best(layouts: Sequence[Layout], finder: HeaderFinder, wanted: int) -> tuple
     best = [candidate for candidate in best if not candidate[0].exact] or best
     if not most:
         raise TableError(
-            f"none of the first {HEAD} rows names a column of the schema"
+            f"none of the first {HEAD_ROWS} rows names a column of the schema"
             + "".join(f"; {note}" for layout in layouts[:1] for note in layout.notes),
             code="FL-DATA-HEADER",
             remedy="Keep the row with the columns' names; --column HEADER=COLUMN says what a name stands for.",
@@ -417,7 +417,7 @@ class _RowReader:
         if number + 1 < len(layout.head) and (units := units_row(layout.head[number + 1], header, schema)):
             self._above.append(_headings(next(self._rows)))
             self._next += 1
-        first = list(islice(self._rows, HEAD))
+        first = list(islice(self._rows, HEAD_ROWS))
         self._rows = chain(first, self._rows)
         header = with_units(header, [self._header_row, *first], schema, units or {})
         self._account = RowAccount(layout.head[: number + 1], layout.first, first, options.answers)
@@ -427,8 +427,8 @@ class _RowReader:
         self._typed = _typed_reader(layout, self._width)
         self._uneven = 0
         missing = (*schema.missing, *options.missing)
-        self._plans = [
-            ColumnPlan(
+        self._parsers = [
+            ColumnParser(
                 column,
                 header.places.get(column.name),
                 self._header_row,
@@ -437,20 +437,20 @@ class _RowReader:
                 folder,
                 self._qualifiers.applied(column.name),
             )
-            for column in schema.of_files
+            for column in schema.file_columns
         ]
         self._positions = {position for place in header.places.values() for position in place.positions.values()}
         self._continued = _merged_continuation_rows(layout, self._positions)
         self._options = options
         levels = (words_of(column) for column in schema.columns if isinstance(column, Category))
         self._totals = Totals([row for row in first if len(row) == self._width], {*map(heading, chain(*levels))})
-        self._meaning = None if schema.is_unanswered else RowMeaning(self._header_row, header, schema, options)
+        self._meaning = None if schema.is_for_prediction else RowGrain(self._header_row, header, schema, options)
         self._decimal = options.decimal
         self._possible = dict(READINGS)
         for answer, question in ((options.decimal, DECIMAL), (options.dates, DATES)):
             if answer is not None:
                 self._possible[question] = (answer,)
-        self._numbers = new_parts(folder)
+        self._numbers = new_buffer(folder)
         self._findings = Findings(doubts=list(layout.notes if _takes_any_word(schema) else ()))
         self._wide = 0
 
@@ -464,7 +464,7 @@ class _RowReader:
         findings, places = self._findings, self._numbers.whole().astype(np.int64, copy=False)
         findings.ask(about_sheets)
         self._judge_rows(places)
-        values = {plan.column.name: self._values(plan) for plan in self._plans}
+        values = {parser.column.name: self._values(parser) for parser in self._parsers}
         for question in self._qualifiers.questions():
             findings.ask(question)
         groups = None if self._schema.group is None else values.pop(self._schema.group.name)
@@ -473,7 +473,7 @@ class _RowReader:
         table = Table(self._schema, values, places, groups=groups)
         if self._meaning is not None and not findings.problems:
             table = self._meaning.settle(table, findings)
-        if not findings.problems and (warning := one_answer(table)):
+        if not findings.problems and (warning := constant_outcome_question(table)):
             findings.doubts.append(warning)
         notes = tuple(dict.fromkeys((*self._layout.notes, *findings.notes, *findings.doubts)))
         questions, sentences = tuple(findings.questions), [question.sentence for question in findings.questions]
@@ -506,43 +506,43 @@ class _RowReader:
                     f"{self._header_row[position]}: the value of a merged cell counts for each of its rows"
                 )
 
-    def _values(self, plan: ColumnPlan) -> Integers:
+    def _values(self, parser: ColumnParser) -> Integers:
         """Return a column's values under the remaining candidate format, and report their problems."""
-        reading, findings = self._possible[plan.open][0], self._findings
-        values, has_question = plan.strands[reading].parts.whole(), False
-        if (meanings := plan.meanings(self._options.missing)) is not None:
-            has_question = self._ask_meaning(plan, meanings, values)
+        reading, findings = self._possible[parser.open][0], self._findings
+        values, has_question = parser.candidates[reading].parts.whole(), False
+        if (meanings := parser.meanings(self._options.missing)) is not None:
+            has_question = self._ask_meaning(parser, meanings, values)
             values = meanings.settle(values)
             findings.notes += filter(None, [meanings.note()])
         problems = len(findings.problems)
         if not has_question:  # A question about the words replaces the messages about single cells.
-            self._judge(plan, reading)
+            self._judge(parser, reading)
         can_check_distribution = (
-            len(findings.problems) == problems and not self._each_by_itself and not self._schema.is_unanswered
+            len(findings.problems) == problems and not self._each_by_itself and not self._schema.is_for_prediction
         )
-        for question in plan.questions(values if can_check_distribution else None):
-            findings.ask(question, plan.column.name)
-        findings.doubts += filter(None, [plan.doubt(values) if can_check_distribution else None])
-        self._require_calculated(plan, values)
+        for question in parser.questions(values if can_check_distribution else None):
+            findings.ask(question, parser.column.name)
+        findings.doubts += filter(None, [parser.doubt(values) if can_check_distribution else None])
+        self._require_calculated(parser, values)
         return values
 
-    def _blocks(self) -> Iterator[tuple[Numbers, Stretch]]:
+    def _blocks(self) -> Iterator[tuple[Numbers, RowBlock]]:
         yield from islice(self._blocks_of_rows(_FIRST_BLOCK), 1)
         size = max(_BLOCK, _LARGE_BLOCK // (self._width * ROWS_OF_PART)) if _is_large(self._layout) else _BLOCK
         if self._typed is not None:
             for rows in self._typed.blocks(self._next - self._layout.first, size * ROWS_OF_PART):
                 columns = [rows.column(position) for position in range(self._width)]
-                for plan in self._plans:
-                    plan.glance(columns)
+                for parser in self._parsers:
+                    parser.glance(columns)
                 self._next += len(columns[0])
                 self._rows = self._typed.rest()
                 yield np.arange(self._next - len(columns[0]), self._next), rows
             self._rows = self._typed.rest()
         yield from self._blocks_of_rows(size)
 
-    def _blocks_of_rows(self, size: int) -> Iterator[tuple[Numbers, Stretch]]:
+    def _blocks_of_rows(self, size: int) -> Iterator[tuple[Numbers, RowBlock]]:
         while parts := list(islice(self._parts(), size)):
-            yield np.concatenate([numbers for numbers, _ in parts]), Stretch([columns for _, columns in parts])
+            yield np.concatenate([numbers for numbers, _ in parts]), RowBlock([columns for _, columns in parts])
 
     def _parts(self) -> Iterator[tuple[Numbers, Columns]]:
         """Yield the rows' numbers and columns, a few rows at a time."""
@@ -559,8 +559,8 @@ class _RowReader:
                 numbers, rows = self._even(numbers, rows)
             if rows:
                 columns = columns_of(rows)
-                for plan in self._plans:
-                    plan.glance(columns)
+                for parser in self._parsers:
+                    parser.glance(columns)
                 yield numbers, columns
 
     def _even(self, numbers: Numbers, rows: list[Row]) -> tuple[Numbers, list[Row]]:
@@ -586,16 +586,16 @@ class _RowReader:
             kept.append((number, [*row[: self._width], *[""] * (self._width - len(row))]))
         return np.array([number for number, _ in kept], np.int64), [row for _, row in kept]
 
-    def _take(self, numbers: Numbers, rows: Stretch) -> None:
-        taken: list[tuple[ColumnPlan, Sequence[object], dict[str, Block]]] = []
+    def _take(self, numbers: Numbers, rows: RowBlock) -> None:
+        taken: list[tuple[ColumnParser, Sequence[object], dict[str, Block]]] = []
         # Per row, the number of cells that are empty or invalid under every candidate format.
         unusable = np.zeros(len(numbers), np.int64)
-        for plan in self._plans:
-            cells = plan.cells(rows, len(numbers))
-            blocks = plan.read(rows, cells, self._possible[plan.open])
-            taken.append((plan, cells, blocks))
+        for parser in self._parsers:
+            cells = parser.cells(rows, len(numbers))
+            blocks = parser.read(rows, cells, self._possible[parser.open])
+            taken.append((parser, cells, blocks))
             absent = [block.absent for block in blocks.values() if block.absent is not None]
-            if len(absent) == len(blocks) and plan.column is not self._schema.group:
+            if len(absent) == len(blocks) and parser.column is not self._schema.group:
                 unusable += np.logical_and.reduce(absent)
         is_sparse = unusable * _SPARSE_ROW_DIVISOR >= len(self._schema.columns)
         excluded = self._exclude(numbers, rows, is_sparse, self._repeats_name(taken))
@@ -607,28 +607,28 @@ class _RowReader:
         self._account.add_records(numbers)
         if self._meaning is not None:
             self._meaning.add(rows, is_record, numbers, None if self._typed is None else self._typed.hashes)
-        for plan, cells, blocks in taken:
+        for parser, cells, blocks in taken:
             for reading, block in blocks.items():
-                quoted = plan.at_fault(rows, cells, reading, block)
+                quoted = parser.at_fault(rows, cells, reading, block)
                 kept = list(compress(quoted, is_record)) if excluded else quoted
-                plan.strands[reading].add(block.without(excluded) if excluded else block, numbers, kept)
+                parser.candidates[reading].add(block.without(excluded) if excluded else block, numbers, kept)
 
     def _later(self) -> Iterator[Row]:
         """Return the rows after the latest block, without using them up."""
         self._rows, later = tee(self._rows)
         return later
 
-    def _repeats_name(self, taken: Sequence[tuple[ColumnPlan, Sequence[object], dict[str, Block]]]) -> Mask:
+    def _repeats_name(self, taken: Sequence[tuple[ColumnParser, Sequence[object], dict[str, Block]]]) -> Mask:
         """Return a mask of the rows that repeat a column's header, which a catch-all level would accept as a value."""
-        plan, cells, _ = next((each for each in taken if each[0].place is not None), taken[0])
-        names = [self._header_row[position] for position in plan.place.positions.values()] if plan.place else []
+        parser, cells, _ = next((each for each in taken if each[0].place is not None), taken[0])
+        names = [self._header_row[position] for position in parser.place.positions.values()] if parser.place else []
         if isinstance(cells, TypedCells):
             return cells.are_in(names)
         if not any(name in iter(cells) for name in names):  # Few blocks repeat a header, and this test is faster.
             return np.zeros(len(cells), np.bool_)
         return np.fromiter((cell in names for cell in cells), np.bool_, len(cells))
 
-    def _exclude(self, numbers: Numbers, rows: Stretch, is_sparse: Mask, repeats_name: Mask) -> list[int]:
+    def _exclude(self, numbers: Numbers, rows: RowBlock, is_sparse: Mask, repeats_name: Mask) -> list[int]:
         """Return the indices of the rows that are not records, and note why."""
         words = {index: _headings(rows.row(index)) for index in np.flatnonzero(is_sparse | repeats_name).tolist()}
         kinds = {index: kind for index, row in words.items() if (kind := classify_row(row, self._above))}
@@ -644,13 +644,13 @@ class _RowReader:
         for question, answers in self._possible.items():
             if len(answers) == 1:
                 continue
-            plans = [plan for plan in self._plans if plan.open == question]
-            misfits = {answer: sum(plan.strands[answer].unfit for plan in plans) for answer in answers}
+            parsers = [parser for parser in self._parsers if parser.open == question]
+            misfits = {answer: sum(parser.candidates[answer].unfit for parser in parsers) for answer in answers}
             least = min(misfits.values())
             self._possible[question] = tuple(answer for answer in answers if misfits[answer] < least + lead)
-            for plan in plans:
-                for given_up in plan.strands.keys() - set(self._possible[question]):
-                    del plan.strands[given_up]
+            for parser in parsers:
+                for given_up in parser.candidates.keys() - set(self._possible[question]):
+                    del parser.candidates[given_up]
 
     def _settle_year_first(self) -> None:
         """Read 24-01-30 with the year first only if no other order fits as well. If one does, say so."""
@@ -658,44 +658,43 @@ class _RowReader:
         if YEAR_FIRST not in others:
             return
         self._possible[DATES] = (first, *others[:-1])
-        for plan in (plan for plan in self._plans if plan.open == DATES):
-            if not _are_equal(plan.strands[first], plan.strands.pop(YEAR_FIRST)):
-                text = (
-                    f"{plan.column.name}: the years have two digits, and could also come first. How is 24-01-30 meant?"
-                )
+        for parser in (parser for parser in self._parsers if parser.open == DATES):
+            if not _are_equal(parser.candidates[first], parser.candidates.pop(YEAR_FIRST)):
+                name = parser.column.name
+                text = f"{name}: the years have two digits, and could also come first. How is 24-01-30 meant?"
                 choices = {first: "the year is last", YEAR_FIRST: "the year is first"}
                 self._findings.ask(Question(text, "", choices, DATES, first))
 
     def _ask(self) -> None:
         """Reject a file that can be read in two ways, with different values."""
         for question, answers in self._possible.items():
-            plans = [plan for plan in self._plans if plan.open == question]
-            for plan in plans:
+            parsers = [parser for parser in self._parsers if parser.open == question]
+            for parser in parsers:
                 if len(answers) == 1:
-                    strand = plan.strands[answers[0]]
-                    if strand.unclear and self._is_open(plan, answers[0]):
-                        raise _ambiguity_error(plan.column.name, question, strand.unclear[0])
+                    candidate = parser.candidates[answers[0]]
+                    if candidate.unclear and self._is_open(parser, answers[0]):
+                        raise _ambiguity_error(parser.column.name, question, candidate.unclear[0])
                     continue
-                first, second = (plan.strands[answer] for answer in answers)
+                first, second = (parser.candidates[answer] for answer in answers)
                 if _are_equal(first, second):
                     continue
                 if all(
-                    sum(each.strands[answer].misfits for each in self._plans if answer in each.strands)
+                    sum(each.candidates[answer].misfits for each in self._parsers if answer in each.candidates)
                     for answer in answers
                 ):
                     continue  # Both formats leave invalid cells, which are reported instead.
-                raise _ambiguity_error(plan.column.name, question)
+                raise _ambiguity_error(parser.column.name, question)
 
-    def _ask_meaning(self, plan: ColumnPlan, meanings: Meanings, values: Integers) -> bool:
+    def _ask_meaning(self, parser: ColumnParser, meanings: Meanings, values: Integers) -> bool:
         """Ask which of a column's unknown words mean yes and no. Return whether a question was asked."""
-        if left_out := meanings.is_one_left_out():
-            if plan.column.name == self._schema.target:
+        if left_out := meanings.missing_answer_question():
+            if parser.column.name == self._schema.target:
                 self._findings.problems.append(left_out)
             else:
                 self._findings.doubts.append(left_out.text)
         question = meanings.question()
         others = np.flatnonzero(values == OTHER)
-        if question is None or (self._each_by_itself and plan.strands[NOTHING].misfits == 1):
+        if question is None or (self._each_by_itself and parser.candidates[NOTHING].misfits == 1):
             return False  # The words are known, or the only unknown one is a typo.
         if self._each_by_itself and len(others) == 1:
             row = int(self._numbers.whole()[others[0]])
@@ -705,82 +704,88 @@ class _RowReader:
             self._findings.problems.append(question)
         return True
 
-    def _is_open(self, plan: ColumnPlan, mark: str) -> bool:
+    def _is_open(self, parser: ColumnParser, mark: str) -> bool:
         """Return whether neither the owner nor another cell of the column says what its decimal mark is."""
-        return self._decimal is None and plan.numbers is not None and mark not in plan.numbers.proven
+        return self._decimal is None and parser.numbers is not None and mark not in parser.numbers.proven
 
-    def _require_calculated(self, plan: ColumnPlan, values: Integers) -> None:
+    def _require_calculated(self, parser: ColumnParser, values: Integers) -> None:
         """Report a column with formulas that have no result, because no spreadsheet has calculated them yet."""
-        positions = set(plan.place.positions.values()) if plan.place is not None else set()
+        positions = set(parser.place.positions.values()) if parser.place is not None else set()
         if positions & self._layout.uncalculated and ((values == missing_in(values)) | (values == 0)).any():
-            text = f"{plan.column.name}: has formulas that have not been calculated yet"
+            text = f"{parser.column.name}: has formulas that have not been calculated yet"
             self._findings.problems.append(Problem(f"{text}; open the file in a spreadsheet and save it"))
 
-    def _without_effect(self, plan: ColumnPlan, column: Number, strand: ColumnCandidate) -> Iterator[str]:
+    def _without_effect(self, parser: ColumnParser, column: Number, candidate: ColumnCandidate) -> Iterator[str]:
         """Yield a warning for each reading option that has no effect on a column."""
         unit = self._options.units.get(column.name)
-        if plan.named is not None and unit not in (None, plan.named):
+        if parser.named is not None and unit not in (None, parser.named):
             option = f"--unit {column.name}={unit}"
-            yield f"{column.name}: the file says that these are {plan.named}; {option} has no effect"
+            yield f"{column.name}: the file says that these are {parser.named}; {option} has no effect"
         low, high = column.bounds
         for word in self._options.missing:
-            code = plan.numbers.exact(folded(word), ".") if plan.numbers is not None else None
-            if code is not None and low <= code <= high and any((part == code).any() for part in strand.parts):
+            code = parser.numbers.exact(folded(word), ".") if parser.numbers is not None else None
+            if code is not None and low <= code <= high and any((part == code).any() for part in candidate.parts):
                 option = shlex.join(("--answer", f"{column.name}:{word}=missing"))
                 yield f"{column.name}: {word} is plausible, and stays a value; to count it as missing, use {option}"
 
-    def _judge(self, plan: ColumnPlan, reading: str) -> None:
-        column, strand, doubts = plan.column, plan.strands[reading], self._findings.doubts
-        misfits, more = list[Problem](), strand.misfits
-        for problem in (plan.misfit(row, cell, reading) for row, cell in strand.quoted):
+    def _judge(self, parser: ColumnParser, reading: str) -> None:
+        column, candidate, doubts = parser.column, parser.candidates[reading], self._findings.doubts
+        misfits, more = list[Problem](), candidate.misfits
+        for problem in (parser.misfit(row, cell, reading) for row, cell in candidate.quoted):
             if problem.question is None or all(problem.question != other.question for other in misfits):
                 misfits.append(problem)
                 more -= 1
         if more:
             misfits.append(Problem(f"{column.name}: {more} more such cells", column=column.name, kind=MORE_CELLS))
-        if self._each_by_itself and strand.misfits <= min(strand.given + strand.outside, FOLLOWED):
-            self._unfit.update(number for rows in strand.unfit_rows for number in rows.tolist())
+        if self._each_by_itself and candidate.misfits <= min(candidate.given + candidate.outside, MAX_TRACKED_MISFITS):
+            self._unfit.update(number for rows in candidate.unfit_rows for number in rows.tolist())
             doubts += [problem.text for problem in misfits]
         else:
             self._findings.problems += misfits
-        if plan.place is not None and not strand.given and not strand.misfits and not strand.outside and strand.parts:
+        if (
+            parser.place is not None
+            and not candidate.given
+            and not candidate.misfits
+            and not candidate.outside
+            and candidate.parts
+        ):
             doubts.append(f"{column.name}: no record has a value")
-        if isinstance(column, Category) and plan.place is not None and column.name != self._schema.target:
-            lacking = len(strand.parts) - strand.given - strand.misfits
-            if lacking and strand.given:
+        if isinstance(column, Category) and parser.place is not None and column.name != self._schema.target:
+            lacking = len(candidate.parts) - candidate.given - candidate.misfits
+            if lacking and candidate.given:
                 self._findings.notes.append(
                     f"{column.name}: {lacking} records without a value stay, with none of its levels"
                 )
         if not isinstance(column, Number):
             return
-        if plan.numbers is not None and plan.numbers.has_flags:
+        if parser.numbers is not None and parser.numbers.has_flags:
             self._findings.notes.append(
                 f"{column.name}: the flags for high and low values, such as H and L, are ignored"
             )
-        if loss := strand.rounded.loss(column, strand.parts):
+        if loss := candidate.rounded.loss(column, candidate.parts):
             doubts.append(loss)
-        doubts += self._without_effect(plan, column, strand)
-        if not strand.outside:
+        doubts += self._without_effect(parser, column, candidate)
+        if not candidate.outside:
             return
-        count = strand.outside + strand.given
+        count = candidate.outside + candidate.given
         within = f"not within {column.low} to {column.high}{f' {column.unit}' if column.unit else ''}"
-        where = ", ".join(map(str, strand.far)) + (", …" if strand.outside > len(strand.far) else "")
-        fitting = [unit for unit in offered_units(column) if plan.numbers is not None and plan.numbers.fits(unit)]
+        where = ", ".join(map(str, candidate.far)) + (", …" if candidate.outside > len(candidate.far) else "")
+        fitting = [unit for unit in offered_units(column) if parser.numbers is not None and parser.numbers.fits(unit)]
         is_clear = (
-            {*fitting}.isdisjoint(units_of(column)) or plan.named is not None or column.name in self._options.units
+            {*fitting}.isdisjoint(units_of(column)) or parser.named is not None or column.name in self._options.units
         )
-        if strand.outside <= count * _MAX_IMPLAUSIBLE_SHARE or (
-            self._each_by_itself and is_clear and strand.outside <= strand.given
+        if candidate.outside <= count * _MAX_IMPLAUSIBLE_SHARE or (
+            self._each_by_itself and is_clear and candidate.outside <= candidate.given
         ):
             doubts.append(
-                f"{column.name}: {strand.outside} of {count} values are {within} and count as missing (rows {where})"
+                f"{column.name}: {candidate.outside} of {count} values are {within} and count as missing (rows {where})"
             )
             return
-        remedy = "correct the unit in the file" if plan.named else f"--unit {column.name}={' or '.join(fitting[:1])}"
+        remedy = "correct the unit in the file" if parser.named else f"--unit {column.name}={' or '.join(fitting[:1])}"
         hint = f"; as {' or '.join(fitting)} they would be: {remedy}" if fitting else ""
-        which = f" (rows {where})" if strand.given else ""
-        fault = f"{strand.outside} of {count} values are {within}{which}"
-        units = () if plan.named else tuple(fitting)
+        which = f" (rows {where})" if candidate.given else ""
+        fault = f"{candidate.outside} of {count} values are {within}{which}"
+        units = () if parser.named else tuple(fitting)
         self._findings.problems.append(
             Problem(f"{column.name}: {fault}{hint}", column=column.name, kind=RANGE, fault=fault, choices=units)
         )

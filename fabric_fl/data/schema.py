@@ -21,7 +21,7 @@ Scaling = tuple[str, str]
 CELLS = 64
 """The number of equal histogram bins ("cells") into which a numeric column's plausible range is divided."""
 
-LEAST = 10
+DEFAULT_MIN_COUNT = 10
 """The default minimum number of records behind a published count."""
 
 SPANS = ("years", "months", "weeks", "days")
@@ -286,7 +286,7 @@ class Schema:
     columns: tuple[Column, ...]
     target: str
     missing: tuple[str, ...] = ()
-    least: int = LEAST
+    least: int = DEFAULT_MIN_COUNT
     group: Group | None = None
     start: str | None = None
 
@@ -306,33 +306,37 @@ class Schema:
         return tuple(column.name for column in self.columns if isinstance(column, Number) and column.usual is None)
 
     @property
-    def of_files(self) -> tuple[Column, ...]:
+    def file_columns(self) -> tuple[Column, ...]:
         """Return all columns that are read from a file, including the group column."""
         return self.columns if self.group is None else (*self.columns, self.group)
 
     @property
-    def is_unanswered(self) -> bool:
+    def is_for_prediction(self) -> bool:
         """Return whether the schema describes records for prediction, which have no target column."""
         return all(column.name != self.target for column in self.columns)
 
     def leaves_out(self, name: str) -> bool:
         """Return whether `name` is the target column that this schema of records for prediction omits."""
-        return self.is_unanswered and name == self.target
+        return self.is_for_prediction and name == self.target
 
     def column(self, name: str) -> Column:
-        return next(column for column in self.of_files if column.name == name)
+        return next(column for column in self.file_columns if column.name == name)
 
     def to_json(self) -> dict[str, Any]:
         fields: dict[str, Any] = {"columns": [column.to_json() for column in self.columns], "target": self.target}
         if self.missing:
             fields["missing"] = list(self.missing)
-        if self.least != LEAST:
+        if self.least != DEFAULT_MIN_COUNT:
             fields["least"] = self.least
         if self.group is not None:
             fields["group"] = self.group.to_json()
         if self.start is not None:
             fields["from"] = self.start
         return fields
+
+    of_files = file_columns  # Released programs use this name.
+
+    is_unanswered = is_for_prediction  # Released programs use this name.
 
 
 def canonical(value: Any) -> str:

@@ -8,7 +8,7 @@ from fractions import Fraction
 from pathlib import Path
 
 from fabric_fl.data.errors import SchemaError
-from fabric_fl.data.schema import LEAST, SPANS, Category, Column, Group, Level, Number, Schema, YesNo
+from fabric_fl.data.schema import DEFAULT_MIN_COUNT, SPANS, Category, Column, Group, Level, Number, Schema, YesNo
 from fabric_fl.data.words import folded, heading
 from hlf.osutil.strictyaml import Field, load
 
@@ -23,7 +23,7 @@ _FIELDS = {
 }
 UNANSWERED = "???"
 """The placeholder in a drafted schema for a value that a person must fill in."""
-MOST_COLUMNS = 1000
+MAX_COLUMNS = 1000
 TOO_WIDE = (
     "Keep the columns that matter. Or take part with arrays, which may have any width: `fabric-fl docs data` says "
     "how, under 'More than 1,000 columns'."
@@ -49,9 +49,9 @@ def schema_of(root: Field) -> Schema:
     fields = root.mapping(("columns", "target"), ("missing", "least", "group", "from"))
     columns: list[Column] = []
     headers: dict[str, str] = {}
-    if (number := fields["columns"].length) > MOST_COLUMNS:
+    if (number := fields["columns"].length) > MAX_COLUMNS:
         raise SchemaError(
-            fields["columns"].remark(f"{number:,} columns, and a schema has {MOST_COLUMNS:,} at most"), remedy=TOO_WIDE
+            fields["columns"].remark(f"{number:,} columns, and a schema has {MAX_COLUMNS:,} at most"), remedy=TOO_WIDE
         )
     for place in fields["columns"].sequence(minimum=2):
         column = column_of(place)
@@ -66,7 +66,7 @@ def schema_of(root: Field) -> Schema:
         tuple(columns),
         target,
         _words(fields, "missing"),
-        fields["least"].integer(2, 1_000_000) if "least" in fields else LEAST,
+        fields["least"].integer(2, 1_000_000) if "least" in fields else DEFAULT_MIN_COUNT,
         _group(fields["group"], headers) if "group" in fields else None,
         _start(fields["from"], columns, target) if "from" in fields else None,
     )

@@ -13,9 +13,9 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data.analysis_plan import Plan, plan_of
-from fabric_fl.data.counts import Counts, constants, width
+from fabric_fl.data.counts import Counts, scaling_constants, width
 from fabric_fl.data.errors import SchemaError, TableError
-from fabric_fl.data.linked_schema import Crossing, CrossingFileError, crossing_of
+from fabric_fl.data.linked_schema import CrossingFileError, LinkedLayout, linked_schema_of
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.policy import Policy, policy_of
 from fabric_fl.data.population import Population
@@ -45,7 +45,7 @@ class DataSpec:
     counts: Counts | None = None
     counted: str | None = None
     policy: Policy | None = None
-    crossing: Crossing | None = None
+    crossing: LinkedLayout | None = None
     plan: Plan | None = None
 
     def to_text(self) -> str:
@@ -77,7 +77,7 @@ class DataSpec:
             raise SchemaError("the task's data is not a JSON object") from error
         plan = None if plan_json is None else plan_of(loads(canonical(plan_json), "the task's plan", SchemaError))
         if "parts" in fields:
-            joint, crossing = crossing_of(loads(canonical(fields), "the task's data", CrossingFileError))
+            joint, crossing = linked_schema_of(loads(canonical(fields), "the task's data", CrossingFileError))
             return cls(joint, crossing=crossing, plan=plan)
         schema = schema_of(loads(canonical(fields), "the task's data", SchemaError))
         policy = (
@@ -102,7 +102,9 @@ class DataSpec:
     def scaling(self) -> dict[str, tuple[str, str]]:
         """The centre and scale of each numeric column, as decimal text."""
         return {
-            column.name: constants(column, self.counts) for column in self.schema.columns if isinstance(column, Number)
+            column.name: scaling_constants(column, self.counts)
+            for column in self.schema.columns
+            if isinstance(column, Number)
         }
 
     @property
@@ -133,7 +135,7 @@ class DataSpec:
         return values.astype(np.int64) if column.answers else column.numbers(values, self.scaling[column.name])
 
     @property
-    def unanswered(self) -> Schema:
+    def prediction_schema(self) -> Schema:
         """The schema of records for prediction, which have no target column."""
         return replace(self.schema, columns=self.schema.features)
 
@@ -173,12 +175,14 @@ class DataSpec:
             )
         layout = Layout("a record", [names], lambda: iter([names, row]), first=0, explicit=True)
         needed = self.needed if needed is None else needed
-        absent = tuple(column.name for column in self.schema.of_files if column.name not in needed)
+        absent = tuple(column.name for column in self.schema.file_columns if column.name not in needed)
         table = read_table(layout, self.schema, replace(options, absent=absent))
         lacking = [name for name in needed if not table.given(name).all()]
         if lacking:
             raise TableError(f"the record has no value for {', '.join(lacking)}", remedy="Give one that is plausible.")
         return table
+
+    unanswered = prediction_schema  # Released programs use this name.
 
 
 def _options_for_headers(reading: ReadingOptions, names: Collection[str]) -> ReadingOptions:

@@ -18,7 +18,7 @@ from fabric_fl.data.words import NOTHING, heading, without_zeros, word_of
 
 T = TypeVar("T")
 
-HIGHEST = 1 << 63
+FINGERPRINT_LIMIT = 1 << 63
 """Fingerprints are uniformly distributed from 0 up to this bound, which is excluded."""
 _TOP_CELLS = 20  # So many of the most frequent cells are checked for words that mean a missing ID.
 _CACHE_SIZE = 200_000
@@ -50,7 +50,7 @@ ROUNDED = (
 """Why a cell such as 1.23457E+11 identifies no patient."""
 
 
-def rank(header: str) -> int | None:
+def id_header_rank(header: str) -> int | None:
     """Return how likely a header is that of a patient or machine ID: 0 for most likely, None for not at all."""
     words = heading(header)
     for index, names in enumerate(_RANKS):
@@ -61,12 +61,12 @@ def rank(header: str) -> int | None:
 
 def is_identity(header: str) -> bool:
     """Return whether a header names an individual's ID, such as "device id", and not a kind, such as "device"."""
-    return rank(header) in range(len(_RANKS) - 1)
+    return id_header_rank(header) in range(len(_RANKS) - 1)
 
 
-def chosen(headers: Mapping[T, str]) -> T | None:
+def likeliest_id_column(headers: Mapping[T, str]) -> T | None:
     """Return the key of the header that is most likely that of a patient or machine ID; None if there is none."""
-    ranks = {key: header_rank for key, header in headers.items() if (header_rank := rank(header)) is not None}
+    ranks = {key: header_rank for key, header in headers.items() if (header_rank := id_header_rank(header)) is not None}
     return min(ranks, key=ranks.__getitem__, default=None)
 
 
@@ -76,7 +76,7 @@ def are_repeated(counts: Counter[T]) -> bool:
     return len(counts) > 1 and records - len(counts) >= _MIN_REPEATED_SHARE * records > 0
 
 
-class Unnamed:
+class UndeclaredIdColumn:
     """Counts the records per ID in a likely ID column of a file whose schema names no `group`.
 
     Args:
@@ -97,7 +97,7 @@ class Unnamed:
             row: The file's header row.
             unused: Indices of the columns that the schema does not use.
         """
-        position = chosen({position: str(row[position]) for position in unused})
+        position = likeliest_id_column({position: str(row[position]) for position in unused})
         return None if position is None else cls(position, str(row[position]))
 
     def add(self, cells: Iterable[object]) -> None:

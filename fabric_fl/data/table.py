@@ -15,7 +15,7 @@ from fabric_fl.data.values import Integers, Mask, missing_in
 
 Value = str | bool | None
 
-STRETCH = 1 << 16
+CHUNK_RECORDS = 1 << 16
 """The number of records that are loaded into memory at a time."""
 
 
@@ -102,9 +102,9 @@ class Table:
         return replace(self, values=values, rows=self.rows[chosen], groups=groups)
 
     def stretches(self) -> Iterator[Table]:
-        """Yield the table in consecutive chunks of `STRETCH` records, each loaded into memory."""
-        for start in range(0, len(self), STRETCH):
-            yield self.take(slice(start, start + STRETCH)).in_memory()
+        """Yield the table in consecutive chunks of `CHUNK_RECORDS` records, each loaded into memory."""
+        for start in range(0, len(self), CHUNK_RECORDS):
+            yield self.take(slice(start, start + CHUNK_RECORDS)).in_memory()
 
     def in_memory(self) -> Table:
         """Return the table with its values in memory."""

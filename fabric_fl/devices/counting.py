@@ -12,7 +12,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data import DataSpec, ReadingOptions, Schema, Table, TableError
-from fabric_fl.data.counts import MOST
+from fabric_fl.data.counts import MAX_COUNT
 from fabric_fl.data.schema import CELLS, Column, Number
 from fabric_fl.data.values import Integers, missing_in
 from fabric_fl.devices.collector import RoundCollector
@@ -47,7 +47,7 @@ class DeviceTable(OwnTable):
         work = {"kind": "counts", "columns": columns_of(data, self.reading)}
         size = sum(map(_width, schema.columns))
         poll_until(lambda: self._collector.can_begin("counting", work), _POLL_S)
-        self._collector.open(Round(H("fl/devices/v1", data), "counting", work, b"", "", size, 0, MOST, 1))
+        self._collector.open(Round(H("fl/devices/v1", data), "counting", work, b"", "", size, 0, MAX_COUNT, 1))
         while (ended := self._collector.end_if_complete()) is None:
             time.sleep(_POLL_S)
         return table_of(schema, ended.sums.total()), None

@@ -96,7 +96,7 @@ def duty_of(action: Action, task: Mapping[str, Any] | None = None, me: str | Non
     return Duty(what, "person", action.when, command, action.task, action.round, about, buttons)
 
 
-def invited(
+def actions_to_offer(
     actions: Iterable[Action], me: str, left: Container[str] = (), declined: Container[tuple[str, str]] = ()
 ) -> Iterator[Action]:
     """Yield the actions to offer a user, without votes on their own organisation and waits for those who are gone.
@@ -189,7 +189,7 @@ def run_command(task: Mapping[str, Any], me: str | None = None) -> str:
     """
     kind = task["model"]["kind"]
     name = question_name(task["id"], kind, task.get("data"))
-    brings = brought(task, me)
+    brings = required_input(task, me)
     if brings == PROGRAM:
         return PROGRAM
     given = {
@@ -201,7 +201,7 @@ def run_command(task: Mapping[str, Any], me: str | None = None) -> str:
     return command_line("participant", "run", name, *given[brings])
 
 
-def brought(task: Mapping[str, Any], me: str | None = None) -> str:
+def required_input(task: Mapping[str, Any], me: str | None = None) -> str:
     """Return the input that an organisation provides: `TABLE`, `ARRAYS`, `LOG`, `NOTHING` or `PROGRAM`."""
     if not kind_of(task["model"]["kind"]).trainers:
         return PROGRAM

@@ -11,7 +11,7 @@ from fabric_fl.ledger.budgets import spent_of
 from fl_chaincode.records import RUNNING, Budget, Charge, Head, Task
 
 
-def noise_told(ledger: FLLedger, task: Task) -> str:
+def privacy_sentences(ledger: FLLedger, task: Task) -> str:
     """Return in sentences what a task's noise hides and costs its trainers; "" where there is none."""
     if task.privacy is None:
         return ""
@@ -58,7 +58,7 @@ def _running(ledger: FLLedger, task: Task) -> list[tuple[Task, dict[str, int]]]:
 
 
 @dataclass(frozen=True)
-class Payment:
+class StatementLine:
     """A line of a budget's statement.
 
     Attributes:
@@ -76,7 +76,7 @@ class Payment:
     left: str
 
 
-def statement(ledger: FLLedger, budget: Budget, first: Mapping[str, int]) -> tuple[Payment, ...]:
+def statement(ledger: FLLedger, budget: Budget, first: Mapping[str, int]) -> tuple[StatementLine, ...]:
     """Return a statement of a privacy budget, with one line per task in chronological order.
 
     Args:
@@ -98,12 +98,12 @@ def statement(ledger: FLLedger, budget: Budget, first: Mapping[str, int]) -> tup
     return tuple(lines)
 
 
-def _line(budget: Budget, task: str, models: int, first: int | None) -> Payment:
+def _line(budget: Budget, task: str, models: int, first: int | None) -> StatementLine:
     left = max(Decimal(0), Decimal(budget.epsilon) - Decimal(spent_of(budget)))
-    return Payment(task, models, first, spent_of(budget), f"{left:.2f}")
+    return StatementLine(task, models, first, spent_of(budget), f"{left:.2f}")
 
 
-def likelier(epsilon: str) -> str:
+def likelihood_factor(epsilon: str) -> str:
     """Return exp(epsilon) as text: the factor by which one person's record can make any conclusion more likely."""
     times = Decimal(epsilon).exp()
     return f"{times:.1f}" if times < 100 else f"{times:.0f}"
@@ -113,7 +113,7 @@ def meaning(budget: Budget) -> str:
     """Return what is promised to one patient, in a sentence: it follows from the budget, or from more that is spent."""
     spent = Decimal(budget.used) / 10**6
     lowered = spent > Decimal(budget.epsilon)
-    shown = likelier(str(spent) if lowered else budget.epsilon)
+    shown = likelihood_factor(str(spent) if lowered else budget.epsilon)
     about = f"Any conclusion from all models for {budget.purpose} that were trained with noise"
     chance = f"except with a probability of {budget.delta}"
     promise = f"{about} is at most {shown} times as likely with a person's record as without it, {chance}"

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import all_of, in_words
-from fabric_fl.reporting.masking_notice import graded_together
-from fabric_fl.reporting.round_scores import worth
+from fabric_fl.reporting.masking_notice import scored_groups
+from fabric_fl.reporting.round_scores import scores_of_round
 from fabric_fl.reporting.validators import DRAWN
 from fl_chaincode.incentives.standing_rule import AVERAGE, MIN_SCORERS
 from fl_chaincode.records import Settlement, Task
@@ -166,7 +166,7 @@ def _rule_notices(task: Task, in_form: bool) -> Iterator[str]:
             "The rule leave-one-out pays for what the model loses without an update. Equal members look redundant to "
             f"it, so chance decides their payments. To pay by contribution, {remedy}."
         )
-    elif task.budget and task.scoring.is_cumulative and not graded_together(task) and _trains(task):
+    elif task.budget and task.scoring.is_cumulative and not scored_groups(task) and _trains(task):
         if task.privacy is not None:
             remedy = "A task with noise must be masked in this way."
         elif in_form:
@@ -188,7 +188,7 @@ def _grades(task: Task, settlements: Iterable[Settlement]) -> Iterator[Mapping[s
     for settlement in settlements:
         # Validators without held-out records count as scorers, and leave every score at 0 and every grade at average.
         is_scored = any(settlement.scores.values()) or set((settlement.grades or {}).values()) - {AVERAGE}
-        for msp_id, work in worth(task, settlement).items():
+        for msp_id, work in scores_of_round(task, settlement).items():
             if work.grade is not None and (msp_id in grades or (is_scored and work.mark is not None)):
                 grades[msp_id] = work.grade
         yield grades
@@ -215,7 +215,7 @@ def _why_unscored(task: Task, *, has_settled: bool) -> str:
         return "An analysis has no contribution scores: each organisation's totals are masked."
     if task.scoring.rule == "none":
         return "This task has no contribution scores, because its scoring rule is none."
-    groups = graded_together(task)
+    groups = scored_groups(task)
     if not groups:
         return "There are no contribution scores: updates are masked in one group, so all trainers are paid equally."
     if task.scoring.is_cumulative and all(len(set(task.validators) - set(group)) < MIN_SCORERS for group in groups):

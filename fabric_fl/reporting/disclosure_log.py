@@ -1,7 +1,7 @@
 """The disclosure log: everything that an organisation has sent to the consortium, and who could read it.
 
 Everything that an organisation sends is on the ledger in its name, directly or as the digest of a blob. So its ledger
-records are a complete source. `TELLING` and `SILENT` together list every kind of call that writes them.
+records are a complete source. `DISCLOSING_CALLS` and `OTHER_CALLS` together list every kind of call that writes them.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ CALLS: Mapping[type[Record], tuple[str, ...]] = {
     Budget: ("privacy:Declare",),
 }
 """For each record type that discloses something, the contract calls that write it."""
-TELLING = (*chain.from_iterable(CALLS.values()), "attestations:Submit")
+DISCLOSING_CALLS = (*chain.from_iterable(CALLS.values()), "attestations:Submit")
 """Calls that carry something about an organisation or its data; `departed` lists what they have written."""
-SILENT = (
+OTHER_CALLS = (
     *("consortium", "tasks", "masks", "rounds", "validators", "tokens", "prices", "orders", "offers", "updates:Submit"),
     *("declarations:Revoke", "privacy:Recall", "privacy:PayAgain", "participants"),
 )
@@ -113,7 +113,7 @@ def by_history(ledger: FLLedger) -> Times:
     return times
 
 
-def on_days(span: Span | None) -> str:
+def format_span(span: Span | None) -> str:
     """Format a time span: to the minute if it is within one day, otherwise as its first and last day."""
     if span is None:
         return ""
@@ -167,7 +167,7 @@ def _counted(records: Sequence[Record], one: str, what: str) -> tuple[str, Seque
 
 
 def _self_disclosures(ledger: FLLedger, msp_id: str) -> Iterator[tuple[str, Sequence[Record]]]:
-    """Yield what an organisation has said of itself."""
+    """Yield what an organisation has published about itself."""
     own = [participant for participant in ledger.participants() if participant.msp_id == msp_id]
     yield "your organisation's name and contact", own
     declarations = ledger.declarations(msp_id)

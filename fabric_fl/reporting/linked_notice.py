@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fabric_fl.data import DataSpec
-from fabric_fl.data.linked_schema import Crossing
+from fabric_fl.data.linked_schema import LinkedLayout
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.ledger.display_names import listed
 from fl_chaincode.records import Task
@@ -22,20 +22,20 @@ def before_joining(task: Task) -> str:
     )
 
 
-def kept_apart(task: Task) -> str:
+def column_privacy(task: Task) -> str:
     """Return in a sentence who can see the columns of a task."""
     schema, crossing = _linked_schema(task)
     together = _collusion_warning(schema, crossing)
     return f"columns are encrypted: no single organisation can read another's. {together}"
 
 
-def _linked_schema(task: Task) -> tuple[Schema, Crossing]:
+def _linked_schema(task: Task) -> tuple[Schema, LinkedLayout]:
     terms = DataSpec.from_text(task.data or "")
     assert terms.crossing is not None  # asked of tasks that have it
     return terms.schema, terms.crossing
 
 
-def _collusion_warning(schema: Schema, crossing: Crossing) -> str:
+def _collusion_warning(schema: Schema, crossing: LinkedLayout) -> str:
     """Return what organisations can read if they collude, or invent their columns."""
     numbers = [
         column.name for column in schema.columns if isinstance(column, Number) and column.name not in crossing.cuts

@@ -14,9 +14,9 @@ from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 def privacy(task: Task) -> str:
     """Return in a sentence who can read the updates of a task."""
     if task.crossing is not None:
-        from fabric_fl.reporting.linked_notice import kept_apart  # with numpy, for which other tasks do not wait
+        from fabric_fl.reporting.linked_notice import column_privacy  # with numpy, for which other tasks do not wait
 
-        return kept_apart(task)
+        return column_privacy(task)
     if task.masking is None:
         return "updates are plain: " + organisations(task.validators) + " can read each of them, never the data"
     pairs = (
@@ -37,10 +37,10 @@ def _has_group_of_three(task: Task) -> bool:
 
 def readers(task: Task, member: str) -> str:
     """Return a sentence for a trainer about who will read its updates."""
-    return joined("; ", filter(None, readers_apart(task, member)))
+    return joined("; ", filter(None, reader_clauses(task, member)))
 
 
-def readers_apart(task: Task, member: str) -> tuple[str, str]:
+def reader_clauses(task: Task, member: str) -> tuple[str, str]:
     """Return two clauses for a trainer: who can read its updates, and what two colluding members can, or ""."""
     if task.crossing is not None:
         from fabric_fl.reporting.linked_notice import before_joining
@@ -54,7 +54,7 @@ def readers_apart(task: Task, member: str) -> tuple[str, str]:
     return notice, "any two of these together can read what the third one sends" if len(group) == MIN_GROUP_SIZE else ""
 
 
-def opened_exactly(task: Task) -> str:
+def unrounded_metric_warning(task: Task) -> str:
     """Return a warning if validators of a masked task publish a metric without rounding; otherwise ""."""
     if task.masking is None or task.stop is None or not kind_of(task.model.kind).holds_out:
         return ""
@@ -62,7 +62,7 @@ def opened_exactly(task: Task) -> str:
     return f"validators open {name} exactly, because the stop rule compares it; it can reveal single held-out records"
 
 
-def graded_together(task: Task) -> tuple[tuple[str, ...], ...]:
+def scored_groups(task: Task) -> tuple[tuple[str, ...], ...]:
     """Return the units that are scored: single trainers, or masked groups if there are several to compare."""
     if task.masking is None:
         return tuple((trainer,) for trainer in task.trainers)

@@ -66,9 +66,9 @@ def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]
     metric_name = main_metric(newest)
     judge = "loss" if "loss" in newest else metric_name
     known = {number: metrics[judge] for number, metrics in measured.items() if judge in metrics}
-    best = min(known, key=lambda number: (-known[number] if rises(judge) else known[number], number))
+    best = min(known, key=lambda number: (-known[number] if is_higher_better(judge) else known[number], number))
     terms, count = terms_of(data), examples_in(settled[last])
-    value, guess = measured[best].get(metric_name, newest[metric_name]), guesses(loss, terms).get(metric_name)
+    value, guess = measured[best].get(metric_name, newest[metric_name]), baseline_metrics(loss, terms).get(metric_name)
     sentence = _DIVERGED if is_capped(newest.get("loss", 0)) else _sentence(metric_name, value, guess, terms, count)
     curve = curve_metric(newest, is_counted=count is not None)
     return Outcome(metric_name, curve, newest[metric_name], guess, best, last, count, sentence, value)
@@ -84,7 +84,7 @@ def main_metric(metrics: Collection[str]) -> str:
     return next((name for name in _METRIC_PREFERENCE if name in metrics), min(metrics))
 
 
-def rises(metric: str) -> bool:
+def is_higher_better(metric: str) -> bool:
     """Return whether more of a metric is better."""
     return metric.partition(".")[0] in _HIGHER_IS_BETTER
 
@@ -94,7 +94,7 @@ def decimals(examples: int | None) -> int:
     return 3 if examples is None else max(2, int(math.log10(max(1, examples)) / 2) + 1)
 
 
-def guesses(loss: str, terms: DataSpec | None) -> dict[str, float]:
+def baseline_metrics(loss: str, terms: DataSpec | None) -> dict[str, float]:
     """Return the metrics of a baseline that always predicts the same, computed from the initial counts."""
     metrics = {"auc": 0.5} if "crossentropy" in loss else {}
     if terms is None or terms.counts is None or terms.policy is not None:
@@ -114,7 +114,7 @@ def guesses(loss: str, terms: DataSpec | None) -> dict[str, float]:
     return metrics | {"accuracy": max(shares), "loss": -sum(share * math.log(share) for share in shares)}
 
 
-def usual_answer(terms: DataSpec) -> str | None:
+def commonest_outcome(terms: DataSpec) -> str | None:
     """Return the target's most frequent answer; None of a number, or where nobody has counted."""
     target = terms.schema.column(terms.schema.target)
     if terms.counts is None or not target.answers:
@@ -174,7 +174,7 @@ def _accuracy_sentence(value: float, guess: float | None, terms: DataSpec | None
     digits = 0 if examples is None else decimals(examples) - 2
     about = "about " if examples is None else ""  # a masked task opens rounded shares
     own = f"The common model is right for {about}{100 * value:.{digits}f} of 100 {'records' if terms else 'examples'}"
-    usual = usual_answer(terms) if terms else None
+    usual = commonest_outcome(terms) if terms else None
     if guess is None or usual is None:
         return f"{own}."
     always = f"always answering “{usual}”"

@@ -30,14 +30,14 @@ def question(kind: str, subject: str) -> str:
     return begins + called(subject) + ends
 
 
-def standing(votes: int, majority: int) -> str:
+def votes_needed(votes: int, majority: int) -> str:
     """Return a sentence with the number of votes that a motion still needs."""
     missing = majority - votes
     return "One more vote decides." if missing == 1 else f"{missing} more votes decide."
 
 
 def orderers_first(who: str) -> tuple[str, tuple[str, ...]]:
-    """Return why an organisation that runs orderers cannot simply leave the network, and its first steps."""
+    """Return why an organisation that runs orderers cannot leave the network yet, and the steps to take first."""
     why = (
         f"{who} runs orderers of this channel, which put all transactions into blocks. "
         "Other members must take these over first"

@@ -6,7 +6,7 @@ One function decides it for the command line and the pages. With a connection to
 
 and in the web interface, from one snapshot of the local copy::
 
-    steps = reports.steps(reading, caller)
+    steps = queries.todo.steps(snapshot, caller)
 
 The first step is the most urgent one: a headline, or the one line that a command ends with. If no step `must` be
 taken, everything is all right. Texts are sentences that name organisations by their MSP ids;
@@ -29,9 +29,9 @@ from fabric_fl.ledger.status import Action, TaskStatus
 from fabric_fl.ledger.waiting import Standstill, declined, stopped, waits, who_left
 from fabric_fl.reporting.actions import (
     Button,
+    actions_to_offer,
     cancel_button,
     duty_of,
-    invited,
     run_command,
     start_button,
 )
@@ -331,7 +331,7 @@ def _votes(
     ledger: FLLedger, actions: tuple[Action, ...], me: str, left: frozenset[str], declines: set[tuple[str, str]]
 ) -> Iterator[Step]:
     """Yield the votes that others wait for, and those that are a choice."""
-    for action in invited(actions, me, left, declines):
+    for action in actions_to_offer(actions, me, left, declines):
         duty = duty_of(action)
         if duty.who == "person":
             why, _, _ = duty.about.partition(". ")
@@ -347,7 +347,7 @@ def _votes(
             yield Step(duty.what, others, "A majority of the consortium issues tokens.", duty.command)
 
 
-def quiet_on(ledger: FLLedger, task: str) -> float | None:
+def idle_seconds(ledger: FLLedger, task: str) -> float | None:
     """Return the seconds since a task's present round last advanced; None if the peer has no history of it."""
     status = ledger.status(task)
     round_ = status.round

@@ -80,7 +80,7 @@ class RoundPay:
 
 def pay_rounds(ledger: FLLedger, task: Task, msp_id: str) -> Iterator[RoundPay]:
     """Calculate an organisation's payment in each settled round of a task."""
-    standings = CumulativeScores(task.id)
+    cumulative = CumulativeScores(task.id)
     for scored in ledger.scores(task.id).rounds:
         if scored.settlement is None:
             continue
@@ -90,7 +90,7 @@ def pay_rounds(ledger: FLLedger, task: Task, msp_id: str) -> Iterator[RoundPay]:
             if opening is not None and attestation.organisation in scored.settlement.scorers
         }
         round_, model = ledger.round(task.id, scored.round), ledger.model(task.id, scored.j)
-        yield _round(task, msp_id, scored.settlement, round_, model, openings, standings)
+        yield _round(task, msp_id, scored.settlement, round_, model, openings, cumulative)
 
 
 def _round(
@@ -100,7 +100,7 @@ def _round(
     round_: Round,
     model: Model,
     openings: Mapping[str, Opening],
-    standings: CumulativeScores,
+    cumulative: CumulativeScores,
 ) -> RoundPay:
     units = scored_units(model.included, round_.groups)
     own = next((unit for unit, members in units.items() if msp_id in members), None)
@@ -125,7 +125,7 @@ def _round(
         trained=0,
     )
     rule = {"merit": _by_merit, "standing": _by_standing}.get(task.scoring.rule, _by_medians)
-    pay = rule(pay, units, own, openings, standings)
+    pay = rule(pay, units, own, openings, cumulative)
     grades = member_grades(units, pay.grades, model.included) if task.scoring.is_cumulative else pay.grades
     trained = rewards.payments(pay.training, grades, task.scoring.cap_percent).get(msp_id, 0)
     return replace(pay, grades=grades, trained=trained)
@@ -139,10 +139,10 @@ def _scores_from_others(units: Units, own: str | None, given: Mapping[str, Mappi
 
 
 def _by_merit(
-    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], standings: CumulativeScores
+    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], cumulative: CumulativeScores
 ) -> RoundPay:
-    assessed = merit_rule.assess(units, openings, standings.of(Merit, tuple(units)))
-    standings.update(assessed.merits)
+    assessed = merit_rule.assess(units, openings, cumulative.of(Merit, tuple(units)))
+    cumulative.update(assessed.merits)
     if own is None:
         return replace(pay, grades=assessed.grades)
     accounts = MeritRound(
@@ -158,12 +158,12 @@ def _by_merit(
 
 
 def _by_standing(
-    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], standings: CumulativeScores
+    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], cumulative: CumulativeScores
 ) -> RoundPay:
     marks = {scorer: opening.scores for scorer, opening in openings.items()}
-    before = standings.of(Standing, tuple(units))
+    before = cumulative.of(Standing, tuple(units))
     assessed = assess(units, marks, before)
-    standings.update(assessed.standings)
+    cumulative.update(assessed.standings)
     grades = {unit: grade(standing) for unit, standing in assessed.standings.items()}
     pay = replace(pay, average=assessed.gain // max(1, len(units)), grades=grades)
     if own is None:
@@ -174,7 +174,7 @@ def _by_standing(
 
 
 def _by_medians(
-    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], _standings: CumulativeScores
+    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], _cumulative: CumulativeScores
 ) -> RoundPay:
     given = {scorer: opening.scores for scorer, opening in openings.items()}
     scores = {unit: rewards.lower_median(list(_scores_from_others(units, unit, given).values())) for unit in units}

@@ -8,7 +8,7 @@ from math import isqrt
 from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.ledger.display_names import called, joined, organisations
 from fabric_fl.reporting.contributions import relative
-from fabric_fl.reporting.masking_notice import graded_together
+from fabric_fl.reporting.masking_notice import scored_groups
 from fabric_fl.reporting.pay import MeritRound, RoundPay
 from fl_chaincode.incentives import merit_rule
 from fl_chaincode.incentives.standing_rule import MIN_SCORERS
@@ -28,7 +28,7 @@ def explain(task: Task, msp_id: str, rounds: Sequence[RoundPay]) -> Iterator[str
     rounds_of_it = f"{_count(len(rounds), 'round')} of the task {task.id}"
     yield called(msp_id) + f" was paid {paid} of {shares} tokens for {rounds_of_it}."
     yield from masked(task)
-    if graded_together(task):
+    if scored_groups(task):
         yield POINTS
     yield "Tokens are whole, so each payment is rounded."
     by_model = {round_.settlement.j: round_.settlement for round_ in rounds}
@@ -47,7 +47,7 @@ def masked(task: Task) -> Iterator[str]:
     """Yield how a masked task is scored; nothing for a plain one."""
     if task.masking is None:
         return
-    groups = graded_together(task)
+    groups = scored_groups(task)
     if groups:
         members = joined("; ", map(organisations, groups))
         yield "Updates are masked, so each group is scored as a whole and has one contribution: " + members + "."

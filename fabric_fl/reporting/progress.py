@@ -22,7 +22,7 @@ class RoundProgress:
 
     Attributes:
         model: Digest of the model that it committed; "" before that.
-        attested: Who has attested in the round's present attempt.
+        attested: The validators that have attested in the round's present attempt.
         agreeing: How many of the attestations name the same result, at most.
         metrics: Lower medians of the opened metrics, in millionths; empty until the round is settled. See `values`.
         awaits: For whom the round waits, as a sentence; "" where there is nobody, or an open one has no update yet.

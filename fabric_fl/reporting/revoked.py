@@ -38,7 +38,7 @@ class RevokedData:
         return f"{which} of {self.task}"
 
     @property
-    def told(self) -> str:
+    def notice(self) -> str:
         """The notice that follows the organisation's name."""
         data = f"declaration {self.number} for {self.purpose}, in {self.models}"
         return f" has revoked data from which this model has learnt ({data})."
@@ -46,7 +46,7 @@ class RevokedData:
     @property
     def sentence(self) -> Sentence:
         """The warning for anyone who sees or uses the model."""
-        return called(self.participant) + self.told
+        return called(self.participant) + self.notice
 
 
 def revoked_data(ledger: FLLedger, task: str, j: int | None = None) -> tuple[RevokedData, ...]:

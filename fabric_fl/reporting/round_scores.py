@@ -4,25 +4,25 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fabric_fl.reporting.masking_notice import graded_together
+from fabric_fl.reporting.masking_notice import scored_groups
 from fl_chaincode.incentives.standing_rule import MIN_SCORERS
 from fl_chaincode.records import Settlement, Task
 
 
 @dataclass(frozen=True)
 class RoundScore:
-    """Mark and grade in millionths; None where there is none. Members of a masked group have those of the group."""
+    """An update's score (`mark`) and grade in millionths, or None. Members of a masked group have the group's."""
 
     mark: int | None = None
     grade: int | None = None
 
 
-def worth(task: Task, settlement: Settlement) -> dict[str, RoundScore]:
+def scores_of_round(task: Task, settlement: Settlement) -> dict[str, RoundScore]:
     """Return the score and grade of each organisation whose update was scored in a round, by MSP ID."""
     if settlement.grades is None:  # only rules whose scores add up have grades
         return {msp_id: RoundScore(score) for msp_id, score in settlement.scores.items()}
     scores: dict[str, RoundScore] = {}
-    for group in graded_together(task):
+    for group in scored_groups(task):
         first = group[0]  # the ledger names a group's mark and grade after it
         if first in settlement.scores:
             heard = len(set(settlement.scorers) - set(group)) >= MIN_SCORERS

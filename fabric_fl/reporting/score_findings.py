@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from fabric_fl._text import count_of
 from fabric_fl.ledger.display_names import all_of, listed
-from fabric_fl.reporting.masking_notice import graded_together
+from fabric_fl.reporting.masking_notice import scored_groups
 from fl_chaincode.incentives import merit_rule
 from fl_chaincode.incentives.settlement import complete_openings
 from fl_chaincode.incentives.standing_rule import AVERAGE, MIN_SCORERS, Units
@@ -98,7 +98,7 @@ def score_findings(task: Task, settlements: Sequence[Settlement], openings: Iter
     """
     if not task.scoring.by_merit:
         return ScoreFindings()
-    groups = {group[0]: group for group in graded_together(task)}
+    groups = {group[0]: group for group in scored_groups(task)}
     accounts = {unit: Merit.empty(task.id, unit) for unit in groups}
     kinds: dict[str, Counter[str]] = {unit: Counter() for unit in groups}
     most_updates = 0
@@ -146,7 +146,7 @@ def _kinds(
         for unit in helped
     }
     effect = median_high(median_high(abs(score) for score, _ in scores) for scores in given.values())
-    # The score for new work is never above that for helping, so harm alone says nothing about what was new.
+    # The score for new work is never above that for helping, so harm does not show whether anything was new.
     novelty = median_high(max(abs(new - min(0, score)) for score, new in scores) for scores in given.values())
     for unit, tally in helped.items():
         if effect >= _MEASURABLE and _is_majority([scores == (0, 0) for scores in given[unit]]):

@@ -8,7 +8,7 @@ from fabric_fl._text import count_of
 from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.reporting.actions import learns_from_logs
-from fabric_fl.reporting.validators import together
+from fabric_fl.reporting.validators import quorum_risk
 from fl_chaincode.specification import SETTINGS
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
@@ -21,9 +21,9 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         readers: Whether to say who reads updates.
     """
     k, trainers, validators = task["k"], len(task["trainers"]), len(task["validators"])
-    answers = kind_of(task["model"]["kind"]).is_analysis
+    is_analysis = kind_of(task["model"]["kind"]).is_analysis
     who = (
-        f"All {trainers} {'organisations' if answers else 'trainers'} take part in each round."
+        f"All {trainers} {'organisations' if is_analysis else 'trainers'} take part in each round."
         if k >= trainers
         else f"{k} of {trainers} trainers are selected for each round."
     )
@@ -65,12 +65,12 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         who,
         (
             f"The result is accepted when {task['q']} of {validators} organisations have each computed the same one"
-            if answers
+            if is_analysis
             else f"A model is accepted when {task['q']} of {validators} validators have computed the same bytes"
         )
-        + (f": {together(task['q'], validators, 'answer' if answers else 'model')}." if readers else "."),
+        + (f": {quorum_risk(task['q'], validators, 'answer' if is_analysis else 'model')}." if readers else "."),
         *work,
-        _end(task, answers),
+        _end(task, is_analysis),
     ]
     if task.get("series"):
         lines.append(f"It is {task['series']} again, with new patients.")
@@ -107,10 +107,10 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
     return lines
 
 
-def _end(task: dict[str, Any], answers: bool) -> str:
+def _end(task: dict[str, Any], is_analysis: bool) -> str:
     """Return a sentence on when a task ends. For an analysis that runs to convergence, omit the stop metric."""
-    stop, most = task.get("stop"), count_of(task["rounds"], "round" if answers else "model")
-    if answers and stop and stop["metric"] == "step":
+    stop, most = task.get("stop"), count_of(task["rounds"], "round" if is_analysis else "model")
+    if is_analysis and stop and stop["metric"] == "step":
         return f"It ends when the numbers no longer change, after {most} at most."
     return f"It ends after {most}" + (f", or earlier: {_stop(stop)}." if stop else ".")
 

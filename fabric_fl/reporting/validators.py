@@ -14,10 +14,10 @@ _MANY = 9
 def trust(task: Task) -> str:
     """Return in a sentence who checks a task, and how many of them could commit a wrong model."""
     count = len(task.validators)
-    return organisations(task.validators) + f" check{'s' * (count == 1)} it: {together(task.q, count)}"
+    return organisations(task.validators) + f" check{'s' * (count == 1)} it: {quorum_risk(task.q, count)}"
 
 
-def together(quorum: int, count: int, what: str = "model") -> str:
+def quorum_risk(quorum: int, count: int, what: str = "model") -> str:
     """Return in a sentence how many of so many validators could commit a wrong model, or another wrong thing."""
     if count == 1:
         return f"this single validator can commit a wrong {what}"

@@ -8,13 +8,13 @@ from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.ledger import LedgerFormatError
 from fabric_fl.ledger.display_names import organisations
 from fabric_fl.ledger.masked_weights import MaskedTasks
-from fabric_fl.reporting.masking_notice import privacy, readers_apart
+from fabric_fl.reporting.masking_notice import privacy, reader_clauses
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.tasks.taskgroup import COUNTS
 from fl_chaincode.records import Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
-ALONE, TWO, SEVERAL = "alone", "two", "several"
+SINGLE, TWO, SEVERAL = "alone", "two", "several"
 """Who can learn what a clause describes: a single member, two colluding members, or one that compares tasks."""
 
 
@@ -30,15 +30,15 @@ def who_reads(task: Task, member: str | None = None, known: MaskedTasks | None =
 
 
 def who_learns(task: Task, member: str | None, known: MaskedTasks | None = None) -> tuple[tuple[str, str], ...]:
-    """Return the clauses of `who_reads`, each after `ALONE`, `TWO` or `SEVERAL`."""
+    """Return the clauses of `who_reads`, each paired with its level: `SINGLE`, `TWO` or `SEVERAL`."""
     return tuple(_clauses(task, member if member in task.trainers else None, known))
 
 
 def _clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Iterator[tuple[str, str]]:
     counts = task.model.kind == COUNTS
     if task.masking is None or task.crossing is not None or not (counts or kind_of(task.model.kind).results):
-        single, two = (privacy(task), "") if member is None else readers_apart(task, member)
-        yield ALONE, single
+        single, two = (privacy(task), "") if member is None else reader_clauses(task, member)
+        yield SINGLE, single
         if two:
             yield TWO, two
     else:
@@ -47,8 +47,8 @@ def _clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Itera
             import_object(describe)(task.model.kind, task.model.architecture, terms) if describe and terms else None
         )
         what = "counts" if counts and analysis is None else "totals"
-        yield ALONE, f"members read only the combined {what} of " + organisations(task.trainers)
-        yield from ((ALONE, clause) for clause in (analysis.reveals() if analysis else ()))
+        yield SINGLE, f"members read only the combined {what} of " + organisations(task.trainers)
+        yield from ((SINGLE, clause) for clause in (analysis.reveals() if analysis else ()))
         if any(len(group) == MIN_GROUP_SIZE for group in task.groups):
             yield TWO, "any two of these together can read what the third one sends"
     if task.masking is None or known is None:

@@ -16,8 +16,8 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import DataSpec, Schema, TableError
-from fabric_fl.data.counts import Counts, count, count_in_threes, join, split, width
-from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.data.counts import Counts, count, count_rounded, join, split, width
+from fabric_fl.data.random_rounding import keyed_uniform
 from fabric_fl.learning.disclosure.history_store import AnalysisHistory
 from fabric_fl.learning.disclosure.populations import patients_of
 from fabric_fl.learning.errors import DataError, ModelError
@@ -197,7 +197,7 @@ def counts_to_send(
         return split([int(number) for number in json.loads(kept.read_text(encoding="utf-8"))], schema), True
     if version == 1 or private is None:
         return count(table.parts(schema)[0]), False
-    return count_in_threes(table.records(schema, held_out=False)[0], chance_of(own_key(private))), False
+    return count_rounded(table.records(schema, held_out=False)[0], keyed_uniform(own_key(private))), False
 
 
 def _counts_file(folder: Path, schema: Schema, version: int) -> Path:

@@ -13,11 +13,11 @@ import numpy as np
 
 from fabric_fl.data import ReadingOptions, Table, TableError, read_table
 from fabric_fl.data.counts import require_enough
-from fabric_fl.data.link_keys import patient_numbers, people_of
-from fabric_fl.data.quality.constant_outcome import one_answer
+from fabric_fl.data.link_keys import patient_numbers, read_identifiers
+from fabric_fl.data.quality.constant_outcome import constant_outcome_question
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.spec import DataSpec
-from fabric_fl.data.subject_ids import HIGHEST
+from fabric_fl.data.subject_ids import FINGERPRINT_LIMIT
 from fabric_fl.data.values import Integers, Mask, missing_in
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
@@ -129,7 +129,12 @@ class OwnTable:
             table = self.records(terms.schema, held_out=False)[0]
         except TableError as error:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
-        return "\n".join(filter(None, [*(f"{each.sentence}." for each in table.questions), one_answer(table)])) or None
+        return (
+            "\n".join(
+                filter(None, [*(f"{each.sentence}." for each in table.questions), constant_outcome_question(table)])
+            )
+            or None
+        )
 
     def require_readable(self, data: str) -> None:
         """Refuse a table that does not have the columns of a task's `data`, whatever values its records lack.
@@ -149,7 +154,7 @@ class OwnTable:
 
         Args:
             schema: The columns to read.
-            headers: The header of each identifier's column, by identifier name; see `people_of`.
+            headers: The header of each identifier's column, by identifier name; see `read_identifiers`.
             dates: Names of the identifiers that are dates.
             usable: A function that returns the table without the records that cannot take part.
 
@@ -157,7 +162,7 @@ class OwnTable:
             TableError: The table does not fit the schema.
         """
         table = usable(self.records(schema, held_out=False)[0])
-        return table, people_of(self._data, table, headers, dates, self.reading)
+        return table, read_identifiers(self._data, table, headers, dates, self.reading)
 
     def patient_numbers(self, schema: Schema) -> tuple[int, Integers] | None:
         """Return the kind and the fingerprints of the table's patient numbers; None if it has none.
@@ -273,7 +278,7 @@ def _holdout_mask(table: Table, share: HoldoutFraction) -> Mask:
     """
     if table.groups is None:
         return _holdout_mask_by_values(table, share)
-    chosen = table.groups < int(share.value * HIGHEST)
+    chosen = table.groups < int(share.value * FINGERPRINT_LIMIT)
     has_no_id = table.groups == missing_in(table.groups)
     if has_no_id.any():
         chosen[has_no_id] = _holdout_mask_by_values(table.take(has_no_id), share)

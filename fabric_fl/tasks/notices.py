@@ -10,14 +10,18 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from fabric_fl.reporting.contributions import creation_notices
-from fabric_fl.reporting.masking_notice import opened_exactly
+from fabric_fl.reporting.masking_notice import unrounded_metric_warning
 from fabric_fl.reporting.validators import traffic_warning
 from fl_chaincode.records import Task
 
 
 def task_notices(task: Task, *, in_form: bool = False) -> tuple[str, ...]:
     """Return the notices about a task's scores, payments, privacy and traffic. It need not be on the ledger yet."""
-    notices = (*creation_notices(task, in_form=in_form), opened_exactly(task), traffic_warning(task, in_form=in_form))
+    notices = (
+        *creation_notices(task, in_form=in_form),
+        unrounded_metric_warning(task),
+        traffic_warning(task, in_form=in_form),
+    )
     return tuple(filter(None, notices))
 
 

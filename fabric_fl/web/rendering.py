@@ -13,13 +13,13 @@ import jinja2
 from markupsafe import Markup
 from starlette.concurrency import run_in_threadpool
 
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.participant_flow import NOT_RECORDED, ROUNDING
 from fabric_fl.ledger.display_names import all_of, capitalised, date_in_words, in_words, listed, organisations
 from fabric_fl.ledger.money import money
 from fabric_fl.reporting.actions import revoke
 from fabric_fl.reporting.caveat import NOT_PROVEN
-from fabric_fl.reporting.disclosure_log import on_days
+from fabric_fl.reporting.disclosure_log import format_span
 from fabric_fl.reporting.task_text import sentences, thousands
 from fabric_fl.web import filters
 from fabric_fl.workspace import table_store
@@ -74,7 +74,7 @@ def environment() -> jinja2.Environment:
             filters.measured,
         ),
         *(filters.moment, filters.named, filters.pay_rule, filters.pretty, filters.round_state),
-        *(all_of, in_words, listed, money, role_name, spoken),
+        *(all_of, in_words, listed, money, role_name, as_words),
         *(date_in_words, organisations, sentences, filters.signed, thousands, filters.tone, filters.wait_for),
     )
     templates.globals |= {"not_proven": NOT_PROVEN, "not_recorded": NOT_RECORDED, "rounding": ROUNDING}
@@ -85,7 +85,7 @@ def environment() -> jinja2.Environment:
     templates.filters |= {
         "file_size": table_store.format_size,
         "local_time": filters.local_time,
-        "on_days": on_days,
+        "on_days": format_span,
         "revoke": revoke,
     }
     return templates

@@ -13,7 +13,7 @@ from fabric_fl.analyses.presentation import Analysis
 from fabric_fl.analyses.report import Report, measured, p_value
 from fabric_fl.analyses.report import ratio as short
 from fabric_fl.data.formats.export import csv_line
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.participant_flow import ROUNDING, Flow
 from fabric_fl.ledger.display_names import capitalised, listed
 
@@ -85,7 +85,7 @@ def comparison_tables(analysis: Analysis, report: Report) -> Iterator[Table]:
     comparisons, notes = {"all": numbers.comparison}, []
     if subgroups is not None and subgroups.interaction_p is not None:
         comparisons |= {with_level(schema.column(subgroups.column), level): it for level, it in subgroups.comparisons}
-        notes.append(f"Planned interaction with {spoken(subgroups.column)}: {p_text(subgroups.interaction_p)}.")
+        notes.append(f"Planned interaction with {as_words(subgroups.column)}: {p_text(subgroups.interaction_p)}.")
     scale, rows = measure.scale(*comparisons.values(), difference=numbers.comparison.difference), []
     for name, comparison in comparisons.items():
         estimate = comparison.difference
@@ -126,7 +126,7 @@ def results_table(report: Report, target: str, *, name: str) -> Table:
     lines, reasons = _without_reasons(rows)
     crude_heading = f"{effect} adjusted for the organisation only (95% interval)"
     header = ("", crude_heading, "p", f"{effect} also adjusted for the other columns (95% interval)", "p")
-    caption = f"{capitalised(effect)}s of {spoken(target)}: {report.title.partition(': ')[2].partition('. ')[0]}"
+    caption = f"{capitalised(effect)}s of {as_words(target)}: {report.title.partition(': ')[2].partition('. ')[0]}"
     last = "p, between organisations"
     return Table(name, caption, (*header, last), lines, (*reasons, *report.notes), report.records)
 

@@ -22,7 +22,7 @@ from fabric_fl.learning.registry import kind_of, require_optimizer
 from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.ledger.coin_selection import entries_covering
 from fabric_fl.ledger.mirror import MirrorContract, Snapshot, mirrored_ledger
-from fabric_fl.reporting.budgets import noise_told
+from fabric_fl.reporting.budgets import privacy_sentences
 from fabric_fl.tasks.create import checked_draft
 from fabric_fl.tasks.notices import task_notices, unmasked_notices
 from fabric_fl.tasks.taskfields import FIELDS, MAX_WEIGHT_RATIO, RECOMMENDED_SCORING
@@ -179,7 +179,7 @@ def dry_run(snapshot: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verd
         return Verdict(False, False, error.code, error.message, error.remedy)
     except (FLError, TypeError, ValueError) as error:
         return Verdict(False, False, "FL-JSON-INVALID", str(error), "Write text, whole numbers, lists and objects.")
-    notes += (*task_notices(task, in_form=True), *unmasked_notices(spec, in_form=True), noise_told(ledger, task))
+    notes += (*task_notices(task, in_form=True), *unmasked_notices(spec, in_form=True), privacy_sentences(ledger, task))
     return Verdict(True, existing is not None, notices=tuple(filter(None, notes)))
 
 

@@ -15,15 +15,15 @@ from typing import Any, Self
 
 from fabric_fl.analyses.text.plan_text import correction_clause, curves_told, horizon_clause
 from fabric_fl.data import DataSpec, ReadingOptions
-from fabric_fl.data.labels import spoken
-from fabric_fl.data.options import meanings
+from fabric_fl.data.labels import as_words
+from fabric_fl.data.options import mapping_targets
 from fabric_fl.data.schema import Number
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import all_of, called, capitalised, listed, named
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.reporting.linked_notice import ANY_TWO
 from fabric_fl.reporting.task_text import sentences, thousands
-from fabric_fl.reporting.visibility import ALONE, SEVERAL, TWO, who_learns
+from fabric_fl.reporting.visibility import SEVERAL, SINGLE, TWO, who_learns
 from fabric_fl.tasks.declarations import plain_digest
 from fabric_fl.tasks.taskgroup import COUNTS, has_rounded_counts, name_of
 from fabric_fl.workspace.disclosure_preview import DisclosurePreview
@@ -219,7 +219,7 @@ def _plan_sentences(task: Task, sponsor: str) -> Iterator[str]:
         if terms.plan.population is not None:
             yield _sentence(f"The patients are: {terms.plan.population.name}")
         if terms.plan.trial:
-            yield _sentence(f"{spoken(terms.plan.about)} was randomised")
+            yield _sentence(f"{as_words(terms.plan.about)} was randomised")
         if terms.plan.curves:
             yield _sentence(curves_told(terms, terms.plan))
         if terms.plan.message:
@@ -338,7 +338,7 @@ def _what_members_learn(task: Task, preview: DisclosurePreview | None) -> Iterat
 def _exposure(
     task: Task, learnt: Sequence[tuple[str, str]], preview: DisclosurePreview | None
 ) -> Iterator[tuple[str, str]]:
-    yield OTHERS, " ".join(_sentence(clause) for who, clause in learnt if who == ALONE)
+    yield OTHERS, " ".join(_sentence(clause) for who, clause in learnt if who == SINGLE)
     few = [] if preview is None else preview.small_groups
     small = ""
     if few:
@@ -359,7 +359,9 @@ def _exposure(
 
 
 def _mapping_sentences(reading: ReadingOptions) -> Iterator[str]:
-    for header, column in ((header, each) for header, said in reading.columns.items() for each in meanings(said)):
+    for header, column in (
+        (header, each) for header, said in reading.columns.items() for each in mapping_targets(said)
+    ):
         name, _, end = column.rpartition(".")
         if name and end in _ENDS:
             yield f"Your column {header} has the date {_ENDS[end]} which {name} is counted."

@@ -11,7 +11,7 @@ from typing import Any
 
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.workbook import is_workbook
-from fabric_fl.data.mapping.infer_schema import draft_schema, flow, headers_of
+from fabric_fl.data.mapping.infer_schema import draft_schema, headers_of, inline_yaml
 
 MAX_BYTES = 900_000
 """The number of bytes of a file that the page's script sends. A longer text file is truncated."""
@@ -40,7 +40,7 @@ def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
     about = [f"{header}: {why}" for header, why in schema.left_out.items()]
     ranges = [
         {
-            "line": f"- {flow({'name': column['name']}).removesuffix('}')},",
+            "line": f"- {inline_yaml({'name': column['name']}).removesuffix('}')},",
             "name": column["name"],
             "unit": column.get("unit", ""),
             "around": schema.around.get(column["name"], ("", "")),

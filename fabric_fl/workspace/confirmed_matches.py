@@ -9,8 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from fabric_fl.data import ReadingOptions, Schema
-from fabric_fl.data.mapping.matching import own_columns
-from fabric_fl.data.options import column_of, meanings, reading_of
+from fabric_fl.data.mapping.matching import sample_columns
+from fabric_fl.data.options import column_of, mapping_targets, reading_of
 from fabric_fl.errors import FabricFLError
 from fabric_fl.tasks.declarations import plain_digest
 from fabric_fl.tasks.taskgroup import counted_task
@@ -58,7 +58,7 @@ class ConfirmedMatch:
 
 
 def _headers(table: Path, reading: ReadingOptions) -> list[str]:
-    return sorted(column.header for column in own_columns(table, reading, 0))
+    return sorted(column.header for column in sample_columns(table, reading, 0))
 
 
 def _merged(confirmed: ReadingOptions, given: ReadingOptions) -> ReadingOptions:
@@ -67,7 +67,7 @@ def _merged(confirmed: ReadingOptions, given: ReadingOptions) -> ReadingOptions:
         column_of(meaning)
         for header, said in given.columns.items()
         if confirmed.columns.get(header) != said
-        for meaning in (*meanings(said), *meanings(confirmed.columns.get(header, "")))
+        for meaning in (*mapping_targets(said), *mapping_targets(confirmed.columns.get(header, "")))
     }
     kept = confirmed.without({*moved, *given.absent})
     words = {*given.yes, *given.no}

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from fabric_fl.analyses.text.headline import analysis_in
 from fabric_fl.data import DataSpec, ReadingOptions, Schema
 from fabric_fl.data.counts import Counts
-from fabric_fl.data.linked_schema import Crossing
+from fabric_fl.data.linked_schema import LinkedLayout
 from fabric_fl.data.quality.smallgroups import SmallGroup, small_groups
 from fabric_fl.data.reader import unread_headers
 from fabric_fl.learning import DataError
@@ -132,7 +132,9 @@ def _rare_category_warnings(groups: Sequence[SmallGroup], schema: Schema) -> Ite
     )
 
 
-def _linked_preview(terms: DataSpec, crossing: Crossing, table: OwnTable, file: Path, owner: str) -> DisclosurePreview:
+def _linked_preview(
+    terms: DataSpec, crossing: LinkedLayout, table: OwnTable, file: Path, owner: str
+) -> DisclosurePreview:
     """Return what one party of a linked analysis would send: its own columns, and keys that identify people."""
     part = crossing.part(owner)
     if part is None:

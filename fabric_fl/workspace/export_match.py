@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Self
 
 from fabric_fl.data import ReadingOptions
-from fabric_fl.data.mapping.matching import own_columns
+from fabric_fl.data.mapping.matching import sample_columns
 from fabric_fl.data.words import word_of
 
 _ROWS = 200_000
@@ -37,7 +37,7 @@ class TableSketch:
         Raises:
             TableError: It is not a table.
         """
-        columns = own_columns(table, reading, _ROWS)
+        columns = sample_columns(table, reading, _ROWS)
         rows = Counter(zip(*(map(word_of, column.cells) for column in columns), strict=True))
         copies = (repr((row, copy)) for row, count in rows.items() for copy in range(count))
         hashes = (hashlib.sha256(text.encode()).hexdigest()[:10] for text in copies)

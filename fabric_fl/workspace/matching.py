@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from fabric_fl.analyses.text.headline import analysis_in
 from fabric_fl.data import DataSpec, ReadingOptions, Schema
-from fabric_fl.data.mapping.build_preview import Known, look
-from fabric_fl.data.mapping.preview import Need, TablePreview
+from fabric_fl.data.mapping.build_preview import EarlierMapping, build_preview
+from fabric_fl.data.mapping.preview import OpenQuestion, TablePreview
 from fabric_fl.learning.disclosure.history_store import AnalysisHistory
 from fabric_fl.learning.disclosure.populations import patients_of
 from fabric_fl.tabular.local_table import OwnTable
@@ -29,7 +29,7 @@ def preview_table(
     terms: DataSpec,
     file: Path,
     reading: ReadingOptions,
-    known: Mapping[str, Known],
+    known: Mapping[str, EarlierMapping],
     settings: ParticipantFile,
     task: Task | None = None,
 ) -> TablePreview:
@@ -46,11 +46,13 @@ def preview_table(
     Raises:
         TableError: It is not a table.
     """
-    preview = look(file, own_schema(terms, settings.msp_id), reading, known)
+    preview = build_preview(file, own_schema(terms, settings.msp_id), reading, known)
     if not preview.is_ready or terms.crossing is not None:
         return preview
     table = OwnTable(file, reading=preview.reading)
     questions = [*patients_of(terms, table, AnalysisHistory(settings.private)).questions] if terms.population else []
     if task is not None and (analysis := analysis_in(task)):
         questions += analysis.table_questions(table.records(terms.schema, held_out=False)[0])
-    return replace(preview, needs=[Need.of(question) for question in questions if question.key not in reading.answers])
+    return replace(
+        preview, needs=[OpenQuestion.of(question) for question in questions if question.key not in reading.answers]
+    )

@@ -10,8 +10,8 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from fabric_fl.data import ReadingOptions
-from fabric_fl.data.mapping.build_preview import Known
-from fabric_fl.data.options import column_of, meanings, reading_of
+from fabric_fl.data.mapping.build_preview import EarlierMapping
+from fabric_fl.data.options import column_of, mapping_targets, reading_of
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Actor
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
@@ -59,17 +59,17 @@ class ChoiceStore:
         _write(self._file(task), asdict(choice))
 
     @property
-    def earlier_mappings(self) -> Mapping[str, Known]:
+    def earlier_mappings(self) -> Mapping[str, EarlierMapping]:
         """Return each column's mapping in earlier tables."""
         with suppress(OSError, ValueError, TypeError):
             fields = json.loads((self._workspace.root / _MAPPINGS_FILE).read_text(encoding="utf-8"))
-            return {name: Known(**known) for name, known in fields.items()}
+            return {name: EarlierMapping(**known) for name, known in fields.items()}
         return {}
 
     def remember(self, reading: ReadingOptions) -> None:
         """Remember the column mappings of a table that took part, as proposals for later tables."""
         new = {
-            name: Known(
+            name: EarlierMapping(
                 header,
                 _words(reading.yes, name),
                 _words(reading.no, name),
@@ -77,7 +77,7 @@ class ChoiceStore:
                 dict(reading.levels.get(name, {})),
             )
             for header, said in reading.columns.items()
-            for name in meanings(said)
+            for name in mapping_targets(said)
         }
         replaced = {column_of(name) for name in new}  # a time is either a column or counted between dates
         old = {name: known for name, known in self.earlier_mappings.items() if column_of(name) not in replaced}

@@ -13,7 +13,7 @@ from test_decision_buttons import Visitor
 
 from fabric_fl.data import ReadingOptions
 from fabric_fl.ledger.mirror import mirrored_ledger
-from fabric_fl.reporting.disclosure_log import SILENT, TELLING, departed, on_days
+from fabric_fl.reporting.disclosure_log import DISCLOSING_CALLS, OTHER_CALLS, departed, format_span
 from fabric_fl.tasks.declarations import plain_digest
 from fabric_fl.workspace.approval_text import ApprovalDigests
 from fabric_fl.workspace.approvals import Approvals, PendingDeclaration
@@ -60,10 +60,10 @@ def said(person, path="/data") -> str:
 
 def test_the_disclosure_log_classifies_every_function_that_writes():
     writing = {name for name, function in FUNCTIONS.items() if isinstance(function, Write)}
-    silent = {name for name in writing if name in SILENT or name.partition(":")[0] in SILENT}
+    silent = {name for name in writing if name in OTHER_CALLS or name.partition(":")[0] in OTHER_CALLS}
 
-    assert writing - silent <= {*TELLING}
-    assert writing >= {*TELLING}
+    assert writing - silent <= {*DISCLOSING_CALLS}
+    assert writing >= {*DISCLOSING_CALLS}
 
 
 def test_the_disclosure_log_lists_everything_sent_and_who_could_read_it(pages, scenario):
@@ -93,10 +93,12 @@ def test_each_disclosure_is_shown_with_its_time(pages, scenario):
     assert len(reveals) == 2
 
     text = said(Visitor(pages))
-    assert f"2 updates of the model, each with the number of its records. {on_days((reveals[0], reveals[-1]))}" in text
-    assert on_days((1_700_000_000_000, 1_700_000_030_000)) == "2023-11-14 22:13 UTC"
-    assert on_days((1_700_000_000_000, 1_700_000_060_000)) == "2023-11-14 22:13 to 22:14 UTC"
-    assert on_days((1_700_000_000_000, 1_700_090_000_000)) == "2023-11-14 to 2023-11-15"
+    assert (
+        f"2 updates of the model, each with the number of its records. {format_span((reveals[0], reveals[-1]))}" in text
+    )
+    assert format_span((1_700_000_000_000, 1_700_000_030_000)) == "2023-11-14 22:13 UTC"
+    assert format_span((1_700_000_000_000, 1_700_000_060_000)) == "2023-11-14 22:13 to 22:14 UTC"
+    assert format_span((1_700_000_000_000, 1_700_090_000_000)) == "2023-11-14 to 2023-11-15"
 
 
 def test_a_privacy_budget_is_shown_with_its_charges_and_balance(pages):

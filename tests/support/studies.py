@@ -10,8 +10,8 @@ import numpy as np
 import pandas as pd
 
 from fabric_fl.data import DataSpec, ReadingOptions, SchemaError, Table, read_table
-from fabric_fl.data.counts import Counts, count, count_in_threes
-from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.data.counts import Counts, count, count_rounded
+from fabric_fl.data.random_rounding import keyed_uniform
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.schemafile import schema_of
 from fabric_fl.examples.datasets import TRADES
@@ -50,7 +50,7 @@ def counted(tables: Sequence[Table]) -> DataSpec:
 
 def told_in_threes(tables: Sequence[Table]) -> DataSpec:
     """Return the terms after everybody has counted for a new study."""
-    counts = [count_in_threes(table, chance_of(bytes([site]))) for site, table in enumerate(tables)]
+    counts = [count_rounded(table, keyed_uniform(bytes([site]))) for site, table in enumerate(tables)]
     return _totals(tables, counts, "study-data-2")
 
 
@@ -78,7 +78,7 @@ def committed(studies: Sequence[Any], tables: Sequence[Table], model: Any = None
 def run(study: Any, tables: Sequence[Table], stop: Callable[[Any], bool] = lambda _model: False) -> tuple[Any, int]:
     """Return the last model of a study, and after how many rounds it came."""
     used = [study.usable(table) for table in tables]
-    studies = [copy(study).at_home(table, chance_of(bytes([site]))) for site, table in enumerate(tables)]
+    studies = [copy(study).at_home(table, keyed_uniform(bytes([site]))) for site, table in enumerate(tables)]
     model = None
     for number in range(1, study.rounds + 1):
         model = committed(studies, used, model, number)

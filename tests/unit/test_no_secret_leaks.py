@@ -22,7 +22,7 @@ import hlf
 from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.analyses.linked import mpc, record_linkage
 from fabric_fl.blobs import BlobStore
-from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.data.random_rounding import keyed_uniform
 from fabric_fl.devices.registry import Register
 from fabric_fl.web.auth.login_client import Login
 from fabric_fl.web.auth.sessions import Authenticator
@@ -109,7 +109,7 @@ def wallet(secret, folder):
 
 
 CALLS = {
-    "chance_of": [lambda secret, _: chance_of(secret)],
+    "keyed_uniform": [lambda secret, _: keyed_uniform(secret)],
     "names": [lambda secret, _: record_linkage.names([], secret, secret, "opened", "names.1")],
     "places": [lambda secret, _: record_linkage.places(secret, 2)],
     "stream": [lambda secret, _: mpc.stream(secret, "label", (2,))],

@@ -25,7 +25,7 @@ from fabric_fl.analyses.regression.design_matrix import Float64, in_units, level
 from fabric_fl.analyses.regression.shared import VERSION
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.stats.min_cell_size import GroupCounts, People, of_enough_people
-from fabric_fl.data.random_rounding import running
+from fabric_fl.data.random_rounding import round_series
 from fabric_fl.data.schema import CELLS, Column, Number
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Mask
@@ -174,7 +174,7 @@ class Groups(MultiRoundStudy):
     def _in_cells(self, table: Table, column: Number, ends: Sequence[int], chosen: Mask, label: str) -> list[int]:
         """Return rounded counts of some records in the cells with these ends."""
         counts = np.bincount(np.searchsorted(ends[1:-1], table.values[column.name][chosen]), minlength=CELLS)
-        return running(counts.tolist(), f"{label}|{column.name} cells", self.chance)
+        return round_series(counts.tolist(), f"{label}|{column.name} cells", self.chance)
 
     def _ends(self, column: Number, alike: Float64) -> list[int]:
         """Return the ends of a number's cells in the second round."""

@@ -20,7 +20,7 @@ from fabric_fl.analyses.jobs.model_kind import study_of
 from fabric_fl.analyses.registry import analysis_of
 from fabric_fl.data import Table, TableError
 from fabric_fl.data.participant_flow import OwnFlow
-from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.data.random_rounding import keyed_uniform
 from fabric_fl.data.schema import Category, Number, YesNo
 from fabric_fl.data.values import Mask, missing_in
 from fabric_fl.data.words import heading
@@ -110,7 +110,7 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Differ
         if analysis := analysis_of(task.kind, task.architecture, study.terms):
             notices += analysis.check_table(available, {} if table.reading is None else table.reading.answers)
         whole, choice = _apply_differencing_guard(task, whole, study, columns, studies)
-    study = study.at_home(whole, chance_of(own_key(private)))
+    study = study.at_home(whole, keyed_uniform(own_key(private)))
     records = study.usable(whole)
     read = RecordHashes.of_table(studies.hasher, records, columns)
     flow = None

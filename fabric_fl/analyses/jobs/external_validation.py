@@ -14,7 +14,7 @@ from fabric_fl.aggregation import ModelBlob, decode
 from fabric_fl.analyses.regression.design_matrix import in_units
 from fabric_fl.analyses.stats.discrimination import Checked, checked
 from fabric_fl.data import DataSpec, ReadingOptions, TableError
-from fabric_fl.data.reader import read_new_records, reading_as_usual
+from fabric_fl.data.reader import read_new_records, with_earlier_options
 from fabric_fl.data.schema import Schema, YesNo
 from fabric_fl.data.table import Table
 from fabric_fl.learning.errors import DataError
@@ -124,6 +124,6 @@ def _read_wanted_columns(
     whole: Schema, wanted: Schema, data: Any, reading: ReadingOptions | None, usual: ReadingOptions | None
 ) -> Table:
     """Read a table with only the `wanted` columns of the schema."""
-    others = {column.name for column in whole.of_files} - {column.name for column in wanted.columns}
+    others = {column.name for column in whole.file_columns} - {column.name for column in wanted.columns}
     reading, usual = (None if given is None else given.without(others) for given in (reading, usual))
-    return read_new_records(data, wanted, reading_as_usual(data, wanted, reading, usual))[0]
+    return read_new_records(data, wanted, with_earlier_options(data, wanted, reading, usual))[0]

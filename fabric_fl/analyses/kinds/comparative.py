@@ -18,7 +18,7 @@ from fabric_fl.analyses.report import Report, measured
 from fabric_fl.analyses.stats.sequential_testing import SIGNIFICANT, Look
 from fabric_fl.data.analysis_plan import BEFORE_RANDOMISATION, COMPETING_EVENTS, FIRST_DAY
 from fabric_fl.data.clarifications import Question
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.participant_flow import Flow
 from fabric_fl.data.schema import Number
 from fabric_fl.data.table import Table
@@ -101,7 +101,7 @@ class Comparing(Analysis):
             yield f"{ratio}."
         name = self.effect
         if not effect.level:
-            name += effect.label.removeprefix(column.name).removeprefix(",") or f" per unit of {spoken(column.name)}"
+            name += effect.label.removeprefix(column.name).removeprefix(",") or f" per unit of {as_words(column.name)}"
         if self.is_ratio:
             yield f"{both_ways(name, estimate)}, {p_text(effect.p)}."
         else:
@@ -146,16 +146,16 @@ class Comparing(Analysis):
             yield from self._of_time()
 
     def _cause(self, findings: Findings, report: Report, headline: Headline) -> str:
-        name = capitalised(spoken(findings.about))
+        name = capitalised(as_words(findings.about))
         if self._is_randomised(findings.about):
             doubts = list(self._doubts(findings, report)) if headline.claims else []
             return f"{name} was randomised, but may not be the cause: {'; '.join(doubts)}." if doubts else ""
-        adjusted = [spoken(other) for other in self._adjusted_for(findings)]
+        adjusted = [as_words(other) for other in self._adjusted_for(findings)]
         if self.adjusts_for_organisation:
             adjusted.append("organisation" if adjusted else "the organisation")
         how = f"adjusted only for {listed(adjusted)}" if adjusted else "not adjusted for anything"
         # A plan does not distinguish "no" from "I do not know", so the result cannot claim that it was not.
-        unknown = f"The plan does not say that {spoken(findings.about)} was randomised"
+        unknown = f"The plan does not say that {as_words(findings.about)} was randomised"
         return f"{unknown}. The result is {how}; other differences may explain it."
 
     def _organisations(self, column: ColumnFindings) -> str:
@@ -214,7 +214,7 @@ class Comparing(Analysis):
             yield f"The hazard ratio may change over time ({p_text(column.hazards_p)}).", False
         if subgroups and subgroups.interaction_p is not None and subgroups.interaction_p < SIGNIFICANT:
             yield (
-                f"The {self.effect} may depend on {spoken(subgroups.column)} ({p_text(subgroups.interaction_p)}).",
+                f"The {self.effect} may depend on {as_words(subgroups.column)} ({p_text(subgroups.interaction_p)}).",
                 False,
             )
         if findings.link_p is not None and findings.link_p < SIGNIFICANT:
@@ -234,7 +234,7 @@ class Comparing(Analysis):
             yield f"The column “{self.time.name}” has the time to that event, or to the end of observation."
         if self.plan.about:
             design = ", which was" if self.plan.trial else "; the plan does not say that it was"
-            yield f"The question is about {spoken(self.plan.about)}{design} randomised."
+            yield f"The question is about {as_words(self.plan.about)}{design} randomised."
 
     @property
     def _not_randomised(self) -> list[str]:
@@ -265,7 +265,7 @@ class Comparing(Analysis):
 
     def check_design(self) -> None:
         if self._first_day and self.plan.design.get(FIRST_DAY) is False:
-            name = spoken(self.plan.about) if self.plan.about in self._first_day else "a value"
+            name = as_words(self.plan.about) if self.plan.about in self._first_day else "a value"
             raise StudyError(
                 f"people who got {name} later had to survive until then, so it would seem to protect them",
                 code="FL-STUDY-DESIGN",

@@ -11,7 +11,7 @@ from fabric_fl.analyses.kinds.sentences import Scale, with_level
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.clarifications import POSSIBLE, RECORDED, SEVERAL_ROWS, Question
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 
@@ -35,7 +35,7 @@ def no_outcome(table: Table, terms: DataSpec, columns: Sequence[str]) -> Iterato
     Until the others' counts are known, every table without the outcome is asked about, so that none is asked later.
     """
     target = terms.schema.target
-    outcome, known, occurred = capitalised(spoken(target)), table.given(target), table.values[target] == 1
+    outcome, known, occurred = capitalised(as_words(target)), table.given(target), table.values[target] == 1
     people, outcomes = int(known.sum()), int(occurred.sum())
     if not outcomes:
         _, no, yes = (0, 0, 0) if terms.counts is None else terms.counts[target]
@@ -74,8 +74,8 @@ def contradictions(table: Table, plan: Plan) -> Iterator[str]:
             members = table.values[name] == column.answers.index(level)
             if records := int(np.count_nonzero(table.values[target][members] == 1)):
                 yield (
-                    f"The plan calls {spoken(target)} impossible in people {with_level(column, level)}, but your table "
-                    f"has it in {count_of(records, 'such record')}. They are excluded. Check them."
+                    f"The plan calls {as_words(target)} impossible in people {with_level(column, level)}, but your "
+                    f"table has it in {count_of(records, 'such record')}. They are excluded. Check them."
                 )
 
 

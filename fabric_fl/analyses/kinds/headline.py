@@ -13,7 +13,7 @@ from fabric_fl.analyses.kinds.sentences import Scale, duration, excludes_zero, n
 from fabric_fl.analyses.presentation import Headline
 from fabric_fl.analyses.stats.sequential_testing import SIGNIFICANT
 from fabric_fl.analyses.survival.kaplanmeier import NOT_KNOWN
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.schema import Column, Number, Schema
 
 FEW = 10
@@ -92,8 +92,8 @@ class Wording:
             return self._columns()
         if column.p is None:
             why = next((f": {effect.why}" for effect in column.effects if effect.why), "")
-            counted = f"People count only in organisations where {spoken(column.name)} is not the same for all."
-            return Headline(f"There is no result for {spoken(column.name)}{why}.", counted, shows_ratio=False)
+            counted = f"People count only in organisations where {as_words(column.name)} is not the same for all."
+            return Headline(f"There is no result for {as_words(column.name)}{why}.", counted, shows_ratio=False)
         return _OneColumn(self, self.schema.column(column.name), column, column.p).headline()
 
     @property
@@ -213,7 +213,7 @@ class _OneColumn:
 
     @property
     def _association(self) -> str:
-        return f"The association between {spoken(self.column.name)} and {self._measure.subject()}"
+        return f"The association between {as_words(self.column.name)} and {self._measure.subject()}"
 
     def _is_clear(self, second: float) -> bool:
         """Return whether a second test and the planned one together have p < 0.01.
@@ -255,7 +255,7 @@ class _OneColumn:
         p = None if subgroups is None else subgroups.interaction_p
         if subgroups is None or p is None or p >= SIGNIFICANT or not self._is_clear(p):
             return None
-        depends = f"depends on {spoken(subgroups.column)} ({p_text(p)})."
+        depends = f"depends on {as_words(subgroups.column)} ({p_text(p)})."
         if not subgroups.comparisons:  # Ratios can differ although the differences in risk are equal.
             measured = f", measured by the {self._measure.effect}," if self._measure.is_ratio else ""
             return Headline(f"{self._association}{measured} {depends}", p=p, claims=True, shows_ratio=False)
@@ -280,7 +280,7 @@ class _OneColumn:
         return self._by_level(is_significant=self._is_significant) if self._has_levels else None
 
     def _by_level(self, *, is_significant: bool) -> Headline:
-        comparison, by = self._comparison, f"by {spoken(self.column.name)}"
+        comparison, by = self._comparison, f"by {as_words(self.column.name)}"
         subject = self._measure.subject(comparison)
         groups = f": {self._measure.scale(comparison).groups(self.column, comparison)}" if comparison else ""
         if is_significant:
@@ -350,7 +350,7 @@ class _OneColumn:
 
     def _exposed(self, level: str) -> str:
         if isinstance(self.column, Number):
-            return f"with a higher {spoken(self.column.name)}"
+            return f"with a higher {as_words(self.column.name)}"
         return with_level(self.column, level)
 
     def _claim(self, subject: str, level: str, *, is_lower: bool) -> str:

@@ -10,7 +10,7 @@ from fabric_fl.analyses.kinds.regressions import Linear, Logistic, Regression
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE
 from fabric_fl.analyses.presentation import Context, Headline
 from fabric_fl.analyses.report import Report
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 
 
 class _Linked(Regression):
@@ -36,7 +36,7 @@ class _Linked(Regression):
                 "people have all values in all of their tables, and each is counted once; all others were excluded."
             )
             for name, cuts in crossing.cuts.items():
-                yield f"The categories of {spoken(name)} have the boundaries {', '.join(map(str, cuts))}."
+                yield f"The categories of {as_words(name)} have the boundaries {', '.join(map(str, cuts))}."
         yield from super().methods(report)
 
     def limits(self, report: Report) -> Iterator[str]:

@@ -22,7 +22,7 @@ from fabric_fl.analyses.regression import families
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.analysis_plan import SAME_LENGTH
 from fabric_fl.data.clarifications import Question
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.schema import Number
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.words import heading
@@ -82,7 +82,7 @@ class Regression(Comparing):
         if not self.plan.about:
             return f"the result shows how each column is associated with {subject}, adjusted for all others"
         others = [name for name in self.columns if name != self.plan.about]
-        return f"{subject} is compared by {spoken(self.plan.about)}" + (
+        return f"{subject} is compared by {as_words(self.plan.about)}" + (
             f", adjusted for {names(others)}" if others else ""
         )
 
@@ -127,12 +127,13 @@ class Regression(Comparing):
         products = [term for term in self._terms if len(term) == 2]
         if squares := [first for first, second in products if first == second]:
             yield f"The model has the square of {names(squares)}."
-        if pairs := [f"{spoken(first)} with {spoken(second)}" for first, second in products if first != second]:
+        if pairs := [f"{as_words(first)} with {as_words(second)}" for first, second in products if first != second]:
             yield f"The model has the planned interaction of {listed(pairs)}."
         if within := self.fields.get("within"):
-            yield f"Results are given for each subgroup of {spoken(within)}, as planned."
+            yield f"Results are given for each subgroup of {as_words(within)}, as planned."
         if references := self.fields.get("reference"):
-            yield f"The reference is {listed([f'“{level}” for {spoken(name)}' for name, level in references.items()])}."
+            levels = [f"“{level}” for {as_words(name)}" for name, level in references.items()]
+            yield f"The reference is {listed(levels)}."
 
     def _errors(self, findings: Findings) -> str:
         if not findings.is_robust:
@@ -264,7 +265,9 @@ class Poisson(Regression):
     def unit(self) -> str:
         if self.time is None:
             return ""
-        return f"per {self.time.unit.removesuffix('s')}" if self.time.unit else f"per unit of {spoken(self.time.name)}"
+        return (
+            f"per {self.time.unit.removesuffix('s')}" if self.time.unit else f"per unit of {as_words(self.time.name)}"
+        )
 
     def _model(self) -> Iterator[str]:
         if self.time is not None:
@@ -303,6 +306,10 @@ class Cox(Regression):
 
 def _times_observed(terms: DataSpec) -> list[str]:
     """Return the columns whose names say only that they are a time, such as "days" or "time to death"."""
-    words = {*_TIME_WORDS, *_OTHER_WORDS, *heading(f"{terms.schema.target} {spoken(terms.schema.target)}").split()}
+    words = {
+        *_TIME_WORDS,
+        *_OTHER_WORDS,
+        *heading(f"{terms.schema.target} {as_words(terms.schema.target)}").split(),
+    }
     numbers = (column.name for column in terms.schema.features if isinstance(column, Number))
     return [name for name in numbers if (own := set(heading(name).split())) & _TIME_WORDS and own <= words]

@@ -10,7 +10,7 @@ from typing import Self
 from fabric_fl._text import capitalised, in_words, listed
 from fabric_fl.analyses.findings import Comparison, Estimate, Group, Time
 from fabric_fl.analyses.report import equals_p
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.schema import Column, Number, YesNo
 
 COUNTED_TWICE = "A person who is in the records of two organisations is counted twice."
@@ -27,7 +27,7 @@ def no_cause(outcome: str) -> str:
 
 def names(columns: Iterable[str]) -> str:
     """Return columns as a sentence lists them."""
-    return listed([spoken(column) for column in columns])
+    return listed([as_words(column) for column in columns])
 
 
 def p_text(p: float) -> str:
@@ -37,7 +37,7 @@ def p_text(p: float) -> str:
 
 def with_level(column: Column, level: str) -> str:
     """Return the phrase for people with a level, such as "without therapy" or "with stage 2"."""
-    name = spoken(column.name)
+    name = as_words(column.name)
     if isinstance(column, YesNo) and level in ("yes", "no"):
         return f"with {name}" if level == "yes" else f"without {name}"
     if name in _INTERVENTIONS.split():
@@ -45,7 +45,7 @@ def with_level(column: Column, level: str) -> str:
         if kind.lower() in ("no", "none"):
             return f"without {name}"
         if kind.isalpha() and len(kind) > 2 and not kind.isupper() and kind.lower() not in ("yes", "both"):
-            return f"with {spoken(kind)} {name}"
+            return f"with {as_words(kind)} {name}"
     return f"with {name} {level}"
 
 
@@ -53,7 +53,7 @@ def who(column: Column, group: Group) -> str:
     """Return the phrase for the people in a group, such as "with therapy" or "with age 70 years"."""
     if not isinstance(column, Number) or group.number is None:
         return with_level(column, group.level)
-    return f"with {spoken(column.name)} {group.number:,.{column.decimals}f} {column.unit or ''}".rstrip()
+    return f"with {as_words(column.name)} {group.number:,.{column.decimals}f} {column.unit or ''}".rstrip()
 
 
 def duration(time: Time) -> str:

@@ -13,7 +13,7 @@ from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, names
 from fabric_fl.analyses.legacy import summary as first
 from fabric_fl.analyses.presentation import Analysis, Context, Headline, Picture
 from fabric_fl.analyses.report import Report, measured
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.schema import Category, Column, Number
 from fabric_fl.data.spec import DataSpec
 
@@ -42,7 +42,7 @@ class Summary(Analysis):
 
     def planned(self) -> str:
         if by := self.fields.get("by"):
-            return f"the result has the means, quartiles and proportions of {self._columns}, by {spoken(by)}"
+            return f"the result has the means, quartiles and proportions of {self._columns}, by {as_words(by)}"
         return f"the result has the means, proportions and correlations of {self._columns}"
 
     def answer(self, report: Report, context: Context) -> Headline:
@@ -62,7 +62,7 @@ class Summary(Analysis):
         if not by:
             yield f"Means, standard deviations, proportions and Pearson's correlations describe {self._columns}."
             return
-        yield f"Means, standard deviations, quartiles and proportions describe {self._columns}, by {spoken(by)}."
+        yield f"Means, standard deviations, quartiles and proportions describe {self._columns}, by {as_words(by)}."
         yield "Quartiles are estimated from counts in ranges."
         if _is_tested(report):
             yield "Groups were compared with Welch's test, the Kruskal-Wallis test, and Pearson's or Fisher's test."
@@ -85,11 +85,11 @@ def _typical(column: Column, report: Report) -> str:
         if record is None or record["deviation"] is None:
             return ""
         unit = f" {column.unit}" if column.unit else ""
-        return f"the mean of {spoken(column.name)} is {measured(record['mean'], record['deviation'] / 10)}{unit}"
+        return f"the mean of {as_words(column.name)} is {measured(record['mean'], record['deviation'] / 10)}{unit}"
     if isinstance(column, Category):
         levels = {f"{column.name}: {level}": level for level in column.answers}
         shares = {name: record["mean"] for name, record in known.items() if name in levels}
         most = max(shares, key=lambda name: shares[name], default="")
-        return f"{100 * shares[most]:.0f} in 100 have {spoken(column.name)} {levels[most]}" if most else ""
+        return f"{100 * shares[most]:.0f} in 100 have {as_words(column.name)} {levels[most]}" if most else ""
     record = known.get(f"{column.name}: yes")
-    return "" if record is None else f"{100 * record['mean']:.0f} in 100 have {spoken(column.name)}"
+    return "" if record is None else f"{100 * record['mean']:.0f} in 100 have {as_words(column.name)}"

@@ -17,7 +17,7 @@ from fabric_fl.analyses.presentation import Context, Headline, Picture
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.survival import lifetable, weighted_km
 from fabric_fl.analyses.survival.pooled_km import Curves
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.spec import DataSpec
 
 
@@ -65,7 +65,7 @@ class Survival(Comparing):
         return Findings(self.kind, self.fields["organisations"], records, outcomes=events, columns=columns, about=about)
 
     def planned(self) -> str:
-        by = f", by {spoken(self.fields['by'])}" if self.columns else ""
+        by = f", by {as_words(self.fields['by'])}" if self.columns else ""
         return f"survival curves show the risk of {self.outcome} up to each time{by}"
 
     def answer(self, report: Report, context: Context) -> Headline:
@@ -106,4 +106,4 @@ class Survival(Comparing):
         if findings.column is not None:
             test = "robust score test, clustered by patient" if findings.is_robust else "log-rank test"
             strata = ", stratified by organisation" * self.adjusts_for_organisation
-            yield f"The groups of {spoken(findings.about)} were compared with the {test}{strata}."
+            yield f"The groups of {as_words(findings.about)} were compared with the {test}{strata}."

@@ -12,7 +12,7 @@ from fabric_fl.analyses.computation import Model, Study
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, names, no_cause
 from fabric_fl.analyses.presentation import Analysis, Context, Headline, Picture
 from fabric_fl.analyses.report import Report
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 
 
 class BoostedTrees(Analysis):
@@ -36,7 +36,7 @@ class BoostedTrees(Analysis):
     def answer(self, report: Report, context: Context) -> Headline:
         if not report.picture:  # a scorecard
             return Headline(f"{report.title}.")
-        first = spoken(report.records[0]["column"])
+        first = as_words(report.records[0]["column"])
         return Headline(f"To predict {self.outcome}, the trees rely most on {first}.", numbers=f"{report.title}.")
 
     def picture(self, report: Report) -> Picture:

@@ -23,10 +23,10 @@ from fabric_fl.analyses.registry import analysis_of, new_study
 from fabric_fl.data import DataSpec, ReadingOptions, Table
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.clarifications import POSSIBLE
-from fabric_fl.data.labels import spoken
-from fabric_fl.data.mapping.build_preview import look_and_read
-from fabric_fl.data.mapping.infer_schema import CATEGORY, DATE, NUMBER, YES_NO, flow
-from fabric_fl.data.mapping.preview import Line, Need, Option, TablePreview
+from fabric_fl.data.labels import as_words
+from fabric_fl.data.mapping.build_preview import preview_and_read
+from fabric_fl.data.mapping.infer_schema import CATEGORY, DATE, NUMBER, YES_NO, inline_yaml
+from fabric_fl.data.mapping.preview import ColumnMapping, OpenQuestion, Option, TablePreview
 from fabric_fl.data.parsing.units import SECONDS
 from fabric_fl.data.population import Population
 from fabric_fl.data.schema import SPANS, Category, Number, Schema
@@ -58,7 +58,7 @@ class Offered:
         units: The units among which the analyst can choose; none if the table names the unit.
     """
 
-    line: Line
+    line: ColumnMapping
     label: str
     is_used: bool
     is_fixed: bool
@@ -92,7 +92,7 @@ class Understood:
     left_out: tuple[LeftOut, ...]
     fits: tuple[str, ...]
     times: tuple[str, ...]
-    needs: tuple[Need, ...]
+    needs: tuple[OpenQuestion, ...]
     schema: str = ""
     reading: ReadingOptions = field(default_factory=ReadingOptions)
     model: Mapping[str, Any] = field(default_factory=dict)
@@ -101,7 +101,7 @@ class Understood:
     advice: str = ""
 
     @property
-    def open(self) -> list[Need]:
+    def open(self) -> list[OpenQuestion]:
         """The unanswered points that keep the question from being sent."""
         return [need for need in self.needs if not need.chosen]
 
@@ -114,8 +114,8 @@ class Understood:
     def called(self) -> Mapping[str, str]:
         """What each column is called in a sentence; its label as it is written if two would be called the same."""
         labels = {column.line.name: column.label for column in self.columns}
-        counts = Counter(map(spoken, labels.values()))
-        return {name: spoken(label) if counts[spoken(label)] == 1 else label for name, label in labels.items()}
+        counts = Counter(map(as_words, labels.values()))
+        return {name: as_words(label) if counts[as_words(label)] == 1 else label for name, label in labels.items()}
 
     @property
     def question(self) -> str:
@@ -186,7 +186,7 @@ class _QuestionBuilder:
         return self._planned(understood, read)
 
     def _look(self, names: Sequence[str]) -> tuple[TablePreview, Table | None]:
-        return look_and_read(self._path, self._columns.schema(names), self._columns.reading(names))
+        return preview_and_read(self._path, self._columns.schema(names), self._columns.reading(names))
 
     def _guessed(self, unfit: set[str]) -> QuestionForm:
         """Return the analyst's answers, completed with the likeliest kind of question and the columns that it uses."""
@@ -216,41 +216,45 @@ class _QuestionBuilder:
         is_coded = outcome == CATEGORY and self._columns.has_two_values(self._said.target) and self._said.kind == WHO
         return kind == WHO or outcome != CATEGORY or is_coded
 
-    def _needs(self, understood: Understood, table: Table | None) -> Iterator[Need]:
+    def _needs(self, understood: Understood, table: Table | None) -> Iterator[OpenQuestion]:
         """Yield the points to decide about the question itself. `table` is None while the table has open points."""
         said, used = self._said, self._said.used or ()
         if said.kind not in understood.fits:
             needed = _OUTCOME_NEEDED.get(said.kind, "an outcome that is yes or no, or a number")
-            yield Need("", f"This question needs {needed}.", "Choose another outcome, or ask something else.")
+            yield OpenQuestion("", f"This question needs {needed}.", "Choose another outcome, or ask something else.")
             return
         if said.kind == SOON:
             yield from self._about_time(table)
         if len(used) > MOST_COLUMNS:
-            yield Need("", f"{len(used):,} columns are chosen.", f"Choose at most {MOST_COLUMNS}, or a smaller table.")
+            yield OpenQuestion(
+                "", f"{len(used):,} columns are chosen.", f"Choose at most {MOST_COLUMNS}, or a smaller table."
+            )
         elif len(used) < 2 or (said.kind in COMPARING and not said.about):
-            yield Need("", "The question needs one more column.", "Choose it under “Your columns”.")
+            yield OpenQuestion("", "The question needs one more column.", "Choose it under “Your columns”.")
         elif table is not None and self._columns.fields[said.target]["kind"] == YES_NO:
             answers, least = table.values[said.target][table.given(said.target)], table.schema.least
             if min(yes := int(answers.sum()), len(answers) - yes) < least:
                 text = f"{yes:,} of {len(answers):,} records have yes in “{said.target}”."
-                yield Need("", text, f"A question needs {least} with yes and {least} with no. Is the table complete?")
+                yield OpenQuestion(
+                    "", text, f"A question needs {least} with yes and {least} with no. Is the table complete?"
+                )
         if said.about:
             text = f"Was {understood.called[said.about]} randomised?"
             why = "Only a randomised trial lets the result name a cause."
-            yield Need("trial", text, why, _TRIAL, chosen=said.trial, stays=True)
+            yield OpenQuestion("trial", text, why, _TRIAL, chosen=said.trial, stays=True)
 
-    def _about_time(self, table: Table | None) -> Iterator[Need]:
+    def _about_time(self, table: Table | None) -> Iterator[OpenQuestion]:
         time = self._said.time
         if not time:
             options = [Option(name, self._columns.labels[name]) for name in self._columns.times]
             why = "It is the time until the outcome, or until the person was last seen."
-            yield Need("time", "Which column has the follow-up time?", why, options)
+            yield OpenQuestion("time", "Which column has the follow-up time?", why, options)
         elif "unit" not in self._columns.fields[time] and self._columns.keeps_reading:
             options = [Option(unit, unit) for unit in SPANS[::-1]]
-            yield Need(f"unit.{time}", f"In which unit is “{time}”?", options=options, column=time)
+            yield OpenQuestion(f"unit.{time}", f"In which unit is “{time}”?", options=options, column=time)
         if table is not None and table.has_periods:
             why = "This question needs one row for each patient, with what was known on the first day."
-            yield Need("", "Each row is a period of a patient, with a start and a stop.", why)
+            yield OpenQuestion("", "Each row is a period of a patient, with a start and a stop.", why)
 
     def _planned(self, understood: Understood, table: Table) -> Understood:
         """Return the question with what it can detect; if nothing is open, also with its schema, model and plan."""
@@ -313,7 +317,7 @@ class _QuestionBuilder:
 
 def _with_design_answers(
     model: Mapping[str, Any], table: Table, plan: Plan, said: QuestionForm
-) -> tuple[Plan, list[Need]]:
+) -> tuple[Plan, list[OpenQuestion]]:
     """Return a plan with the answers about the study's design, and what the analysis asks about it and the table."""
     options = {name: value for name, value in model.items() if name != "kind"}
     analysis = analysis_of(model["kind"], options, DataSpec(table.schema, plan=plan))
@@ -324,21 +328,21 @@ def _with_design_answers(
     for question in dict.fromkeys((*analysis.questions(), *[SAME_LENGTH_QUESTION] * has_unused_time)):
         chosen = said.design.get(question.text, "")
         replies = [Option(answer, answer.title(), meaning) for answer, meaning in question.choices.items()]
-        needs.append(Need(f"design.{question.text}", question.text, options=replies, chosen=chosen, stays=True))
+        needs.append(OpenQuestion(f"design.{question.text}", question.text, options=replies, chosen=chosen, stays=True))
         design |= {question.key: chosen == "yes"} if chosen else {}
     questions, answers = [*analysis.table_questions(table)], said.reading.answers
-    needs += (Need.of(each) for each in questions if each.key not in answers)
+    needs += (OpenQuestion.of(each) for each in questions if each.key not in answers)
     denied = (each.key.rpartition(":") for each in questions if answers.get(each.key) == "no")
     impossible = {name: tuple(levels_without_outcome(table, name)) for name, _, kind in denied if kind == POSSIBLE}
     plan = replace(plan, design=design, impossible=impossible)
     try:
         (analysis_of(model["kind"], options, DataSpec(table.schema, plan=plan)) or analysis).check_design()
     except StudyError as error:
-        needs.append(Need("", f"{capitalised(error.message)}.", "Use other columns, or ask something else."))
+        needs.append(OpenQuestion("", f"{capitalised(error.message)}.", "Use other columns, or ask something else."))
     return plan, needs
 
 
-def _control(table: Table, said: QuestionForm) -> Need | None:
+def _control(table: Table, said: QuestionForm) -> OpenQuestion | None:
     """Return the question with which group the others are compared; None unless a category is asked about."""
     column = table.schema.column(said.about) if said.about else None
     if not isinstance(column, Category):
@@ -346,10 +350,10 @@ def _control(table: Table, said: QuestionForm) -> Need | None:
     chosen = said.control if said.control in column.answers else ""
     why = "The result says whether the others do better or worse than this one."
     options = [Option(level, level, "probably" * has_word(level, _CONTROLS)) for level in column.answers]
-    return Need("control", "Which is the control group?", why, options, chosen=chosen, stays=True)
+    return OpenQuestion("control", "Which is the control group?", why, options, chosen=chosen, stays=True)
 
 
-def _horizon(table: Table, said: QuestionForm) -> Need:
+def _horizon(table: Table, said: QuestionForm) -> OpenQuestion:
     """Return the question when the groups are compared, with times for which a third of the people were followed."""
     column = table.schema.column(said.time)
     times = column.numbers(table.values[said.time][table.given(said.time)])
@@ -365,7 +369,9 @@ def _horizon(table: Table, said: QuestionForm) -> Need:
         chosen, why = "", "The time that was chosen before is not among those that this table allows. Choose again."
     elif said.replaces:
         why = "If you change this after the earlier result is known, chance can look like a difference."
-    return Need("at", "After how long should the result compare the groups?", why, options, chosen=chosen, stays=True)
+    return OpenQuestion(
+        "at", "After how long should the result compare the groups?", why, options, chosen=chosen, stays=True
+    )
 
 
 def _curves(schema: Schema, time: str, by: str) -> dict[str, Any]:
@@ -413,4 +419,4 @@ def task_file(
         "model": dict(understood.model),
         "plan": plan.to_json(),
     }
-    return "".join(f"{key}: {flow(value)}\n" for key, value in lines.items())
+    return "".join(f"{key}: {inline_yaml(value)}\n" for key, value in lines.items())

@@ -22,7 +22,7 @@ from fabric_fl.data.mapping.infer_schema import (
     SchemaDraft,
     draft_schema,
 )
-from fabric_fl.data.mapping.preview import Need
+from fabric_fl.data.mapping.preview import OpenQuestion
 from fabric_fl.data.parsing.header_codes import split_legend
 from fabric_fl.data.parsing.units import split_ending
 from fabric_fl.data.quality.outliers import typical_range
@@ -87,7 +87,7 @@ class Columns:
     def __init__(self, path: Path, said: QuestionForm, *, keeps_reading: bool) -> None:
         self._path = path
         self.keeps_reading = keeps_reading
-        self.needs: list[Need] = []
+        self.needs: list[OpenQuestion] = []
         self.said, self.draft = self._drafted(said)
         if kinds := self._earlier_kinds():
             self.said, self.draft = self._drafted(replace(self.said, kinds=kinds | dict(self.said.kinds)))
@@ -233,7 +233,9 @@ class Columns:
             if not (low and high) or -_LARGEST < _number(low) < _number(high) < _LARGEST:
                 return low, high
         why = "Under “Change”, enter two numbers such as 0.5, the lower one first."
-        self.needs.append(Need("", f"The plausible range of “{name}” cannot be {low} to {high}.", why, column=name))
+        self.needs.append(
+            OpenQuestion("", f"The plausible range of “{name}” cannot be {low} to {high}.", why, column=name)
+        )
         return "", ""
 
     def _add_age(self) -> None:
@@ -288,7 +290,7 @@ class Columns:
                     break
                 if label == said:
                     why = "Under “Change”, enter a name that has letters and that no other column has."
-                    self.needs.append(Need("", f"“{name}” cannot be called “{label}”.", why, column=name))
+                    self.needs.append(OpenQuestion("", f"“{name}” cannot be called “{label}”.", why, column=name))
         return labels
 
 

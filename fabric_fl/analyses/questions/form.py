@@ -11,7 +11,7 @@ from fabric_fl.analyses.kinds.regressions import SAME_LENGTH_QUESTION
 from fabric_fl.analyses.registry import analysis_of
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.analysis_plan import Plan
-from fabric_fl.data.mapping.replies import by_kind, replied
+from fabric_fl.data.mapping.replies import apply_replies, by_kind
 from fabric_fl.data.options import reading_of
 from fabric_fl.data.schema import Column, Number
 
@@ -148,7 +148,7 @@ class QuestionForm:
             form: The submitted fields.
             shown: What the page showed, with the program's guesses.
         """
-        given, reading = by_kind(form), replied(self.reading, form)
+        given, reading = by_kind(form), apply_replies(self.reading, form)
         low, high, kinds = (given.get(name, {}) for name in ("low", "high", "kind"))
         ranges = {**self.ranges, **{name: (low[name], high[name]) for name in low if name in high}}
         texts = (

@@ -10,7 +10,7 @@ from fabric_fl.analyses.questions.form import QuestionForm
 from fabric_fl.data import DataSpec, ReadingOptions, Schema
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.clarifications import SAME_PATIENTS
-from fabric_fl.data.mapping.preview import Need, Option
+from fabric_fl.data.mapping.preview import OpenQuestion, Option
 from fabric_fl.data.population import Population
 from fabric_fl.learning.disclosure.history_store import AnalysisHistory
 from fabric_fl.learning.disclosure.populations import NEW, patients_of, propose
@@ -40,7 +40,7 @@ class Patients:
         reading: The table's reading options, with the answers that follow for the data manager.
     """
 
-    needs: Sequence[Need]
+    needs: Sequence[OpenQuestion]
     population: Population | None
     reading: ReadingOptions
 
@@ -54,11 +54,13 @@ def patients(path: Path, schema: Schema, reading: ReadingOptions, said: Question
         is_proposed = proposal.population is not None
         chosen = said.population if said.population in (*known, NEW) else ""
         options = [Option(value, text) for value, text in proposal.question.choices.items()]
-        needs.append(Need("population", proposal.question.text, proposal.reason, options, chosen=chosen, stays=True))
+        needs.append(
+            OpenQuestion("population", proposal.question.text, proposal.reason, options, chosen=chosen, stays=True)
+        )
     population = known.get(chosen)
     if chosen == NEW:
         why = "The other organisations choose their records by this name, such as “Adults with heart failure”."
-        needs.append(Need("patients", "Who are these patients?", why, chosen=said.patients, stays=True))
+        needs.append(OpenQuestion("patients", "Who are these patients?", why, chosen=said.patients, stays=True))
         population = Population.named(said.patients, known) if said.patients else None
         if not is_proposed:
             others = {f"{SAME_PATIENTS}:{other}": "no" for other in known}
@@ -66,6 +68,7 @@ def patients(path: Path, schema: Schema, reading: ReadingOptions, said: Question
     if population is not None:
         terms = DataSpec(schema, plan=Plan("", population=population))
         needs += map(
-            Need.of, patients_of(terms, OwnTable(path, reading=reading), AnalysisHistory(history.private)).questions
+            OpenQuestion.of,
+            patients_of(terms, OwnTable(path, reading=reading), AnalysisHistory(history.private)).questions,
         )
     return Patients(needs, population, reading)

@@ -9,7 +9,7 @@ import numpy as np
 
 from fabric_fl.analyses.stats.power import Float64, smallest
 from fabric_fl.data import Table
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.schema import Category, Column, Number, YesNo
 from fabric_fl.ledger.display_names import in_words
 
@@ -41,12 +41,12 @@ def detectable(model: str, table: Table, about: str, adjusted: Sequence[str], la
     answers = _values(table, target)
     exposure, between = np.arange(len(table)) % 2 * 1.0, "between two groups of equal size"
     if column is not None:
-        exposure, between = _values(table, column), f"by {spoken(label)}"
+        exposure, between = _values(table, column), f"by {as_words(label)}"
     if isinstance(column, Number) and exposure.std() > 0:
         per = float(f"{exposure.std():.1g}")
         exposure, between = (
             exposure / per,
-            f"for each {per:g} {column.unit or ''}".rstrip() + f" more of {spoken(label)}",
+            f"for each {per:g} {column.unit or ''}".rstrip() + f" more of {as_words(label)}",
         )
     others = np.column_stack([np.zeros((len(table), 0)), *(_values(table, schema.column(name)) for name in numbers)])
     size = smallest(model, answers, np.asarray(exposure, np.float64), others, table.by_group())

@@ -26,7 +26,7 @@ from fabric_fl.analyses.regression.newton import NewtonState
 from fabric_fl.analyses.regression.stages import Known
 from fabric_fl.analyses.stats.distributions import quantile, wilson
 from fabric_fl.analyses.stats.min_cell_size import are_enough, size_flags, smallest_group
-from fabric_fl.data.random_rounding import Chance, running
+from fabric_fl.data.random_rounding import KeyedUniform, round_series
 
 _INTERCEPTS, _CELLS, _RANGES = 17, 80, 10
 _HUNDREDTHS = 100
@@ -91,7 +91,7 @@ class Predictions:
         # Rounding makes the scores of equal records equal, in whatever order the products were added.
         return np.round(own.fitted.ahead + own.origin @ own.beta - self._mean + self._centre, 10)
 
-    def at_fit(self, own: OwnFit, known: Known, chance: Chance) -> dict[str, Any]:
+    def at_fit(self, own: OwnFit, known: Known, chance: KeyedUniform) -> dict[str, Any]:
         """Return an organisation's totals at the final coefficients."""
         scores = self._scores(own)
         if self.family != LOGISTIC:
@@ -100,7 +100,7 @@ class Predictions:
         has_pairs = outcome_sizes(own.records)[0] and are_enough(*known["outcome sizes"])
         return {
             "predicted": np.rint([expit(scores + shift).sum() for shift in self._shifts]),
-            "logits": running(cells.tolist(), f"predicted {own.records.table.schema.target}", chance),
+            "logits": round_series(cells.tolist(), f"predicted {own.records.table.schema.target}", chance),
             "auc": _own_auc(scores, own.records) if has_pairs else [],
         }
 

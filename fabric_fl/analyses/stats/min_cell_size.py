@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.analyses.encoding import Integers
-from fabric_fl.data.random_rounding import Chance, nobody_or_three, round_to_base_3
+from fabric_fl.data.random_rounding import KeyedUniform, round_keeping_nonzero, round_to_base_3
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Mask
 
@@ -52,7 +52,7 @@ class People:
         chance: The organisation's keyed random function, for rounding counts.
     """
 
-    def __init__(self, table: Table, least: int, chance: Chance) -> None:
+    def __init__(self, table: Table, least: int, chance: KeyedUniform) -> None:
         self._groups = None if table.groups is None else table.by_group()
         self._least = least
         self._chance = chance
@@ -64,7 +64,7 @@ class People:
     def with_several(self) -> int:
         """Return the number of people with several records, rounded to base 3; 0 only if there are none."""
         several = 0 if self._groups is None else int(np.count_nonzero(np.bincount(self._groups) > 1))
-        return nobody_or_three(several, "several records", self._chance)
+        return round_keeping_nonzero(several, "several records", self._chance)
 
     def told(self, members: Mask, label: str, *, exactly_none: bool = False) -> int:
         """Return a group's rounded count and size flags as one integer that organisations can add; see `GroupCounts`.
@@ -76,12 +76,12 @@ class People:
         """
         size = self.count(members)
         some, many = size_flags(size, self._least)
-        count = (nobody_or_three if exactly_none else round_to_base_3)(size, label, self._chance)
+        count = (round_keeping_nonzero if exactly_none else round_to_base_3)(size, label, self._chance)
         return count // 3 + (some << _SOME) + (many << _MANY)
 
     def anybody(self, members: Mask, label: str) -> int:
         """Return the number of people, rounded to base 3; 0 only if there are none."""
-        return nobody_or_three(self.count(members), label, self._chance)
+        return round_keeping_nonzero(self.count(members), label, self._chance)
 
     def about(self, members: Mask, label: str) -> int:
         """Return the number of people, randomly rounded to base 3."""

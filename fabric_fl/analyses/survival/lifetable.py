@@ -40,7 +40,7 @@ from fabric_fl.analyses.survival.kaplanmeier import (
 )
 from fabric_fl.analyses.survival.pooled_km import Grouped
 from fabric_fl.analyses.survival.time_grid import events_needed, last_observed
-from fabric_fl.data.random_rounding import running
+from fabric_fl.data.random_rounding import round_series
 from fabric_fl.data.schema import CELLS, Column
 from fabric_fl.data.table import Table
 
@@ -221,7 +221,7 @@ class LifeTable(Grouped):
         np.maximum.at(latest, people, parts)
         # Reversed, so that rounding keeps the last ones.
         counts = np.bincount(latest[latest >= 0], minlength=CELLS)[::-1]
-        return running(counts.tolist(), f"{self.target.name} by {self.time.name}", self.chance)[::-1]
+        return round_series(counts.tolist(), f"{self.target.name} by {self.time.name}", self.chance)[::-1]
 
     def steps(self, alike: Float64) -> Counts:
         """Return the index of each step's last time interval."""

@@ -31,7 +31,7 @@ from fabric_fl.analyses.regression.standardisation import ROUNDING
 from fabric_fl.analyses.stats.min_cell_size import are_enough, size_flags, smallest_group
 from fabric_fl.analyses.survival.risksets import FROM_THE_START, Integers, KaplanMeier, Observed, RiskSets
 from fabric_fl.analyses.survival.time_grid import Steps, Timeline
-from fabric_fl.data.random_rounding import Chance, levels_in_threes
+from fabric_fl.data.random_rounding import KeyedUniform, round_curve
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Mask
 
@@ -216,7 +216,7 @@ class OwnCurves:
         chance: The organisation's keyed random function, for rounding counts.
     """
 
-    def __init__(self, mix: SameMix, table: Table, time: str, chance: Chance) -> None:
+    def __init__(self, mix: SameMix, table: Table, time: str, chance: KeyedUniform) -> None:
         self._mix, self._table, self._chance = mix, table, chance
         self._borders, self._least = mix.timeline.borders, table.schema.least
         self._observed, members = Observed.of(table, time), mix.compared.members(table)
@@ -258,7 +258,7 @@ class OwnCurves:
         return bool((values != values[np.unique(people, return_index=True)[1]][people]).any())
 
     def _in_threes(self, rows: Any, what: str) -> Float64:
-        rounded = [levels_in_threes(row, f"{what} {self._label} {at}", self._chance) for at, row in enumerate(rows)]
+        rounded = [round_curve(row, f"{what} {self._label} {at}", self._chance) for at, row in enumerate(rows)]
         return np.array(rounded, np.float64)
 
     def _counts(self, end: int) -> dict[str, Any]:

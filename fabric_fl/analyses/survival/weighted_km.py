@@ -30,7 +30,7 @@ from fabric_fl.analyses.survival.pooled_km import Grouped
 from fabric_fl.analyses.survival.risksets import Observed, check_periods, check_start, log_rank
 from fabric_fl.analyses.survival.standardised_curves import OwnCurves, SameMix, curve_sizes
 from fabric_fl.analyses.survival.time_grid import Timeline
-from fabric_fl.data.labels import event_of, spoken
+from fabric_fl.data.labels import as_words, event_of
 from fabric_fl.data.table import Table
 
 VERSION = 4
@@ -208,7 +208,7 @@ class WeightedCurves(Grouped):
             same = ", so that all groups have the same mix of organisations" if test else ""
             yield f"Each organisation's Kaplan-Meier curves are rounded and weighted by its people{same}."
         elif known["changing"][0] and self.by is not None:
-            yield f"There are no curves, because {spoken(self.by.name)} changes over time. Use a Cox regression."
+            yield f"There are no curves, because {as_words(self.by.name)} changes over time. Use a Cox regression."
         elif not self.mix(known).end(known):
             yield (
                 f"There are no curves: they need {(least + 1) // 2} people of every group at each of three "

@@ -9,9 +9,9 @@ from fabric_fl.analyses.presentation import Analysis, Context
 from fabric_fl.analyses.presentation import Headline as Headline  # noqa: PLC0414 - pages import it from here
 from fabric_fl.analyses.registry import analysis_of, planned_analysis
 from fabric_fl.analyses.report import Report
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.spec import DataSpec
-from fabric_fl.reporting.model_quality import Outcome, terms_of, usual_answer
+from fabric_fl.reporting.model_quality import Outcome, commonest_outcome, terms_of
 from fabric_fl.tasks.taskgroup import COUNTS
 from fl_chaincode.records import Task
 
@@ -56,14 +56,14 @@ def prediction_headline(terms: DataSpec, outcome: Outcome, benefit: Report | Non
 
 def _validator_headline(terms: DataSpec, outcome: Outcome) -> Headline:
     """Return the headline with a model's AUC, or its accuracy compared with always guessing the commonest outcome."""
-    usual = usual_answer(terms)
+    usual = commonest_outcome(terms)
     measured_on = (
         "Measured on held-out records."
         if outcome.examples is None
         else f"Measured on about {outcome.examples:,} held-out records of each organisation."
     )
     if outcome.metric == "auc":
-        name = spoken(terms.schema.target)
+        name = as_words(terms.schema.target)
         sentence = (
             f"In {100 * outcome.value:.0f} of 100 pairs, one with {name} and one without, the model gives the one with "
             f"{name} the higher risk; by chance, it would be 50."
@@ -81,7 +81,7 @@ def _validator_headline(terms: DataSpec, outcome: Outcome) -> Headline:
 def _benefit_headline(terms: DataSpec, outcome: Outcome, worth: Report) -> Headline:
     """Return the headline with a model's accuracy and the constant guess's, on the combined held-out records."""
     records, right, always = (worth.facts[name] for name in ("records", "right_common", "right_guess"))
-    usual = usual_answer(terms)
+    usual = commonest_outcome(terms)
     numbers = f"Measured on {records:,.0f} held-out records."
     if not right or usual is None:
         return Headline(outcome.sentence, worth.title, numbers)

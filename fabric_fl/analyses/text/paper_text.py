@@ -15,7 +15,7 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.stats.sequential_testing import Look
 from fabric_fl.analyses.text.methods import methods
 from fabric_fl.data import DataSpec
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.participant_flow import Flow
 from fabric_fl.data.schema import Column, Number
 from fabric_fl.ledger.display_names import listed
@@ -79,7 +79,7 @@ class Described:
             yield f"{self.report.flow.sentence} No value was imputed."
         used = {column.name for column in self.report.findings.columns} if self.report.findings else set()
         flagged = [
-            spoken(each.name) for each in self.analysis.terms.schema.features if each.flagged and each.name in used
+            as_words(each.name) for each in self.analysis.terms.schema.features if each.flagged and each.name in used
         ]
         if flagged:
             yield f"People with a missing value of {listed(flagged)} formed a separate category."

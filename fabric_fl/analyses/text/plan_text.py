@@ -10,7 +10,7 @@ from fabric_fl.analyses.kinds.sentences import duration
 from fabric_fl.analyses.stats.sequential_testing import Look
 from fabric_fl.analyses.text.headline import analysis_in
 from fabric_fl.data.analysis_plan import Plan
-from fabric_fl.data.labels import had_none, spoken
+from fabric_fl.data.labels import as_words, had_none
 from fabric_fl.data.parsing.units import SECONDS
 from fabric_fl.data.schema import Category, Column, Number, Schema, YesNo
 from fabric_fl.data.spec import DataSpec
@@ -107,7 +107,7 @@ def _analysis(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
     if plan.curves:
         yield curves_told(terms, plan)
     if plan.about:
-        about = spoken(plan.about)
+        about = as_words(plan.about)
         if plan.trial:
             yield f"{about} was randomised, so the result may name it as the cause"
         else:
@@ -117,12 +117,12 @@ def _analysis(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
 def _example_total(schema: Schema) -> str:
     """Return an example of what an organisation sends."""
     target = next((column for column in schema.columns if column.name == schema.target), None)
-    return f"how many had {spoken(target.name)}" if isinstance(target, YesNo) else "how many there are"
+    return f"how many had {as_words(target.name)}" if isinstance(target, YesNo) else "how many there are"
 
 
 def curves_told(terms: DataSpec, plan: Plan) -> str:
     """Return the plan's clause about the survival curves that follow the main result."""
-    by = f", by {spoken(plan.curves['by'])}" if "by" in plan.curves else ""
+    by = f", by {as_words(plan.curves['by'])}" if "by" in plan.curves else ""
     event = had_none(terms.schema.target)
     return f"survival curves follow the result, from the same tables: how many in 100 {event} after each time{by}"
 

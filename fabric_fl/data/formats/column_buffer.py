@@ -14,7 +14,7 @@ _BYTES_PER_WRITE = 1 << 16
 _VALUES_PER_READ = 1 << 18
 
 
-class Parts:
+class ColumnBuffer:
     """An in-memory buffer of one column's values."""
 
     def __init__(self) -> None:
@@ -35,7 +35,7 @@ class Parts:
         return np.concatenate(self._parts) if self._parts else np.zeros(0, np.int8)
 
 
-class PartsOnDisk(Parts):
+class FileColumnBuffer(ColumnBuffer):
     """A buffer of one column's values in a file, for tables that are larger than memory.
 
     Args:
@@ -77,6 +77,6 @@ class PartsOnDisk(Parts):
             self._waiting = 0
 
 
-def new_parts(folder: Path | None) -> Parts:
+def new_buffer(folder: Path | None) -> ColumnBuffer:
     """Return an empty buffer for a column's values: in a file of `folder`, or in memory if that is None."""
-    return Parts() if folder is None else PartsOnDisk(folder)
+    return ColumnBuffer() if folder is None else FileColumnBuffer(folder)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, TextIO
 
 from fabric_fl.data.clarifications import QUOTED_ROWS
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.source import HEAD, ROWS_OF_PART, Layout, Multiline, Row
+from fabric_fl.data.formats.source import HEAD_ROWS, ROWS_OF_PART, Layout, Multiline, Row
 from fabric_fl.data.parsing.header import header_row
 from fl_device.textfile import (
     BLANKS,
@@ -73,7 +73,7 @@ def text_layouts(
         rows: Callable[[], Iterator[Row]] = text.rows
         head: list[Row] = []
         try:
-            head.extend(islice(rows(), HEAD))
+            head.extend(islice(rows(), HEAD_ROWS))
         except TableError as error:  # Quotation marks may be valid with another separator.
             errors.append(error)
         if separator == BLANKS and any(_SEPARATED.search(str(cell)) for row in head for cell in row):

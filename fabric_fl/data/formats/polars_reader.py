@@ -17,7 +17,7 @@ import numpy.typing as npt
 import polars as pl
 
 from fabric_fl.data.distinct import distinct
-from fabric_fl.data.formats.source import Row, Stretch, Text, TypedCells
+from fabric_fl.data.formats.source import Row, RowBlock, Text, TypedCells
 from fabric_fl.data.values import Mask
 
 _CELLS = 500_000  # Cells that are converted at once, unless one block has more.
@@ -41,7 +41,7 @@ class TypedReader:
         self._position = self._number = 0
         self._unread = pl.DataFrame()  # Rows before the position that were in no block yet.
 
-    def blocks(self, skipped: int, size: int) -> Iterator[Stretch]:
+    def blocks(self, skipped: int, size: int) -> Iterator[RowBlock]:
         """Yield blocks of `size` rows, after the first `skipped` rows of the file."""
         count = size * min(max(_CELLS // (size * self._width), 1), _MOST_BLOCKS)
         with self._text.opened(skipped) as file:
@@ -58,7 +58,7 @@ class TypedReader:
         """Return the rows after the latest block, as Python's `csv` reads them."""
         return chain(self._unread.iter_rows(), self._text.rows(self._position, self._number))
 
-    def hashes(self, rows: Stretch) -> npt.NDArray[np.int64]:
+    def hashes(self, rows: RowBlock) -> npt.NDArray[np.int64]:
         """Return a hash of each row. Equal rows have the same, whichever reader has split them."""
         if isinstance(rows, _Block):
             return rows.frame.hashes[rows.rows_of_frame]
@@ -180,7 +180,7 @@ class _Cells(TypedCells):
         return matches
 
 
-class _Block(Stretch):
+class _Block(RowBlock):
     def __init__(self, frame: _Frame, rows: slice) -> None:
         self.frame, self.rows_of_frame = frame, rows
         self._columns = [_Cells(column, rows) for column in frame.columns]

@@ -8,7 +8,7 @@ from itertools import islice
 
 from fabric_fl.data.clarifications import ALL_SHEETS, HIDDEN_ROWS, STRUCK_ROWS, Question
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.source import HEAD, Layout, Row, Skipped
+from fabric_fl.data.formats.source import HEAD_ROWS, Layout, Row, Skipped
 from fabric_fl.data.parsing.header import distinct_names, headed_layout, header_row
 from fabric_fl.data.words import heading
 
@@ -29,7 +29,7 @@ def marked_rows_question(key: str, marked: int, rows: int) -> Question:
     return Question.of(key, text, assumed="include")
 
 
-def like_sheets(layouts: Sequence[Layout]) -> list[Layout]:
+def similar_sheets(layouts: Sequence[Layout]) -> list[Layout]:
     """Return the sheet with most columns and those that have more than half of its columns, each once."""
     widest = set(_header_positions(headed_layout(layouts)[0]))
     like = [
@@ -50,7 +50,7 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
     Raises:
         TableError: One of the named sheets has other columns.
     """
-    sheets = like_sheets(layouts)
+    sheets = similar_sheets(layouts)
     others = sorted({layout.sheet for layout in layouts if layout.head} - {sheet.sheet for sheet in sheets})
     if others and is_chosen:
         raise TableError(f"the sheet {others[0]} has other columns", remedy="Name only sheets with the same columns.")
@@ -93,7 +93,7 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
     notes += [f"the sheet {name} has other columns, and is not read" for name in others]
     return Layout(
         "several sheets",
-        list(islice(rows(), HEAD)),
+        list(islice(rows(), HEAD_ROWS)),
         rows,
         uncalculated=frozenset(uncalculated),
         notes=tuple(notes),

@@ -1,6 +1,6 @@
 """Layouts: a common view of a workbook's sheet, a text file, a DataFrame or a database cursor as rows of cells.
 
-Rows are read a block (`Stretch`) at a time, and transposed into columns.
+Rows are read a block (`RowBlock`) at a time, and transposed into columns.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 Row = Sequence[object]
 Columns = Sequence[Sequence[object]]
 
-HEAD = 50
+HEAD_ROWS = 50
 """The number of leading rows that are searched for the header."""
 ROWS_OF_PART = 200
 """Rows that are transposed together: few enough to stay in the CPU cache, and out of the garbage collector's scans."""
@@ -232,7 +232,7 @@ class TypedCells(Sequence[object]):
         """Return which cells are one of these texts."""
 
 
-class Stretch:
+class RowBlock:
     """A block of consecutive rows, stored as parts that each hold the columns of a few rows."""
 
     def __init__(self, parts: Sequence[Columns]) -> None:

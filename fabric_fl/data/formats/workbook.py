@@ -12,7 +12,7 @@ from xml.parsers import expat
 
 from fabric_fl.data.clarifications import ALL_SHEETS, HIDDEN_ROWS, STRUCK_ROWS
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.source import HEAD, Layout, Row, Skipped
+from fabric_fl.data.formats.source import HEAD_ROWS, Layout, Row, Skipped
 from fabric_fl.data.formats.workbook_styles import Appearance, TooLargeError, appearances
 from fabric_fl.data.parsing.header import header_row
 from fabric_fl.data.parsing.units import Quantity
@@ -80,7 +80,7 @@ class _Sheet:
     def __init__(self, sheet: calamine.CalamineSheet, seen: Appearance, excluded: Collection[str]) -> None:
         self._sheet, self._seen, self._excluded = sheet, seen, excluded
         self._left = sheet.start[1] if sheet.start is not None else 0  # empty columns before the table are not read
-        head = list(islice(self._values(), HEAD))
+        head = list(islice(self._values(), HEAD_ROWS))
         first = (
             header_row(Layout("", head, self._values)) or 0
         ) + 1  # a title or a header is neither filled nor hidden
@@ -96,7 +96,7 @@ class _Sheet:
         """Return the sheet as a layout."""
         return Layout(
             f"the sheet {name}",
-            list(islice(self._rows(), HEAD)),
+            list(islice(self._rows(), HEAD_ROWS)),
             self._rows,
             uncalculated=frozenset(column - self._left for column in self._seen.uncalculated),
             sheet=name,

@@ -16,14 +16,14 @@ import numpy as np
 
 from fabric_fl.data.clarifications import UNIT, without_options
 from fabric_fl.data.errors import CELL, MEANING, MORE_CELLS, RANGE, OpenQuestionError, Problem, TableError
-from fabric_fl.data.labels import spoken
-from fabric_fl.data.mapping.matching import Match, Own, matches, own_columns
+from fabric_fl.data.labels import as_words
+from fabric_fl.data.mapping.matching import ColumnSample, Match, matches, sample_columns
 from fabric_fl.data.mapping.preview import (
-    ASKED,
     CHECK,
-    LACKS,
-    Line,
-    Need,
+    IN_QUESTION,
+    UNMATCHED,
+    ColumnMapping,
+    OpenQuestion,
     Option,
     TablePreview,
     accepted,
@@ -31,7 +31,7 @@ from fabric_fl.data.mapping.preview import (
     is_time,
 )
 from fabric_fl.data.mapping.replies import in_sentences
-from fabric_fl.data.options import ReadingOptions, and_also, column_of, meanings
+from fabric_fl.data.options import ReadingOptions, column_of, mapping_targets, merge_mappings
 from fabric_fl.data.parsing.categories import words_of
 from fabric_fl.data.parsing.codes import Code, codes_of
 from fabric_fl.data.parsing.dates import is_date
@@ -57,7 +57,7 @@ _CORRECT = "Correct your file and choose it again. Your answers are kept."
 
 
 @dataclass(frozen=True)
-class Known:
+class EarlierMapping:
     """A column's mapping in an earlier table, keyed by the column's name, or `NAME.since` or `NAME.until` for a date.
 
     Attributes:
@@ -75,7 +75,9 @@ class Known:
     levels: Mapping[str, str] = field(default_factory=dict)
 
 
-def look(data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, Known] | None = None) -> TablePreview:
+def build_preview(
+    data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, EarlierMapping] | None = None
+) -> TablePreview:
     """Return a preview of how a table maps to a schema, with the questions that are still open.
 
     Args:
@@ -93,21 +95,21 @@ def look(data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, K
         )[0]
 
 
-def look_and_read(data: Path, schema: Schema, said: ReadingOptions) -> tuple[TablePreview, Table | None]:
-    """Return what `look` returns, and the records; None instead of these if a question must be answered first."""
+def preview_and_read(data: Path, schema: Schema, said: ReadingOptions) -> tuple[TablePreview, Table | None]:
+    """Return what `build_preview` returns, and the records, which are None if a question must be answered first."""
     return _PreviewBuilder(data, schema, said, {}).run(None)
 
 
 class _PreviewBuilder:
     """One table, with its columns matched to those of a schema."""
 
-    def __init__(self, data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, Known]) -> None:
+    def __init__(self, data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, EarlierMapping]) -> None:
         self._data = data
         self._schema = schema
-        self._own = {column.header: column for column in own_columns(data, said, _COUNTED_RECORDS)}
+        self._own = {column.header: column for column in sample_columns(data, said, _COUNTED_RECORDS)}
         self._chosen = {header: name for header, name in said.columns.items() if header in self._own}
         for header, end in self._known_ends(said, known):
-            self._chosen[header] = and_also(self._chosen.get(header, ""), end)
+            self._chosen[header] = merge_mappings(self._chosen.get(header, ""), end)
         self._match = self._matched(said, known)
         columns = self._chosen | {match.header: name for name, match in self._match.items() if match.header}
         self._headers = {name: header for header, name in columns.items()}
@@ -119,19 +121,20 @@ class _PreviewBuilder:
 
     def run(self, folder: Path | None) -> tuple[TablePreview, Table | None]:
         """Read the table, into a folder if one is given."""
-        lacking = [column for column in self._schema.of_files if not self._has(column)]
+        lacking = [column for column in self._schema.file_columns if not self._has(column)]
         reading = replace(self._reading, absent=tuple({*self._reading.absent, *(column.name for column in lacking)}))
         table, notes = None, list[str]()
         try:
             # Until a column is matched, the reader cannot find the row with the headers.
-            is_unmatched = len(lacking) == len(self._schema.of_files)
+            is_unmatched = len(lacking) == len(self._schema.file_columns)
             examined = Examination(None, ()) if is_unmatched else examine(self._data, self._schema, reading, folder)
         except OpenQuestionError as error:
             needs = [self._about_file(error)]
         else:
             table, notes = examined.table, [*filter(None, map(without_options, examined.notes))]
             questions = (
-                Need.of(question, question.key.rpartition(":")[0] or question.key) for question in examined.questions
+                OpenQuestion.of(question, question.key.rpartition(":")[0] or question.key)
+                for question in examined.questions
             )
             needs = [*self._about_columns(lacking)]
             settled = {need.column for need in needs}
@@ -143,7 +146,7 @@ class _PreviewBuilder:
             needs = [self._too_few(complete)]
         about = {need.column for need in needs}
         preview = TablePreview(
-            lines=[self._line(column, table, about) for column in self._schema.of_files],
+            lines=[self._line(column, table, about) for column in self._schema.file_columns],
             headers=[*self._own],
             dates=[header for header, own in self._own.items() if _are_dates(own, also_numbers=True)][:_MAX_DATES],
             needs=needs,
@@ -155,12 +158,12 @@ class _PreviewBuilder:
         )
         return preview, table
 
-    def _known_ends(self, said: ReadingOptions, known: Mapping[str, Known]) -> list[tuple[str, str]]:
+    def _known_ends(self, said: ReadingOptions, known: Mapping[str, EarlierMapping]) -> list[tuple[str, str]]:
         """Return the dates between which an earlier table's times were counted, as header and meaning."""
         settled = self._settled(said)
         free = {header for header in self._own if self._chosen.get(header, SINCE).endswith((SINCE, UNTIL))}
         known_ends = []
-        for column in self._schema.of_files:
+        for column in self._schema.file_columns:
             if is_time(column) and column.name not in settled:
                 ends = [
                     (known[end].header, end) for role in (SINCE, UNTIL) if (end := f"{column.name}.{role}") in known
@@ -170,15 +173,18 @@ class _PreviewBuilder:
 
     def _settled(self, said: ReadingOptions) -> set[str]:
         """Return the names of the columns that the owner has mapped or marked as absent."""
-        return {*said.absent, *(column_of(meaning) for each in self._chosen.values() for meaning in meanings(each))}
+        return {
+            *said.absent,
+            *(column_of(meaning) for each in self._chosen.values() for meaning in mapping_targets(each)),
+        }
 
-    def _matched(self, said: ReadingOptions, known: Mapping[str, Known]) -> dict[str, Match]:
+    def _matched(self, said: ReadingOptions, known: Mapping[str, EarlierMapping]) -> dict[str, Match]:
         """Return the proposed match for each column that is not mapped yet."""
         settled = {*self._settled(said), *self._ends}
         taken = {*self._chosen, *(header for ends in self._ends.values() for header in ends.values())}
         free = [column for header, column in self._own.items() if header not in taken]
         headers = {name: each.header for name, each in known.items() if each.header not in taken}
-        return matches(free, [column for column in self._schema.of_files if column.name not in settled], headers)
+        return matches(free, [column for column in self._schema.file_columns if column.name not in settled], headers)
 
     @cached_property
     def _ends(self) -> dict[str, dict[str, str]]:
@@ -194,26 +200,26 @@ class _PreviewBuilder:
     def _has(self, column: Column) -> bool:
         return column.name in self._headers or column.name in self._ends
 
-    def _about_file(self, error: OpenQuestionError) -> Need:
+    def _about_file(self, error: OpenQuestionError) -> OpenQuestion:
         """Return the question without whose answer the file cannot be read at all."""
-        need, header = Need.of(error.question), self._headers.get(error.column)
+        need, header = OpenQuestion.of(error.question), self._headers.get(error.column)
         text = _ABOUT_FILE.get(error.question.option)
         return need if text is None else replace(need, text=text.format(f"“{header}”" if header else "your table"))
 
-    def _about_columns(self, lacking: Collection[Column]) -> Iterator[Need]:
+    def _about_columns(self, lacking: Collection[Column]) -> Iterator[OpenQuestion]:
         """Yield a need for each column that was not found, or that should be counted between two dates."""
-        for column in self._schema.of_files:
+        for column in self._schema.file_columns:
             if column.name in self._reading.absent:
                 continue
             if span := self._span(column):
                 yield span
             elif column in lacking:
                 why = f"The question needs {accepted(column)}."
-                yield Need(
+                yield OpenQuestion(
                     f"column.{column.name}", f"Which of your columns is “{column.name}”?", why, column=column.name
                 )
 
-    def _span(self, column: Column) -> Need | None:
+    def _span(self, column: Column) -> OpenQuestion | None:
         """Return the proposal to count a time between two dates, if the table has these instead of the time."""
         header = self._headers.get(column.name, "")
         if not isinstance(column, Number) or not is_time(column) or column.name in self._ends:
@@ -236,19 +242,21 @@ class _PreviewBuilder:
         why = f"The question needs it in {column.unit}, and your table has dates. If not, choose its column below."
         option = Option(as_value(since, until), f"Yes, count the {column.unit}")
         command = ReadingOptions({since: f"{column.name}.{SINCE}", until: f"{column.name}.{UNTIL}"}).arguments()
-        return Need(f"span.{column.name}", text, why, [option], column.name, f"{text} Count it: {shlex.join(command)}")
+        return OpenQuestion(
+            f"span.{column.name}", text, why, [option], column.name, f"{text} Count it: {shlex.join(command)}"
+        )
 
-    def _about(self, problem: Problem) -> Iterator[Need]:
+    def _about(self, problem: Problem) -> Iterator[OpenQuestion]:
         """Yield what the owner can do about a problem."""
         name, header = problem.column, self._headers.get(problem.column, problem.column)
         if problem.question is not None:
-            yield Need.of(problem.question, name)
-        elif problem.kind == MEANING and len(problem.choices) == 2 and not self._reading.said(name):
-            event = spoken(name)
+            yield OpenQuestion.of(problem.question, name)
+        elif problem.kind == MEANING and len(problem.choices) == 2 and not self._reading.word_codes(name):
+            event = as_words(name)
             means = event if name == self._schema.target and not event.startswith("the event") else "yes"
             text = f"“{header}” has {' and '.join(problem.choices)}. Which one means {means}?"
-            options = [Option(code.word, code.word, code.told) for code in self._codes(name, problem.choices)]
-            yield Need(f"yes.{name}", text, options=options, column=name, sentence=problem.text)
+            options = [Option(code.word, code.word, code.hint) for code in self._codes(name, problem.choices)]
+            yield OpenQuestion(f"yes.{name}", text, options=options, column=name, sentence=problem.text)
         elif problem.kind == MEANING:
             yield from (replace(self._about_word(name, word), sentence=problem.text) for word in problem.choices)
         elif problem.kind == CELL:
@@ -256,14 +264,16 @@ class _PreviewBuilder:
         elif problem.kind == RANGE and problem.choices and name not in self._ends:
             options = [Option(unit, unit) for unit in problem.choices]
             why = f"{problem.fault}."
-            yield Need(f"unit.{name}", f"In which unit is “{header}”?", why, options, name, problem.text)
+            yield OpenQuestion(f"unit.{name}", f"In which unit is “{header}”?", why, options, name, problem.text)
         elif problem.kind == RANGE:
             why = "Check the column, its unit and the plausible range, or correct your file."
-            yield Need("", f"In “{header}”, {problem.fault}.", why, column=name, sentence=problem.text)
+            yield OpenQuestion("", f"In “{header}”, {problem.fault}.", why, column=name, sentence=problem.text)
         elif problem.kind != MORE_CELLS:
-            yield Need("", f"{without_options(problem.told(values=True))}.", _CORRECT, (), name, problem.text)
+            yield OpenQuestion(
+                "", f"{without_options(problem.describe(values=True))}.", _CORRECT, (), name, problem.text
+            )
 
-    def _about_word(self, name: str, word: str, row: int = 0, fault: str = "") -> Need:
+    def _about_word(self, name: str, word: str, row: int = 0, fault: str = "") -> OpenQuestion:
         """Return the need for all cells of a column that have one word."""
         column, same = self._schema.column(name), word_of(word)
         headers = [self._headers[name]] if name in self._headers else [*self._ends.get(name, {}).values()]
@@ -279,7 +289,7 @@ class _PreviewBuilder:
             text, why = f"What does “{word}” in “{header}” mean?", f"It is in {cells}."
         else:
             text, why = f"“{word}” in “{header}” {without_options(fault)}.", f"It is in {cells}. {_CORRECT} Or:"
-        return Need(f"means.{name}.{same}", text, why, options, name, f"{where}: expected {accepted(column)}")
+        return OpenQuestion(f"means.{name}.{same}", text, why, options, name, f"{where}: expected {accepted(column)}")
 
     def _codes(self, name: str, words: Sequence[str]) -> Sequence[Code]:
         """Return how many people have each of two words; for the outcome, also how long they were followed."""
@@ -289,7 +299,7 @@ class _PreviewBuilder:
         times = [each for each in times if not same_measure(each.name, "age")]
         if name != self._schema.target or len(times) != 1:
             return counted
-        others = {column.name for column in self._schema.of_files} - {name, times[0].name}
+        others = {column.name for column in self._schema.file_columns} - {name, times[0].name}
         reading = replace(self._reading.without(others), yes={}, no={}, levels={})
         coded = Category(name, levels=tuple(map(Level, words)))
         with suppress(TableError):
@@ -299,26 +309,26 @@ class _PreviewBuilder:
             return [replace(code, unit="") for code in codes] if is_unit_open else codes
         return counted
 
-    def _too_few(self, complete: int) -> Need:
+    def _too_few(self, complete: int) -> OpenQuestion:
         text = f"{complete} records are complete, and an organisation needs {self._schema.least} to take part"
         absent = ", ".join(f"“{name}”" for name in self._reading.absent)
         why = f"Your table has no {absent}. " * bool(absent) + "Choose another file."
-        return Need("", f"{text}.", why, sentence=text)
+        return OpenQuestion("", f"{text}.", why, sentence=text)
 
-    def _line(self, column: Column, table: Table | None, asked: Collection[str]) -> Line:
+    def _line(self, column: Column, table: Table | None, in_question: Collection[str]) -> ColumnMapping:
         name = column.name
-        line = Line(column, self._headers.get(name, ""), tuple(self._ends.get(name, {}).values()))
+        line = ColumnMapping(column, self._headers.get(name, ""), tuple(self._ends.get(name, {}).values()))
         if name in self._reading.absent:
             return replace(line, why="not in your table: counts as missing")
         if not self._has(column):
-            return replace(line, state=LACKS)
+            return replace(line, state=UNMATCHED)
         is_unit_open = False
         if isinstance(column, Number) and line.header and len(units := offered_units(column)) > 1:
             named = unit_in(line.header, conversions(column))
             line = replace(line, units=[*dict.fromkeys(filter(None, (named[0], *units)))])
             is_unit_open = bool(column.units) and name not in self._reading.units and named == (None, None)
-        if name in asked:
-            return replace(line, state=ASKED)
+        if name in in_question:
+            return replace(line, state=IN_QUESTION)
         if name in self._match and not self._match[name].fits:
             line = replace(line, state=CHECK, why="a guess")
         elif name in self._match and is_unit_open:
@@ -334,7 +344,7 @@ def _first_of_each_word(problems: Sequence[Problem]) -> list[Problem]:
     return [*first.values()]
 
 
-def _with_values(line: Line, table: Table) -> Line:
+def _with_values(line: ColumnMapping, table: Table) -> ColumnMapping:
     """Return a line with what was read of its column."""
     column, given = line.column, table.given(line.name)
     values = table.values[line.name]
@@ -365,18 +375,18 @@ def _written(column: Column, value: int) -> str:
     return column.answers[value] if column.answers else str(column.written(value))
 
 
-def _from_legend(column: Column, header: str) -> Known | None:
+def _from_legend(column: Column, header: str) -> EarlierMapping | None:
     """Return what the legend in a header says about a column's words; None if it says nothing that fits."""
     legend = {code: folded(meaning) for code, meaning in split_legend(header)[1].items()}
     if isinstance(column, Category):
         words = words_of(column)
         levels = {code: column.answers[words[meaning]] for code, meaning in legend.items() if meaning in words}
-        return Known(header, levels=levels) if levels else None
+        return EarlierMapping(header, levels=levels) if levels else None
     yes, no = ([code for code, meaning in legend.items() if meaning in words] for words in (YES, NO))
-    return Known(header, yes, no) if yes and no else None
+    return EarlierMapping(header, yes, no) if yes and no else None
 
 
-def _with_proposals(said: ReadingOptions, proposed: Mapping[str, Known], schema: Schema) -> ReadingOptions:
+def _with_proposals(said: ReadingOptions, proposed: Mapping[str, EarlierMapping], schema: Schema) -> ReadingOptions:
     """Return the owner's reading options, completed by proposals from earlier tables and headers' legends."""
     units = ReadingOptions(units={name: each.unit for name, each in proposed.items() if each.unit})
     unanswered = {name: each for name, each in proposed.items() if name not in said.yes and name not in said.no}
@@ -392,11 +402,11 @@ def _with_proposals(said: ReadingOptions, proposed: Mapping[str, Known], schema:
 
 def _applicable(reading: ReadingOptions, schema: Schema) -> ReadingOptions:
     """Return the options that fit a schema. Another question may have had other units, categories or columns."""
-    yes_no = {column.name for column in schema.of_files if isinstance(column, YesNo)}
-    units = {column.name: conversions(column) for column in schema.of_files if isinstance(column, Number)}
+    yes_no = {column.name for column in schema.file_columns if isinstance(column, YesNo)}
+    units = {column.name: conversions(column) for column in schema.file_columns if isinstance(column, Number)}
     levels = {
         column.name: {word: level for word, level in reading.levels[column.name].items() if level in column.answers}
-        for column in schema.of_files
+        for column in schema.file_columns
         if isinstance(column, Category) and column.name in reading.levels
     }
     return replace(
@@ -408,7 +418,7 @@ def _applicable(reading: ReadingOptions, schema: Schema) -> ReadingOptions:
     )
 
 
-def _are_dates(own: Own, *, also_numbers: bool = False) -> bool:
+def _are_dates(own: ColumnSample, *, also_numbers: bool = False) -> bool:
     """Return whether most cells of a column are dates; with `also_numbers`, years and numbers of days count too."""
     words = [*islice(own.words, _SAMPLED_WORDS)]
     dates = [word for word in words if is_date(word) or (also_numbers and _DATE_AS_NUMBER.fullmatch(word))]

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from fabric_fl.data.mapping.infer_schema import SchemaDraft, count_records, draft_schema, flow, headers_of
+from fabric_fl.data.mapping.infer_schema import SchemaDraft, count_records, draft_schema, headers_of, inline_yaml
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.schemafile import UNANSWERED
 from fabric_fl.data.words import heading
@@ -50,12 +50,12 @@ class PartDraft:
     def to_yaml(self) -> str:
         """Return the part's file."""
         lines = ["# What we bring to an analysis over columns of different organisations. The table stays here."]
-        lines += [f"from: {flow(self.owner)}", f"records: {self.records}  # at most"]
-        lines += [f"people: {flow(dict(self.people))}  # headers in this table"]
-        lines += ["columns:", *(f"- {flow(column)}" for column in self.columns)]
-        lines += [f"target: {flow(self.schema.target)}"] if self.schema.target else []
-        lines += [f"missing: {flow(list(self.schema.missing))}"] if self.schema.missing else []
-        lines += [f"# left out: {flow(header)}, {why}" for header, why in self.schema.left_out.items()]
+        lines += [f"from: {inline_yaml(self.owner)}", f"records: {self.records}  # at most"]
+        lines += [f"people: {inline_yaml(dict(self.people))}  # headers in this table"]
+        lines += ["columns:", *(f"- {inline_yaml(column)}" for column in self.columns)]
+        lines += [f"target: {inline_yaml(self.schema.target)}"] if self.schema.target else []
+        lines += [f"missing: {inline_yaml(list(self.schema.missing))}"] if self.schema.missing else []
+        lines += [f"# left out: {inline_yaml(header)}, {why}" for header, why in self.schema.left_out.items()]
         return "\n".join(lines) + "\n"
 
 

@@ -23,8 +23,8 @@ import yaml
 
 from fabric_fl.data.clarifications import ROWS
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.sheets import like_sheets, marked_rows_question, sheet_question
-from fabric_fl.data.formats.source import HEAD, Layout, Row, Stretch, columns_of
+from fabric_fl.data.formats.sheets import marked_rows_question, sheet_question, similar_sheets
+from fabric_fl.data.formats.source import HEAD_ROWS, Layout, Row, RowBlock, columns_of
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.booleans import Meanings
 from fabric_fl.data.parsing.categories import WordCells
@@ -56,12 +56,12 @@ from fabric_fl.data.parsing.units import (
 from fabric_fl.data.quality.plausible_ranges import Plausible, plausible
 from fabric_fl.data.quality.row_grain import count_column, count_in, counts_question
 from fabric_fl.data.quality.total_rows import Totals
-from fabric_fl.data.reader import layouts_of, said_twice
-from fabric_fl.data.schema import LEAST, Column, Number, Schema, YesNo
-from fabric_fl.data.schemafile import MOST_COLUMNS, TOO_WIDE, UNANSWERED, ratio
+from fabric_fl.data.reader import duplicate_header_message, layouts_of
+from fabric_fl.data.schema import DEFAULT_MIN_COUNT, Column, Number, Schema, YesNo
+from fabric_fl.data.schemafile import MAX_COLUMNS, TOO_WIDE, UNANSWERED, ratio
 from fabric_fl.data.schemafile import headers_of as headers_in_files
 from fabric_fl.data.subject_ids import are_repeated, group_line, is_identity
-from fabric_fl.data.subject_ids import chosen as likeliest
+from fabric_fl.data.subject_ids import likeliest_id_column as likeliest
 from fabric_fl.data.words import (
     ERRORS,
     NO,
@@ -140,14 +140,14 @@ class SchemaDraft:
             lines += [f"# {UNANSWERED} asks for the lowest or highest value that is plausible anywhere, not only here"]
         lines += ["columns:"]
         for column in self.columns:
-            lines.append(f"- {flow(column)}")
-        lines.append(f"target: {flow(self.target)}")
+            lines.append(f"- {inline_yaml(column)}")
+        lines.append(f"target: {inline_yaml(self.target)}")
         if self.missing:
-            lines.append(f"missing: {flow(list(self.missing))}")
+            lines.append(f"missing: {inline_yaml(list(self.missing))}")
         if self.group is not None:
             lines.append("# tells apart who has several records: read at home, sent to nobody")
             lines.append(group_line(self.group))
-        lines += [f"# left out: {flow(header)}, {why}" for header, why in self.left_out.items()]
+        lines += [f"# left out: {inline_yaml(header)}, {why}" for header, why in self.left_out.items()]
         return "\n".join(lines) + "\n"
 
 
@@ -170,7 +170,7 @@ def draft_schema(
     mark = options.decimal or _decimal_mark(sheet.cells) or (COMMA if sheet.layout.has_commas else POINT)
     chosen = None if target is None else sheet.names[_column_index(sheet, target)]
     word_meanings = {
-        sheet.names[_column_index(sheet, name)]: options.said(name) for name in (*options.yes, *options.no)
+        sheet.names[_column_index(sheet, name)]: options.word_codes(name) for name in (*options.yes, *options.no)
     }
     chosen_kinds = {sheet.names[_column_index(sheet, name)]: kind for name, kind in (kinds or {}).items()}
     drafts: dict[str, dict[str, Any]] = {}
@@ -183,7 +183,7 @@ def draft_schema(
         drafted = unused or column.drafted(
             mark,
             word_meanings.get(name, {}),
-            is_told=options.decimal is not None,
+            is_mark_given=options.decimal is not None,
             is_target=name == chosen,
             kind=chosen_kinds.get(name, ""),
         )
@@ -213,16 +213,16 @@ def draft_schema(
             code="FL-DATA-TARGET",
             remedy="Use a table that also has numbers, yes-no columns or categories.",
         )
-    if len(drafts) > MOST_COLUMNS:
+    if len(drafts) > MAX_COLUMNS:
         raise TableError(
-            f"{len(drafts):,} columns could be used, and a schema has {MOST_COLUMNS:,} columns at most",
+            f"{len(drafts):,} columns could be used, and a schema has {MAX_COLUMNS:,} columns at most",
             code="FL-DATA-SIZE",
             remedy=TOO_WIDE,
         )
     columns = [drafts[name] for name in sheet.names if name in drafts]
     schema = Schema(tuple(map(_column, columns)), drafts[chosen]["name"] if chosen is not None else "")
     twice = HeaderFinder(schema, options).read(sheet.header).twice
-    notes += [said_twice(name, ways) for name, ways in twice.items()]
+    notes += [duplicate_header_message(name, ways) for name, ways in twice.items()]
     group = likeliest(repeated)
     if group is not None:
         del left_out[group]
@@ -348,14 +348,14 @@ class _ColumnProfile:
         return are_repeated(self._counts)
 
     def drafted(
-        self, mark: str, said: Mapping[str, int], *, is_told: bool, is_target: bool, kind: str = ""
+        self, mark: str, said: Mapping[str, int], *, is_mark_given: bool, is_target: bool, kind: str = ""
     ) -> dict[str, Any] | str:
         """Return the column's fields, or why it is left out.
 
         Args:
             mark: The file's most likely decimal mark.
             said: The meanings that the owner gave to words: 1 for yes and 0 for no.
-            is_told: Whether the owner specified the decimal mark.
+            is_mark_given: Whether the owner specified the decimal mark.
             is_target: Whether this is the column to predict.
             kind: The kind that the user has chosen; "" if there is none.
         """
@@ -364,7 +364,7 @@ class _ColumnProfile:
         if len(self._counts) == 1:
             return "it is the same in all records"
         if kind:
-            return self._chosen(kind, mark, said, is_told=is_told, is_target=is_target)
+            return self._chosen(kind, mark, said, is_mark_given=is_mark_given, is_target=is_target)
         if not is_target and is_birthday(self.header) and self._are_dates():
             return DATES
         if not is_target and (is_personal(self.header) or _NUMBERED.fullmatch(heading(self.header))):
@@ -378,20 +378,20 @@ class _ColumnProfile:
             return PERSONAL
         if self._are_dates():
             return DATES
-        numbers = self._numbers(mark, is_told=is_told)
+        numbers = self._numbers(mark, is_mark_given=is_mark_given)
         known = plausible(self.header)
         if numbers is None or (
             known is None and len(self._counts) <= _MAX_CODES and all(number == int(number) for number in numbers)
         ):
             return self._category(fields, is_target)
-        if known is None and len(self._counts) == self._given > LEAST and _are_consecutive(numbers):
+        if known is None and len(self._counts) == self._given > DEFAULT_MIN_COUNT and _are_consecutive(numbers):
             return "it numbers the records"
         if not is_target and min(numbers) >= _MIN_IDENTIFIER and all(number == int(number) for number in numbers):
             return PERSONAL
         return fields | {"kind": "number"} | self._range(numbers, known) | self._flag(is_target)
 
     def _chosen(
-        self, kind: str, mark: str, said: Mapping[str, int], *, is_told: bool, is_target: bool
+        self, kind: str, mark: str, said: Mapping[str, int], *, is_mark_given: bool, is_target: bool
     ) -> dict[str, Any] | str:
         """Return the column's fields for the kind that the user chose, or why it cannot be of that kind."""
         fields: dict[str, Any] = {"name": self._name}
@@ -403,7 +403,7 @@ class _ColumnProfile:
             if not said and len(self._counts) == 2 and not self._counts.keys() <= YES | NO:
                 self.codes = tuple(sorted(self._counts.items()))
             return fields | {"kind": kind} | (self._meanings(said) if said else {}) | self._flag(is_target)
-        numbers = self._numbers(mark, is_told=is_told) or max(self._read[0].values(), key=Counter.total)
+        numbers = self._numbers(mark, is_mark_given=is_mark_given) or max(self._read[0].values(), key=Counter.total)
         if not numbers:
             return "none of its cells is a number"
         return fields | {"kind": kind} | self._range(numbers, plausible(self.header)) | self._flag(is_target)
@@ -441,7 +441,7 @@ class _ColumnProfile:
         word, cell = spelled
         return isinstance(cell, date | time) or is_date(word)
 
-    def _numbers(self, mark: str, *, is_told: bool) -> Numbers | None:
+    def _numbers(self, mark: str, *, is_mark_given: bool) -> Numbers | None:
         """Return the numbers, read with the decimal mark that fits most cells; None if the column is not numeric."""
         numbers, proofs, is_open = self._read
         taken = max(MARKS, key=lambda each: (numbers[each].total(), each == mark))
@@ -453,7 +453,7 @@ class _ColumnProfile:
             self.notes.append(
                 f"{self._name}: {limits} cells have < or >, and are limits: write numbers there, or --missing"
             )
-        if is_open and not proofs[taken] and not is_told:
+        if is_open and not proofs[taken] and not is_mark_given:
             name = MARK_NAMES[taken]
             self.notes.append(
                 f"{self._name}: is the decimal mark a point or a comma? The draft assumes a {name}. "
@@ -462,7 +462,7 @@ class _ColumnProfile:
         return best
 
     def _category(self, fields: dict[str, Any], is_target: bool) -> dict[str, Any] | str:
-        common = {word: count for word, count in self._counts.items() if count >= LEAST}
+        common = {word: count for word, count in self._counts.items() if count >= DEFAULT_MIN_COUNT}
         rare = len(self._counts) - len(common)
         if not common or len(common) > _MAX_LEVELS or sum(common.values()) * 2 < self._given:
             return "free text, or too many different words"
@@ -472,14 +472,16 @@ class _ColumnProfile:
         levels: list[Any] = sorted(spelled, key=lambda name: (len(name), name) if name.isdigit() else (99, name))
         if is_target and len(levels) == 2 and not rare:
             no, yes = levels
-            words = flow({"kind": "yes-no", "means_yes": [yes], "means_no": [no]})[1:-1]
+            words = inline_yaml({"kind": "yes-no", "means_yes": [yes], "means_no": [no]})[1:-1]
             self.notes.append(
                 f"{self._name}: {no} and {yes} are two classes. If {yes} means yes, write {words} instead"
             )
         if rare:
             other = next(name for name in ("other", "others", "any other") if name not in common)
             levels.append({"name": other, "aliases": ["*"]})
-            self.notes.append(f"{self._name}: words of fewer than {LEAST} records count as {other} ({rare})")
+            self.notes.append(
+                f"{self._name}: words of fewer than {DEFAULT_MIN_COUNT} records count as {other} ({rare})"
+            )
         return fields | {"kind": "category", "levels": levels}
 
     def _range(self, numbers: Numbers, known: Plausible | None) -> dict[str, Any]:
@@ -586,7 +588,7 @@ def _profile_table(
     start = number + 1 + bool(units)
     rows = _records(islice(layout.rows(), start, start + most), header)
     notes, unused = list(layout.notes), dict.fromkeys(layout.hidden_columns, "it is hidden in the sheet")
-    if len(sheets := [sheet.sheet for sheet in like_sheets(layouts)]) > 1:
+    if len(sheets := [sheet.sheet for sheet in similar_sheets(layouts)]) > 1:
         notes.append(sheet_question(sheets, layout.sheet).sentence)
     for key, marked in layout.marked_rows.items():
         if key not in options.answers:
@@ -595,7 +597,7 @@ def _profile_table(
     counted = count_column(header, rows, options.answers.get(ROWS))
     if counted is not None and heading(names[counted]) != heading(target or ""):
         weights, unused[counted] = [count_in(row[counted]) or 0 for row in rows], COUNTS
-    for place, unit_column in unit_columns(header, rows[:HEAD]).items():
+    for place, unit_column in unit_columns(header, rows[:HEAD_ROWS]).items():
         unit = Counter(filter(None, (str(row[unit_column] or "").strip() for row in rows))).most_common(1)[0][0]
         units.setdefault(place, unit)
         unused[unit_column] = f"it has the unit of {names[place]}"
@@ -628,7 +630,7 @@ def _records(rows: Iterable[Row], header: Row) -> list[list[object]]:
         for index, (row, label) in enumerate(zip(even, labels, strict=True))
         if label in single or (label and 2 * row.count("") >= width)
     }
-    totals = Totals(even[:HEAD]).among(Stretch([columns_of(even)]), len(even), sparse) if even else set()
+    totals = Totals(even[:HEAD_ROWS]).among(RowBlock([columns_of(even)]), len(even), sparse) if even else set()
     return [row for index, row in enumerate(even) if index not in totals]
 
 
@@ -734,7 +736,7 @@ def _unquoted(text: str) -> Any:
     return text if "/" in text else float(text) if "." in text else int(text)
 
 
-def flow(value: Any) -> str:
+def inline_yaml(value: Any) -> str:
     """Return a value as YAML on one line."""
     text = yaml.safe_dump(value, default_flow_style=True, sort_keys=False, allow_unicode=True, width=10**9)
     return text.removesuffix("...\n").strip()

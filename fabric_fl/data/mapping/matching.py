@@ -69,7 +69,7 @@ class Match:
 
 
 @dataclass(frozen=True)
-class Own:
+class ColumnSample:
     """A sample of one column of the organisation's own table.
 
     Attributes:
@@ -91,7 +91,7 @@ class Own:
         return [cell for cell in self.cells if word_of(cell) in self.words]
 
 
-def own_columns(data: Any, options: ReadingOptions | None = None, rows: int = _SAMPLED_ROWS) -> list[Own]:
+def sample_columns(data: Any, options: ReadingOptions | None = None, rows: int = _SAMPLED_ROWS) -> list[ColumnSample]:
     """Return the columns of a table, with the cells of its first rows.
 
     Raises:
@@ -101,11 +101,15 @@ def own_columns(data: Any, options: ReadingOptions | None = None, rows: int = _S
     below = [row for row in islice(layout.rows(), number + 1, number + 1 + rows) if any(map(word_of, row))]
     names = distinct_names(layout.head[number])
     return [
-        Own(name, [row[place] if place < len(row) else "" for row in below]) for place, name in enumerate(names) if name
+        ColumnSample(name, [row[place] if place < len(row) else "" for row in below])
+        for place, name in enumerate(names)
+        if name
     ]
 
 
-def matches(own: Sequence[Own], columns: Sequence[Column], known: Mapping[str, str] | None = None) -> dict[str, Match]:
+def matches(
+    own: Sequence[ColumnSample], columns: Sequence[Column], known: Mapping[str, str] | None = None
+) -> dict[str, Match]:
     """Return the proposed match for each column of a schema, by its name.
 
     Args:
@@ -144,7 +148,7 @@ def matches(own: Sequence[Own], columns: Sequence[Column], known: Mapping[str, s
     return {column.name: matched.get(column.name, Match()) for column in columns}
 
 
-def _pairs_with_unique_word(columns: Sequence[Column], own: Sequence[Own]) -> set[tuple[str, str]]:
+def _pairs_with_unique_word(columns: Sequence[Column], own: Sequence[ColumnSample]) -> set[tuple[str, str]]:
     """Return the names and headers that share a word which no other column has."""
     named = _by_word((column.name, _words(column.name)) for column in columns)
     headed = _by_word((each.header, _words(each.header)) for each in own)
@@ -166,12 +170,12 @@ def _total(score: tuple[float, float]) -> float:
     return score[0] * 0.7 + score[1] * 0.3
 
 
-def _score(column: Column, own: Own) -> tuple[float, float]:
+def _score(column: Column, own: ColumnSample) -> tuple[float, float]:
     """Return the name score and the value score of a possible match, each from 0 to 1."""
     return max(_name_score(name, own.header) for name in (column.name, *column.aliases)), _value_score(column, own)
 
 
-def _value_score(column: Column, own: Own) -> float:
+def _value_score(column: Column, own: ColumnSample) -> float:
     """Return how well a table's cells agree with what the schema says of a column, from 0 to 1."""
     words, total = own.words, own.words.total()
     if not total:

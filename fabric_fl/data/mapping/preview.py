@@ -1,6 +1,6 @@
 """The preview of a mapped table, with its open questions. It quotes cells: show it to the table's owner only.
 
-`build_preview.look` makes a `TablePreview` for the analyst or data manager. `replies.replied` applies their replies.
+`build_preview` makes a `TablePreview` for the analyst or data manager. `apply_replies` applies their replies.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from fabric_fl.data.clarifications import Question
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.schema import SPANS, Category, Column, Number, YesNo
 
-FITS, CHECK, ASKED, LACKS = "fits", "look here", "asked above", "which one?"
+FITS, CHECK, IN_QUESTION, UNMATCHED = "fits", "look here", "asked above", "which one?"
 """The states of a column, as `data match` prints them."""
 ABSENT = "-"
 """The value that a form sends instead of a header for a column that the table does not have."""
@@ -36,7 +36,7 @@ class Option:
 
 
 @dataclass(frozen=True)
-class Need:
+class OpenQuestion:
     """An open question or problem that the table's owner must answer or correct.
 
     Attributes:
@@ -65,7 +65,7 @@ class Need:
         return f"need-{zlib.crc32(f'{self.field} {self.text}'.encode()):x}"
 
     @classmethod
-    def of(cls, question: Question, column: str = "") -> Need:
+    def of(cls, question: Question, column: str = "") -> OpenQuestion:
         """Return the need for an answer to a question."""
         is_unit = question.option == "unit"
         options = [Option(answer, answer if is_unit else meaning) for answer, meaning in question.choices.items()]
@@ -74,14 +74,14 @@ class Need:
 
 
 @dataclass(frozen=True)
-class Line:
+class ColumnMapping:
     """One column of the schema, and where the table has it.
 
     Attributes:
         column: The column's definition in the schema.
         header: The table's own column; empty if there is none.
         dates: The headers of the two dates between which it is counted; none if it is not.
-        state: `FITS`, `CHECK`, `ASKED` or `LACKS`.
+        state: `FITS`, `CHECK`, `IN_QUESTION` or `UNMATCHED`.
         why: A short reason to check the mapping, such as "a guess".
         first: Its values in the first records, as read.
         summary: All its values in a few words, such as "yes 99, no 97".
@@ -131,10 +131,10 @@ class TablePreview:
         reading: The reading options that were used, including guessed and remembered ones.
     """
 
-    lines: Sequence[Line] = ()
+    lines: Sequence[ColumnMapping] = ()
     headers: Sequence[str] = ()
     dates: Sequence[str] = ()
-    needs: Sequence[Need] = ()
+    needs: Sequence[OpenQuestion] = ()
     replies: Mapping[str, str] = field(default_factory=dict)
     notes: Sequence[str] = ()
     records: int = 0
@@ -152,12 +152,12 @@ class TablePreview:
         used = {header for line in self.lines for header in (line.header, *line.dates)}
         return [header for header in self.headers if header not in used]
 
-    def source(self, line: Line) -> str:
+    def source(self, line: ColumnMapping) -> str:
         """Return where the table has a column, as the value of one of `sources`; empty if that is open."""
         dates = as_value(*line.dates) if line.dates else ""
         return line.header or dates or ABSENT * (line.name in self.reading.absent)
 
-    def sources(self, line: Line) -> list[Option]:
+    def sources(self, line: ColumnMapping) -> list[Option]:
         """Return where the table could have a column: under a header, between two dates, or nowhere."""
         dates = [*dict.fromkeys((*line.dates, *self.dates))] if is_time(line.column) else []
         pairs: list[tuple[str, ...]] = [(since, until) for since in dates for until in dates if since != until]

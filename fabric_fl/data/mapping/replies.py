@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any
 
 from fabric_fl.data.mapping.preview import ABSENT, CHECK, TablePreview
-from fabric_fl.data.options import ReadingOptions, and_also, meanings
+from fabric_fl.data.options import ReadingOptions, mapping_targets, merge_mappings
 from fabric_fl.errors import FabricFLError
 
 _FIELD = re.compile(r"([a-z]+)[.:](.+)", re.DOTALL)
@@ -26,7 +26,7 @@ def by_kind(fields: Mapping[str, str]) -> dict[str, dict[str, str]]:
     return given
 
 
-def replied(before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions:
+def apply_replies(before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions:
     """Return reading options with the replies of a form. What the form does not mention stays.
 
     Raises:
@@ -63,16 +63,16 @@ def replied(before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions
     return _undone(reading, fields.get("undo", ""))
 
 
-def replied_to(look: TablePreview, before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions:
-    """Return what `replied` returns, for a form that lists where the table has each column.
+def apply_preview_replies(preview: TablePreview, before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions:
+    """Return what `apply_replies` returns, for a form that lists where the table has each column.
 
     A match that the form leaves as it was shown is kept, so that the replies about a column stay with its header. A
     guess stays a guess.
     """
-    sure = {line.header: line.name for line in look.lines if line.header and line.state != CHECK}
-    shown = {(f"column.{line.name}", look.source(line)) for line in look.lines}
+    sure = {line.header: line.name for line in preview.lines if line.header and line.state != CHECK}
+    shown = {(f"column.{line.name}", preview.source(line)) for line in preview.lines}
     changed = {name: value for name, value in fields.items() if (name, value) not in shown}
-    return replied(replace(before, columns={**before.columns, **sure}), changed)
+    return apply_replies(replace(before, columns={**before.columns, **sure}), changed)
 
 
 def in_sentences(reading: ReadingOptions, headers: Mapping[str, str]) -> Iterator[tuple[str, str]]:
@@ -119,10 +119,14 @@ def _with_sources(before: ReadingOptions, given: Mapping[str, Mapping[str, str]]
             sources[name] = {} if value == ABSENT else {value: name}
     reading = before
     for name, source in sources.items():
-        if source and all(meaning in meanings(before.columns.get(header, "")) for header, meaning in source.items()):
+        if source and all(
+            meaning in mapping_targets(before.columns.get(header, "")) for header, meaning in source.items()
+        ):
             continue
         reading = reading.without([name])
-        columns = {header: and_also(reading.columns.get(header, ""), meaning) for header, meaning in source.items()}
+        columns = {
+            header: merge_mappings(reading.columns.get(header, ""), meaning) for header, meaning in source.items()
+        }
         reading = replace(
             reading, columns={**reading.columns, **columns}, absent=(*reading.absent, *[name] * (not source))
         )

@@ -100,7 +100,7 @@ class Meanings:
             return self._ask(words, "which is yes?" if len(words) > 1 else "yes or no?")
         return None
 
-    def is_one_left_out(self) -> Problem | None:
+    def missing_answer_question(self) -> Problem | None:
         """Return a question if `--missing` names a word of the column and all others mean the same; else None."""
         if self.said or self.unknown or not self.left_out or len({*self.known.values()}) != 1:
             return None

@@ -34,7 +34,7 @@ class Code:
     is_likely: bool = False
 
     @property
-    def told(self) -> str:
+    def hint(self) -> str:
         """Return the code's count and median follow-up as a hint for the table's owner."""
         if not self.count:
             return ""

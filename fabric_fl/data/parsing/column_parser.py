@@ -11,18 +11,18 @@ import numpy.typing as npt
 
 from fabric_fl.data.clarifications import LIMITS, SIGNS, UNIT, UNITS, Question
 from fabric_fl.data.errors import Problem
-from fabric_fl.data.formats.column_buffer import Parts, new_parts
-from fabric_fl.data.formats.source import Columns, Row, Stretch, TypedCells
+from fabric_fl.data.formats.column_buffer import ColumnBuffer, new_buffer
+from fabric_fl.data.formats.source import Columns, Row, RowBlock, TypedCells
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.booleans import Meanings
 from fabric_fl.data.parsing.categories import WordCells, missing_words
 from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST, DateCells
 from fabric_fl.data.parsing.header import SINCE, UNTIL, VALUE, Place
-from fabric_fl.data.parsing.numbers import MARKS, POINT, Glance, NumberCells
+from fabric_fl.data.parsing.numbers import MARKS, POINT, FirstPass, NumberCells
 from fabric_fl.data.parsing.qualifiers import with_signs, without_limits
 from fabric_fl.data.parsing.units import is_common_unit
 from fabric_fl.data.quality.outliers import atypical, code_questions, unit_question
-from fabric_fl.data.quality.rounding_loss import Rounded
+from fabric_fl.data.quality.rounding_loss import RoundingLoss
 from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
 from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.subject_ids import ROUNDED, GroupCells
@@ -30,7 +30,7 @@ from fabric_fl.data.values import Block, Integers
 from fabric_fl.data.words import NOTHING as NO_VALUE
 from fabric_fl.data.words import folded, without_zeros
 
-FOLLOWED = 100_000
+MAX_TRACKED_MISFITS = 100_000
 """Up to this many invalid cells in a column, the numbers of all their rows are kept."""
 _MAX_QUOTED = 20  # This many invalid cells are kept for messages.
 
@@ -43,7 +43,7 @@ READINGS = {DECIMAL: MARKS, DATES: (*ORDERS, YEAR_FIRST), NOTHING: ("",)}
 class ColumnCandidate:
     """A column's values under one candidate format, with counts of its valid, invalid and implausible cells."""
 
-    parts: Parts = field(default_factory=Parts)
+    parts: ColumnBuffer = field(default_factory=ColumnBuffer)
     misfits: int = 0
     outside: int = 0
     given: int = 0
@@ -51,7 +51,7 @@ class ColumnCandidate:
     quoted: list[tuple[int, str]] = field(default_factory=list)  # Row number and text of invalid cells.
     far: list[int] = field(default_factory=list)  # Rows with implausible numbers.
     unclear: list[int] = field(default_factory=list)  # Rows whose number depends on the decimal mark.
-    rounded: Rounded = field(default_factory=Rounded)
+    rounded: RoundingLoss = field(default_factory=RoundingLoss)
     different: set[object] | None = None  # The distinct cells of a yes-no column.
 
     @property
@@ -65,7 +65,7 @@ class ColumnCandidate:
         self.given += len(block.values) - (0 if block.absent is None else int(np.count_nonzero(block.absent)))
         if block.misfits is not None:
             places = np.flatnonzero(block.misfits)
-            if self.misfits < FOLLOWED:
+            if self.misfits < MAX_TRACKED_MISFITS:
                 self.unfit_rows.append(rows[places])
             self.misfits += len(places)
             self.quoted += [
@@ -81,7 +81,7 @@ class ColumnCandidate:
             self.unclear += rows[np.flatnonzero(block.unclear)[: _MAX_QUOTED - len(self.unclear)]].tolist()
 
 
-class ColumnPlan:
+class ColumnParser:
     """The parser of one column, which keeps a `ColumnCandidate` for each candidate format.
 
     Args:
@@ -104,18 +104,18 @@ class ColumnPlan:
         folder: Path | None = None,
         qualifiers: Mapping[str, tuple[int, str]] | None = None,
     ) -> None:
-        self._beside = dict(qualifiers or {})
+        self._qualifiers = dict(qualifiers or {})
         if place is not None and place.unit_position is not None:
-            self._beside[UNITS] = place.unit_position, ""
+            self._qualifiers[UNITS] = place.unit_position, ""
         self.column = column
         self.place = place
         self.named = None if place is None else place.unit
         self._unit = self.named or options.units.get(column.name)
         self._answers = options.answers_about(column.name)
-        self._said = said = options.said(column.name, column.answers)
+        self._said = said = options.word_codes(column.name, column.answers)
         words = missing_words(column, missing)
         self.numbers: NumberCells | None = None
-        self._seen: list[Glance] = []
+        self._seen: list[FirstPass] = []
         self._looked_up: list[Integers] = []
         self._dates: DateCells | None = None
         self._words: WordCells | GroupCells | None = None
@@ -132,13 +132,13 @@ class ColumnPlan:
             self._words = GroupCells(words)
         else:
             raise TypeError(f"nothing reads the cells of a column of the kind {column.kind}")
-        self.strands = {reading: ColumnCandidate(new_parts(folder)) for reading in READINGS[self.open]}
+        self.candidates = {reading: ColumnCandidate(new_buffer(folder)) for reading in READINGS[self.open]}
         if isinstance(column, YesNo):
-            self.strands[NOTHING].different = set()
+            self.candidates[NOTHING].different = set()
 
     def glance(self, columns: Columns) -> None:
         """Pre-parse a few rows while they are in the CPU cache. The next call of `read` uses the results."""
-        if self.place is None or self._beside:
+        if self.place is None or self._qualifiers:
             return
         if self.numbers is not None:
             self._seen.append(self.numbers.glance(columns[self.place.positions[VALUE]]))
@@ -151,25 +151,25 @@ class ColumnPlan:
         Args:
             missing: Words that the file's owner has declared missing.
         """
-        different = self.strands[NOTHING].different if NOTHING in self.strands else None
+        different = self.candidates[NOTHING].different if NOTHING in self.candidates else None
         if different is None or not isinstance(self._words, WordCells):
             return None
         codes = self._words.meanings(different)
         called = {without_zeros(folded(word)) for word in missing} - NO_VALUE
         return Meanings.of(self.column.name, codes, self._said, called)
 
-    def cells(self, rows: Stretch, number: int) -> Sequence[object]:
+    def cells(self, rows: RowBlock, number: int) -> Sequence[object]:
         """Return the column's cells. For a duration, these are the end dates, or the only dates that the file has."""
         if self.place is None:
             return [""] * number
         position = next(self.place.positions[role] for role in (VALUE, UNTIL, SINCE) if role in self.place.positions)
         return rows.column(position)
 
-    def read(self, rows: Stretch, cells: Sequence[object], readings: Sequence[str]) -> dict[str, Block]:
+    def read(self, rows: RowBlock, cells: Sequence[object], readings: Sequence[str]) -> dict[str, Block]:
         """Parse a block of rows under each of these candidate formats."""
         if self.numbers is not None:
             cells = self._qualified(self.numbers, rows, cells)
-            seen = Glance.of(self._seen or [self.numbers.glance(cells)])
+            seen = FirstPass.of(self._seen or [self.numbers.glance(cells)])
             self._seen.clear()
             first = self.numbers.read(cells, readings[0], seen)
             if len(readings) == 1 or not seen.marked:
@@ -183,16 +183,16 @@ class ColumnPlan:
         self._looked_up.clear()
         return {readings[0]: block}
 
-    def _qualified(self, numbers: NumberCells, rows: Stretch, cells: Sequence[object]) -> Sequence[object]:
+    def _qualified(self, numbers: NumberCells, rows: RowBlock, cells: Sequence[object]) -> Sequence[object]:
         """Return the cells with the limits, signs and units from other columns applied."""
-        qualifiers = {kind: rows.column(position) for kind, (position, _) in self._beside.items()}
+        qualifiers = {kind: rows.column(position) for kind, (position, _) in self._qualifiers.items()}
         if LIMITS in qualifiers:
             cells = without_limits(cells, qualifiers[LIMITS])
         if SIGNS in qualifiers:
-            cells = with_signs(cells, qualifiers[SIGNS], self._beside[SIGNS][1], numbers.is_missing)
+            cells = with_signs(cells, qualifiers[SIGNS], self._qualifiers[SIGNS][1], numbers.is_missing)
         return numbers.with_units(cells, qualifiers[UNITS]) if UNITS in qualifiers else cells
 
-    def at_fault(self, rows: Stretch, cells: Sequence[object], reading: str, block: Block) -> Sequence[object]:
+    def at_fault(self, rows: RowBlock, cells: Sequence[object], reading: str, block: Block) -> Sequence[object]:
         """Return the cells that a message quotes: of two dates, the one that does not fit."""
         if self._dates is None or self.place is None or block.misfits is None or SINCE not in self.place.positions:
             return cells

@@ -330,13 +330,13 @@ def _days(codes: Codes) -> Codes:
 
 
 def days_of(
-    cells: Sequence[object], order: str, answers: Mapping[str, str], *, is_swapped: bool, is_told: bool = False
+    cells: Sequence[object], order: str, answers: Mapping[str, str], *, is_swapped: bool, is_order_given: bool = False
 ) -> list[str]:
     """Return dates as 1980-12-31; "" where there is none, and where two digits of a year leave the century open.
 
-    If the table's owner has named the order (`is_told`), it also holds for dates with points.
+    If the table's owner has named the order (`is_order_given`), it also holds for dates with points.
     """
-    order = _order_with_points(cells) if is_told and order == MONTH_FIRST else order
+    order = _order_with_points(cells) if is_order_given and order == MONTH_FIRST else order
     known = _DateCache(order, frozenset(), answers, is_swapped=is_swapped)
     codes = (known[cell] for cell in cells)
     return [f"{code // 10_000}-{code // 100 % 100:02d}-{code % 100:02d}" if code >= 1_000_000 else "" for code in codes]

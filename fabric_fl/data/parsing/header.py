@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from fabric_fl.data.clarifications import UNIT
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.source import Labels, Layout, Row
-from fabric_fl.data.options import ReadingOptions, meanings
+from fabric_fl.data.options import ReadingOptions, mapping_targets
 from fabric_fl.data.parsing.dates import is_date
 from fabric_fl.data.parsing.header_units import OtherUnit, is_unit, unit_of_header
 from fabric_fl.data.parsing.numbers import is_number
@@ -76,7 +76,7 @@ class HeaderFinder:
         self._other_units: dict[tuple[str, str], OtherUnit] = {}  # by header and column
         # One date may start one duration and end another.
         self._names: dict[str, dict[tuple[str, str], str | None]] = {}
-        for column in schema.of_files:
+        for column in schema.file_columns:
             for name in (column.name, *column.aliases):
                 self._know(name, column.name, VALUE)
             if isinstance(column, Number):
@@ -89,10 +89,10 @@ class HeaderFinder:
                     for name in headers if isinstance(headers, tuple) else ():
                         self._know(name, column.name, role)
         for header, said in options.columns.items():
-            for wanted in meanings(said):
+            for wanted in mapping_targets(said):
                 self._assign(header, wanted)
-        chosen = {wanted for said in options.columns.values() for wanted in meanings(said)}
-        for column in schema.of_files:
+        chosen = {wanted for said in options.columns.values() for wanted in mapping_targets(said)}
+        for column in schema.file_columns:
             if {f"{column.name}.{SINCE}", f"{column.name}.{UNTIL}"} <= chosen and column.name not in chosen:
                 for known in self._names.values():  # the owner's two dates count, not a header with the column's name
                     known.pop((column.name, VALUE), None)
@@ -160,11 +160,11 @@ class HeaderFinder:
             name, role = wanted, VALUE
         if self._schema.leaves_out(name):
             return
-        if all(column.name != name for column in self._schema.of_files):
+        if all(column.name != name for column in self._schema.file_columns):
             raise TableError(
                 f"the schema has no column {name!r}",
                 code="FL-DATA-OPTION",
-                remedy=f"Name one of {', '.join(column.name for column in self._schema.of_files)}.",
+                remedy=f"Name one of {', '.join(column.name for column in self._schema.file_columns)}.",
             )
         for known in self._names.values():
             known.pop((name, role), None)  # The owner's choice replaces every other header of this column.

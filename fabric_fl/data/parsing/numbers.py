@@ -66,7 +66,7 @@ Floats = npt.NDArray[np.float64]
 
 
 @dataclass(frozen=True)
-class Glance:
+class FirstPass:
     """The result of a fast first pass over some cells.
 
     Attributes:
@@ -78,7 +78,7 @@ class Glance:
     marked: bool
 
     @classmethod
-    def of(cls, parts: Sequence[Glance]) -> Glance:
+    def of(cls, parts: Sequence[FirstPass]) -> FirstPass:
         """Join the results for consecutive runs of cells."""
         numbers = [part.numbers for part in parts if part.numbers is not None]
         whole = np.concatenate(numbers) if len(numbers) == len(parts) else None
@@ -127,19 +127,19 @@ class NumberCells:
         # A sample of the unconverted numbers, to find the unit in which they are plausible.
         self.seen: list[float] = []
 
-    def glance(self, cells: Sequence[object]) -> Glance:
+    def glance(self, cells: Sequence[object]) -> FirstPass:
         """Read plain numbers with a decimal point: quickly, while the cells are in the processor's cache."""
         if isinstance(cells, TypedCells):
-            return Glance(self._plain_of_typed(cells, POINT), cells.has_mark())
+            return FirstPass(self._plain_of_typed(cells, POINT), cells.has_mark())
         try:
             text = "".join(cells)  # type: ignore[arg-type]
         except TypeError:  # A workbook's cells are not all text.
             numbers = _typed_numbers(cells)
             numbers = self._quantities(cells) if numbers is None else numbers
-            return Glance(numbers, numbers is None)
+            return FirstPass(numbers, numbers is None)
         # Python would read 4_8 as a number.
         numbers = None if "_" in text else self._plain(cells, POINT)  # type: ignore[arg-type]
-        return Glance(numbers, POINT in text or COMMA in text)
+        return FirstPass(numbers, POINT in text or COMMA in text)
 
     def _quantities(self, cells: Sequence[object]) -> Floats | None:
         """Return the numbers of a workbook's cells that share a number format with a unit, in the column's unit."""
@@ -148,7 +148,7 @@ class NumberCells:
         if len(units) != 1 or len(given) + cells.count("") < len(cells) or self._answers:
             return None
         numbers = _typed_numbers([cell.number if isinstance(cell, Quantity) else "" for cell in cells])
-        zero, factor = self._conversion_beside(units.pop())
+        zero, factor = self._conversion_of_unit(units.pop())
         if numbers is None or zero != self._zero or (factor != self._factor and (zero or len(self._codes))):
             return None
         return numbers * float(factor / self._factor)
@@ -187,7 +187,7 @@ class NumberCells:
             self._conversions[unit] = self._percent() if is_percent else None if name is None else self._units[name]
         return self._conversions[unit]
 
-    def _conversion_beside(self, unit: str) -> Conversion:
+    def _conversion_of_unit(self, unit: str) -> Conversion:
         """Return how numbers with this unit beside them are converted. The reader asks about unknown units."""
         self.units.add(unit)
         return self._conversion(unit) or (self._percent() if unit == "%" else (self._zero, self._factor))
@@ -208,7 +208,7 @@ class NumberCells:
         text = f"{self._column.name} has cells in per cent, and the schema does not name that unit. What does 46% mean?"
         return Question.of(f"{self._column.name}:{PERCENT}", text, assumed="fraction")
 
-    def read(self, cells: Sequence[object], mark: str, seen: Glance) -> Block:
+    def read(self, cells: Sequence[object], mark: str, seen: FirstPass) -> Block:
         """Parse the cells with this decimal mark. `seen` is the result of `glance` for the same cells."""
         numbers = seen.numbers
         if seen.marked and mark == COMMA and isinstance(cells, TypedCells):
@@ -435,7 +435,7 @@ class NumberCells:
 
     def _rounded(self, cell: object, word: str, mark: str) -> int | None:
         """Return the value of a cell in steps of the last decimal, and remember what rounding changes."""
-        value = self._unrounded(word, mark, self._conversion_beside(cell.unit) if isinstance(cell, Quantity) else None)
+        value = self._unrounded(word, mark, self._conversion_of_unit(cell.unit) if isinstance(cell, Quantity) else None)
         if value is None:
             return None
         value = max(-_HUGE, min(value, _HUGE))

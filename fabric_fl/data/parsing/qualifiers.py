@@ -8,7 +8,7 @@ from contextlib import suppress
 from decimal import Decimal
 
 from fabric_fl.data.clarifications import LIMITS, SIGNS, UNITS, Question
-from fabric_fl.data.formats.source import Row, Stretch, TypedCells
+from fabric_fl.data.formats.source import Row, RowBlock, TypedCells
 from fabric_fl.data.parsing.currencies import is_currency, split_currency
 from fabric_fl.data.parsing.header import VALUE, Header, distinct_names, unit_columns
 from fabric_fl.data.parsing.header_units import is_unit
@@ -64,7 +64,7 @@ class Qualifiers:
             and any(self._read[subject][0].name == name for subject in self._subjects(position, kind))
         }
 
-    def add(self, rows: Stretch, excluded: Sequence[int]) -> None:
+    def add(self, rows: RowBlock, excluded: Sequence[int]) -> None:
         """Scan the next rows, except those at `excluded`. Most columns are ruled out after the first block."""
         for position, seen in [*self._cells.items()]:
             cells = rows.column(position)

@@ -9,10 +9,10 @@ from fabric_fl.data.table import Table
 from fabric_fl.data.values import missing_in
 
 
-def one_answer(table: Table) -> str | None:
+def constant_outcome_question(table: Table) -> str | None:
     """Return a question to the table's owner if all records have the same target value; else None."""
     schema = table.schema
-    if schema.is_unanswered:
+    if schema.is_for_prediction:
         return None
     target, values = schema.column(schema.target), np.asarray(table.values[schema.target])
     given = values[values != missing_in(values)]

@@ -10,7 +10,7 @@ import numpy as np
 
 from fabric_fl.data.clarifications import UNIT, Question
 from fabric_fl.data.parsing.units import conversions, offered_units
-from fabric_fl.data.schema import LEAST, Number
+from fabric_fl.data.schema import DEFAULT_MIN_COUNT, Number
 from fabric_fl.data.values import Integers, missing_in
 
 _MISSING_CODES = (
@@ -34,7 +34,7 @@ def code_questions(
         answered: The codes about which the table's owner has answered.
     """
     sample = _sample(values)
-    if len(sample) < LEAST:
+    if len(sample) < DEFAULT_MIN_COUNT:
         return
     numbers, counts = np.unique(sample, return_counts=True)
     codes = {
@@ -68,7 +68,7 @@ def _is_outlier(code: str, steps: int, count: int, others: Integers, counts: Int
 def typical_range(column: Number, values: Integers) -> tuple[float, float] | None:
     """Return the range of the middle two thirds of the values, to two digits; None if there are too few."""
     sample = _sample(values)
-    if len(sample) < LEAST:
+    if len(sample) < DEFAULT_MIN_COUNT:
         return None
     low, high = (float(f"{end:.2g}") for end in np.quantile(sample, (1 / 6, 5 / 6)) / 10**column.decimals)
     return low, high

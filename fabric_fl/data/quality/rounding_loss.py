@@ -8,7 +8,7 @@ from decimal import Decimal
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.formats.column_buffer import Parts
+from fabric_fl.data.formats.column_buffer import ColumnBuffer
 from fabric_fl.data.schema import Number
 from fabric_fl.data.values import missing_in
 
@@ -20,7 +20,7 @@ _ENOUGH_STEPS = 100
 
 
 @dataclass
-class Rounded:
+class RoundingLoss:
     """Collects the original values of the numbers that rounding changes, in steps of the schema's last decimal."""
 
     count: int = 0
@@ -31,7 +31,7 @@ class Rounded:
             self.kept.append(values)
         self.count += len(values)
 
-    def loss(self, column: Number, parts: Parts) -> str | None:
+    def loss(self, column: Number, parts: ColumnBuffer) -> str | None:
         """Return a sentence that says what rounding costs the column; None if it costs nothing.
 
         Args:

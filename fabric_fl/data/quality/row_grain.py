@@ -14,18 +14,18 @@ import numpy.typing as npt
 
 from fabric_fl.data.clarifications import REPEATED_ROWS, ROWS, Question
 from fabric_fl.data.errors import Problem, TableError
-from fabric_fl.data.formats.source import Row, Stretch
+from fabric_fl.data.formats.source import Row, RowBlock
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.header import Header
 from fabric_fl.data.parsing.numbers import COMMA, POINT, number_in
 from fabric_fl.data.read_report import Findings
 from fabric_fl.data.schema import Schema
-from fabric_fl.data.subject_ids import Unnamed, are_repeated
+from fabric_fl.data.subject_ids import UndeclaredIdColumn, are_repeated
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Mask, missing_in
 from fabric_fl.data.words import heading, word_of
 
-MOST_COUNTED = 10_000_000
+MAX_COUNTED_RECORDS = 10_000_000
 """The number of records that a table of counts may stand for."""
 _COUNTS = re.compile(
     "n|freq|frequency|counts?|anzahl|häufigkeit|effectif|fréquence|frecuencia|"
@@ -41,7 +41,7 @@ _MIN_RUN, _MIN_DISTINCT = 10, 20
 
 T = TypeVar("T")
 Indices = npt.NDArray[np.int64]
-Hasher = Callable[[Stretch], Indices]
+Hasher = Callable[[RowBlock], Indices]
 
 
 def count_column(header: Row, records: Sequence[Row], answer: str | None) -> int | None:
@@ -92,7 +92,7 @@ def counts_question(header: str) -> Question:
     return Question.of(ROWS, text, "counts", "records", assumed="records")
 
 
-class RowMeaning:
+class RowGrain:
     """Observes a table's rows as they are read, then expands counts, removes duplicates or combines visits.
 
     Args:
@@ -105,7 +105,7 @@ class RowMeaning:
     def __init__(self, row: Row, header: Header, schema: Schema, options: ReadingOptions) -> None:
         self._row, self._schema, self._answers = row, schema, options.answers
         self._read = {at: name for name, place in header.places.items() for at in place.positions.values()}
-        self._unnamed = None if schema.group is not None else Unnamed.among(row, header.unused)
+        self._unnamed = None if schema.group is not None else UndeclaredIdColumn.among(row, header.unused)
         group = [at for at, name in self._read.items() if schema.group is not None and name == schema.group.name]
         self._person = self._unnamed.position if self._unnamed is not None else next(iter(group), None)
         self._hashes: list[Indices] = []
@@ -115,7 +115,7 @@ class RowMeaning:
         self._periods: tuple[int, int] | None = None
         self._backwards: list[int] = []
 
-    def add(self, rows: Stretch, is_record: Mask, numbers: Indices, hashes: Hasher | None = None) -> None:
+    def add(self, rows: RowBlock, is_record: Mask, numbers: Indices, hashes: Hasher | None = None) -> None:
         """Look at the next rows. `numbers` are those of the rows that are records; `hashes` replaces Python's."""
 
         def records(cells: Iterable[T]) -> Iterable[T]:
@@ -208,9 +208,9 @@ class RowMeaning:
         counts = [count for count in self._counts if count is not None]
         if len(counts) < len(table):
             findings.problems.append(Problem(f"row {table.rows[self._counts.index(None)]}, {header}: is not a count"))
-        elif sum(counts) > MOST_COUNTED:
+        elif sum(counts) > MAX_COUNTED_RECORDS:
             findings.problems.append(
-                Problem(f"{header} adds up to more than {MOST_COUNTED:,} records, which is the limit")
+                Problem(f"{header} adds up to more than {MAX_COUNTED_RECORDS:,} records, which is the limit")
             )
         else:
             findings.notes.append(f"{len(table):,} rows stand for {sum(counts):,} records, as {header} counts them")
@@ -249,7 +249,7 @@ class RowMeaning:
         return len(self._unnamed.counts) if self._unnamed is not None else self._people(table)
 
 
-def _hashes(rows: Stretch, count: int) -> Indices:
+def _hashes(rows: RowBlock, count: int) -> Indices:
     try:
         return np.fromiter(map(hash, rows.rows()), np.int64, count)
     except TypeError:  # a DataFrame may hold lists

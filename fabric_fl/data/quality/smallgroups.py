@@ -12,7 +12,7 @@ from fabric_fl.data.schema import Category, Column, YesNo
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import missing_in
 
-TOGETHER = 3
+COMBINED_COLUMNS = 3
 """The number of columns that are combined by default."""
 _MAX_COLUMNS_FOR_TRIPLES = 40  # With more columns than this, only pairs are combined.
 
@@ -34,7 +34,9 @@ class SmallGroup:
         return f"{self.people} with {' and '.join(filter(None, (', '.join(others), last)))}"
 
 
-def small_groups(table: Table, columns: Sequence[str], least: int, together: int = TOGETHER) -> list[SmallGroup]:
+def small_groups(
+    table: Table, columns: Sequence[str], least: int, together: int = COMBINED_COLUMNS
+) -> list[SmallGroup]:
     """Return the combinations of up to `together` categories that fewer than `least` people have, smallest first.
 
     A record that lacks one of the values counts for none of its combinations.
@@ -42,7 +44,7 @@ def small_groups(table: Table, columns: Sequence[str], least: int, together: int
     named = [(name, names) for name in columns if (names := _level_names(table.schema.column(name)))]
     people, groups = table.by_group(), list[SmallGroup]()
     for chosen in combinations(
-        named, min(together, TOGETHER if len(named) <= _MAX_COLUMNS_FOR_TRIPLES else 2, len(named))
+        named, min(together, COMBINED_COLUMNS if len(named) <= _MAX_COLUMNS_FOR_TRIPLES else 2, len(named))
     ):
         if not chosen:
             continue

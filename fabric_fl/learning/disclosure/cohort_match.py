@@ -33,7 +33,7 @@ class PatientNumbers:
     """The patient numbers of a table.
 
     Attributes:
-        kind: Whether they number people, machines or cases; see `data.subject_ids.rank`.
+        kind: Whether they number people, machines or cases; see `data.subject_ids.id_header_rank`.
         hashes: One for each distinct number.
     """
 

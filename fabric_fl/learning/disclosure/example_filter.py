@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Protocol, Self
 
 from fabric_fl.data import DataSpec
-from fabric_fl.data.schema import LEAST
+from fabric_fl.data.schema import DEFAULT_MIN_COUNT
 from fabric_fl.data.values import Mask
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
@@ -50,7 +50,7 @@ class ExampleFilter:
         self._studies = DifferencingGuard(private)
         self._table = None if task.data is None else abilities(trainer).table
         self._terms = None if self._table is None else DataSpec.from_text(task.data or "")
-        self._least = LEAST if self._terms is None else self._terms.schema.least
+        self._least = DEFAULT_MIN_COUNT if self._terms is None else self._terms.schema.least
         self._name, self._last_notice = "", ""
         self._read: RecordHashes | None = None
 

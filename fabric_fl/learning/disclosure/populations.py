@@ -18,7 +18,7 @@ import numpy as np
 from fabric_fl.data import DataSpec, Schema, TableError
 from fabric_fl.data.clarifications import SAME_PATIENTS, Question
 from fabric_fl.data.population import Population
-from fabric_fl.data.schema import LEAST
+from fabric_fl.data.schema import DEFAULT_MIN_COUNT
 from fabric_fl.data.words import heading
 from fabric_fl.learning.disclosure.cohort_match import PatientNumbers, Verdict, compare_columns, compare_numbers
 from fabric_fl.learning.disclosure.history_store import AnalysisHistory, PastAnalysis
@@ -128,7 +128,7 @@ class Patients:
             return bool(shared)
         (name,) = shared
         is_incidental = name != self.outcome and min(len(read.columns), len(earlier.read.columns)) > 1
-        return not is_incidental or len(np.unique(read.columns[name])) >= LEAST
+        return not is_incidental or len(np.unique(read.columns[name])) >= DEFAULT_MIN_COUNT
 
     def are_strangers(self, read: RecordHashes, earlier: PastAnalysis) -> bool:
         """Return whether the tables show that their people are different ones, unless both name a population."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fabric_fl.data.schema import LEAST, Schema
+from fabric_fl.data.schema import DEFAULT_MIN_COUNT, Schema
 from fabric_fl.learning.errors import DataError
 
 
@@ -28,7 +28,7 @@ class OwnRules:
         Raises:
             DataError: The minimum count is lower than the organisation allows (FL-DATA-LEAST).
         """
-        if schema.least >= (self.least or LEAST):
+        if schema.least >= (self.least or DEFAULT_MIN_COUNT):
             return ""
         if self.least is None:
             return f"{task} has `least: {schema.least}` in its schema: its totals can describe fewer people than usual."

@@ -141,15 +141,15 @@ def prediction_reading(
         DataError: The task has no schema.
         TableError: The data are not a table, or too large.
     """
-    schema, reads = _terms(task).unanswered, kind_of(task.kind).reads
+    schema, reads = _terms(task).prediction_schema, kind_of(task.kind).reads
     if reads:
         known: Collection[str] = import_object(reads)(task)
         others = [column.name for column in schema.columns if column.name not in known]
         schema = replace(schema, columns=tuple(column for column in schema.columns if column.name in known))
         reading, usual = (None if given is None else given.without(others) for given in (reading, usual))
-    from fabric_fl.data.reader import reading_as_usual
+    from fabric_fl.data.reader import with_earlier_options
 
-    return schema, reading_as_usual(data, schema, reading, usual)
+    return schema, with_earlier_options(data, schema, reading, usual)
 
 
 def in_input_form(data: Any, table: Table, predictions: Mapping[str, Array]) -> Any:

@@ -12,7 +12,7 @@ import numpy.typing as npt
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.analyses.stats.paired_test import Differences
 from fabric_fl.data import DataSpec
-from fabric_fl.data.subject_ids import rank
+from fabric_fl.data.subject_ids import id_header_rank
 from fabric_fl.data.values import Mask
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
@@ -26,7 +26,7 @@ Float64 = npt.NDArray[np.float64]
 
 HALF = 0.5
 _GROUP_NOUNS: Mapping[int | None, str] = {0: "patients", 1: "machines", 3: "machines"}
-"""The noun for what a group column identifies, by the rank of its header (`subject_ids.rank`)."""
+"""The noun for what a group column identifies, by `subject_ids.id_header_rank` of its header."""
 
 
 @dataclass(frozen=True)
@@ -81,7 +81,7 @@ class HoldoutPredictions:
             training_truth = targets_of(task.loss, np.asarray(examples.y[:]), outputs)
             held = table.parts(DataSpec.from_text(task.data).schema)[1]
             if held is not None and held.schema.group is not None and len(held) == len(labels):
-                people, who = held.by_group(), _GROUP_NOUNS.get(rank(held.schema.group.name), "groups")
+                people, who = held.by_group(), _GROUP_NOUNS.get(id_header_rank(held.schema.group.name), "groups")
         if isinstance(own, Ridge):
             assert kept is not None  # it was fitted to the same table
             by_own = own.answers(kept.x[:])

@@ -16,7 +16,7 @@ from fabric_fl.analyses.kinds.comparative import Comparing
 from fabric_fl.analyses.kinds.sentences import Scale, duration, who
 from fabric_fl.analyses.presentation import Analysis, Headline, Picture
 from fabric_fl.analyses.report import Report
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.parsing.units import SECONDS
 from fabric_fl.ledger.display_names import capitalised, in_words
 from fabric_fl.web.charts.line_charts import round_numbers
@@ -387,7 +387,7 @@ def _forest_rows(rows: Sequence[Row], findings: Findings | None, headline: Headl
         heading, name, detail, is_clear = "", label, "", False
         if label in effects:
             column, effect = effects[label]
-            name, is_clear = spoken(column.name), column.name in clear
+            name, is_clear = as_words(column.name), column.name in clear
             detail = label.removeprefix(column.name).removeprefix(":" if effect.level else ",").strip()
             if len(column.effects) > 1 and effect.against and detail == f"{effect.level}, against {effect.against}":
                 heading, name, detail = f"{capitalised(name)}, compared with {effect.against}", effect.level, ""

@@ -10,7 +10,7 @@ from typing import Any
 from xml.etree import ElementTree
 
 from fabric_fl.analyses.report import Report
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.web.queries.results import Row, chart_layout
 from fabric_fl.web.rendering import environment
@@ -60,7 +60,7 @@ def figures(report: Report, target: str) -> Iterator[tuple[str, str]]:
         report: The analysis's results.
         target: Name of the outcome column.
     """
-    drawn, templates, name = chart_layout(report), environment(), spoken(target)
+    drawn, templates, name = chart_layout(report), environment(), as_words(target)
     if drawn.nothing is not None:
         effect = capitalised(report.header[1])
         rows = list(_effects([row for row in drawn.rows if row.at is not None]))

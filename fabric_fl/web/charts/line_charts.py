@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from fabric_fl.reporting.contributions import Contributions
 from fabric_fl.reporting.history import RoundMetrics
-from fabric_fl.reporting.model_quality import curve_metric, decimals, main_metric, rises
+from fabric_fl.reporting.model_quality import curve_metric, decimals, is_higher_better, main_metric
 from fabric_fl.web.filters import NOTHING, figure
 
 WIDTH, HEIGHT = 640, 270
@@ -238,7 +238,7 @@ def _plot(
     ]
     return Plot(
         metric=metric,
-        better="more" if rises(metric) else "less",
+        better="more" if is_higher_better(metric) else "less",
         first=first,
         last=last,
         # The last line is drawn on top, and page.js takes the rounds from it.

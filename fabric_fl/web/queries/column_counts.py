@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fabric_fl.data import DataSpec
-from fabric_fl.data.labels import spoken
+from fabric_fl.data.labels import as_words
 from fabric_fl.data.schema import CELLS, Category, Column, Number
 from fabric_fl.tasks.taskgroup import has_rounded_counts
 
@@ -60,7 +60,10 @@ def question(terms: DataSpec) -> str:
     if terms.policy is not None:
         *others, last = terms.policy.actions
         return f"Decides between {', '.join(others)} and {last}."
-    names, target = [spoken(column.name) for column in terms.schema.features], spoken(terms.schema.target)
+    names, target = (
+        [as_words(column.name) for column in terms.schema.features],
+        as_words(terms.schema.target),
+    )
     if len(names) > 6:
         return f"Predicts {target} from {len(names)} columns."
     last = names.pop()

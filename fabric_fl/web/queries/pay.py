@@ -13,7 +13,7 @@ from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.pay import pay_rounds
 from fabric_fl.reporting.pay_sentences import explain
 from fabric_fl.reporting.payments import Payment, split_round
-from fabric_fl.reporting.round_scores import RoundScore, worth
+from fabric_fl.reporting.round_scores import RoundScore, scores_of_round
 from fabric_fl.web.queries.pay_totals import totals
 from fabric_fl.web.queries.records import find_record, require_json
 from fabric_fl.web.queries.settlement_cache import until_next_settlement
@@ -220,4 +220,4 @@ def _shares(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
 
 def _paid(task: Task, settlement: dict[str, Any], included: tuple[str, ...]) -> PaidRound:
     record = Settlement.from_json(settlement)
-    return PaidRound(record.round, worth(task, record), settlement, split_round(task, record, included))
+    return PaidRound(record.round, scores_of_round(task, record), settlement, split_round(task, record, included))

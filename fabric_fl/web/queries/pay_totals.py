@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from fabric_fl.reporting.payments import split_payments
-from fabric_fl.reporting.round_scores import worth
+from fabric_fl.reporting.round_scores import scores_of_round
 from fl_chaincode.records import Task
 from fl_chaincode.responses import ScoredRound
 
@@ -46,7 +46,9 @@ def totals(task: Task, rounds: Sequence[ScoredRound]) -> Totals:
     result = Totals(task, settled, known.scores.copy(), known.training.copy(), known.checking.copy())
     new = settled[len(known.rounds) :]
     for settlement in filter(None, (scored.settlement for scored in new)):
-        result.scores.update({who: work.mark for who, work in worth(task, settlement).items() if work.mark is not None})
+        result.scores.update(
+            {who: work.mark for who, work in scores_of_round(task, settlement).items() if work.mark is not None}
+        )
     for msp_id, payment in split_payments(task, new).items():
         result.training[msp_id] += payment.training
         result.checking[msp_id] += payment.checking

@@ -9,7 +9,7 @@ from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.ledger.refusals import refusals
 from fabric_fl.reporting.payments import Payment, split_round
-from fabric_fl.reporting.round_scores import RoundScore, worth
+from fabric_fl.reporting.round_scores import RoundScore, scores_of_round
 from fabric_fl.web.queries.records import find_json, find_record, json_under, records_under, require_json
 from fl_chaincode.records import (
     COMMITTED,
@@ -199,7 +199,7 @@ def _parts(
     task, number = round_.task, round_.number
     updates = {update.participant: update for update in records_under(snapshot, Update, task, number)}
     reveals = {reveal.participant: reveal for reveal in records_under(snapshot, Reveal, task, number)}
-    round_scores = worth(specification, settlement) if settlement else {}
+    round_scores = scores_of_round(specification, settlement) if settlement else {}
     payments = split_round(specification, settlement, model.included) if settlement and model else {}
 
     def part(participant: str) -> Part:

@@ -6,7 +6,7 @@ import time
 
 from fabric_fl._command_text import command_line
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
-from fabric_fl.reporting.actions import Duty, duty_of, invited
+from fabric_fl.reporting.actions import Duty, actions_to_offer, duty_of
 from fabric_fl.reporting.nextstep import Step, next_steps
 from fabric_fl.reporting.withdrawal_text import who_left
 from fabric_fl.web.queries.records import find_json
@@ -33,7 +33,7 @@ def duties(snapshot: Snapshot, caller: Caller) -> tuple[Duty, ...]:
     """Return what the caller's organisation is to do: first what a person decides."""
     ledger, me = mirrored_ledger(snapshot, caller), caller.msp_id
     declined = {(decline.task, decline.participant) for decline in ledger.records(Decline)}
-    actions = invited(ledger.todo(), me, who_left(ledger), declined)
+    actions = actions_to_offer(ledger.todo(), me, who_left(ledger), declined)
     listed = [
         duty_of(action, find_json(snapshot, Task, action.task) if action.task else None, me) for action in actions
     ]

@@ -17,7 +17,7 @@ from fabric_fl.data.formats.export import XLSX, csv_line, write_workbook
 from fabric_fl.learning.models.model_file import SUFFIX, SavedModel
 from fabric_fl.ledger.newer_tasks import read_task
 from fabric_fl.models import CommittedModels
-from fabric_fl.reporting.round_scores import worth
+from fabric_fl.reporting.round_scores import scores_of_round
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.paper import paper_of
 from fabric_fl.web.queries import number_to_use
@@ -35,7 +35,7 @@ def pay_tables(service: Service) -> list[Route]:
             yield [("round", "organisation", "name", "score", "paid")]
             record = require_record(snapshot, Task, task)
             for settled in records_under(snapshot, Settlement, task):
-                scores = {who: work.mark for who, work in worth(record, settled).items()}
+                scores = {who: work.mark for who, work in scores_of_round(record, settled).items()}
                 yield [
                     (settled.round, who, names.get(who, ""), _decimal(scores.get(who)), settled.payments.get(who, 0))
                     for who in sorted({*scores, *settled.payments})

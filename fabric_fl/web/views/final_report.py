@@ -24,7 +24,7 @@ from fabric_fl.ledger.status import Contribution
 from fabric_fl.reporting.best_model import BestModel, best_model
 from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.history import RoundMetrics, read_round_metrics
-from fabric_fl.reporting.model_quality import Outcome, guesses, outcome, terms_of
+from fabric_fl.reporting.model_quality import Outcome, baseline_metrics, outcome, terms_of
 from fabric_fl.reporting.payments import Payment, split_payments
 from fabric_fl.reporting.retraction import warnings_about
 from fabric_fl.reporting.score_findings import read_score_findings
@@ -207,7 +207,9 @@ def closing_report(
     if result is not None and measured is None:
         measured = read_round_metrics(ledger, task, settlements)
     drawn = (
-        plots(measured, guesses(record.model.loss, terms), result.curve, record.trainers) if result and measured else []
+        plots(measured, baseline_metrics(record.model.loss, terms), result.curve, record.trainers)
+        if result and measured
+        else []
     )
     names = {participant.msp_id: participant.name for participant in ledger.participants()}
     payments = split_payments(record, board.rounds)

@@ -10,7 +10,7 @@ from starlette.routing import Route
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
-from fabric_fl.reporting.budgets import Payment, likelier, meaning, statement
+from fabric_fl.reporting.budgets import StatementLine, likelihood_factor, meaning, statement
 from fabric_fl.reporting.disclosure_log import CALLS, Disclosure, Span, departed
 from fabric_fl.web.auth.roles import for_role, request_roles
 from fabric_fl.web.backend import Organisation
@@ -56,7 +56,7 @@ class OurDataPage(Page):
     """The purposes of the tasks in which it trains."""
     departed: tuple[Disclosure, ...]
     """What has left the organisation."""
-    budgets: Sequence[tuple[Budget, tuple[Payment, ...], str]]
+    budgets: Sequence[tuple[Budget, tuple[StatementLine, ...], str]]
     """Each privacy budget, what was spent of it, and what it means."""
     epsilons: Sequence[tuple[str, str]]
     """The privacy budgets to choose from, each with its meaning."""
@@ -119,7 +119,7 @@ def data_routes(
             purposes=sorted(trained),
             departed=departed(ledger, me, when),
             budgets=[(budget, statement(ledger, budget, first), meaning(budget)) for budget in ledger.budgets(me)],
-            epsilons=[(epsilon, likelier(epsilon)) for epsilon in _EPSILONS],
+            epsilons=[(epsilon, likelihood_factor(epsilon)) for epsilon in _EPSILONS],
         )
 
     def declare(own: Organisation, form: FormFields) -> ActionResult[Declaration]:

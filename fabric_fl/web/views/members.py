@@ -15,7 +15,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.display_names import distinct
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.actions import Button, vote
-from fabric_fl.reporting.motions import orderers_first, question, standing
+from fabric_fl.reporting.motions import orderers_first, question, votes_needed
 from fabric_fl.reporting.withdrawal_text import after_withdrawal
 from fabric_fl.web import queries
 from fabric_fl.web.backend import MembershipProposal, Organisation
@@ -176,7 +176,7 @@ def _vote(motion: dict[str, Any], me: str, majority: int) -> OpenVote:
         question=question(kind, subject),
         votes=motion["votes"],
         against=against,
-        votes_needed=standing(len(motion["votes"]), majority),
+        votes_needed=votes_needed(len(motion["votes"]), majority),
         buttons=buttons,
         command=command,
     )

@@ -17,13 +17,13 @@ from starlette.routing import Route
 from fabric_fl.analyses.text.plan_text import planned
 from fabric_fl.data import DataSpec, ReadingOptions, TableError
 from fabric_fl.data.analysis_plan import Plan
-from fabric_fl.data.mapping.preview import Line, TablePreview
-from fabric_fl.data.mapping.replies import replied_to
+from fabric_fl.data.mapping.preview import ColumnMapping, TablePreview
+from fabric_fl.data.mapping.replies import apply_preview_replies
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.ledger.waiting import missing
-from fabric_fl.reporting.actions import ARRAYS, LOG, NOTHING, PROGRAM, TABLE, brought, holds_out, run_command
+from fabric_fl.reporting.actions import ARRAYS, LOG, NOTHING, PROGRAM, TABLE, holds_out, required_input, run_command
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.reporting.withdrawal_text import REFUSED, TAKEN_BACK
 from fabric_fl.tasks.taskgroup import Question
@@ -239,7 +239,7 @@ class PartPage(Page):
     """The plan in sentences."""
     contact: str
     """Whom to contact at the creator."""
-    wanted: Sequence[Line]
+    wanted: Sequence[ColumnMapping]
     """The columns that the organisation's table needs."""
     is_linked: bool
     """Whether the analysis links the records of several organisations."""
@@ -295,7 +295,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, job_
     def invitation(task: str) -> Invitation:
         with service.snapshot() as snapshot:
             record = Question(mirrored_ledger(snapshot), task).current
-        return Invitation(record, terms_of(record.data), brought(record.to_json(), me))
+        return Invitation(record, terms_of(record.data), required_input(record.to_json(), me))
 
     async def seen(
         invited: Invitation, choice: TableChoice
@@ -357,7 +357,9 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, job_
             plan=terms.plan if terms else None,
             sentences=planned(record),
             contact=contact,
-            wanted=[*map(Line, own_schema(terms, me).of_files)] if terms and invited.brings == TABLE else [],
+            wanted=[*map(ColumnMapping, own_schema(terms, me).file_columns)]
+            if terms and invited.brings == TABLE
+            else [],
             is_linked=terms is not None and terms.crossing is not None,
             is_counting=record.id != task,
             is_invited=me in record.trainers or me in record.validators,
@@ -403,7 +405,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, job_
         """Store the answers about a table. Start the job if requested, if they are complete and match the preview."""
         task, form = request.path_params["task"], await posted_form(request)
         invited, before, who = invitation(task), job_services.choices.of(task), logged_in(request).actor
-        said = replied_to((await seen(invited, before))[1] or TablePreview(), before.said, form)
+        said = apply_preview_replies((await seen(invited, before))[1] or TablePreview(), before.said, form)
         choice = TableChoice(before.file, said, (*dict.fromkeys((*before.hands, who)),))
         file, table, problem = await seen(invited, choice)
         job_services.choices.save(task, choice)

@@ -9,7 +9,7 @@ from fabric_fl.ledger.display_names import called
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.payments import Payment, split_round
-from fabric_fl.reporting.round_scores import RoundScore, worth
+from fabric_fl.reporting.round_scores import RoundScore, scores_of_round
 from fabric_fl.reporting.task_text import thousands
 from fabric_fl.web import queries
 from fabric_fl.web.queries.findings import Findings, recent_findings
@@ -134,7 +134,7 @@ def _rows(task: Task, msp_id: str, rounds: list[ScoredRound]) -> Iterator[Paymen
         yield PaymentRow(
             round=scored.round,
             is_included=msp_id in (scored.included or ()),
-            score=worth(task, settlement).get(msp_id, RoundScore()).mark,
+            score=scores_of_round(task, settlement).get(msp_id, RoundScore()).mark,
             contribution=curve.get(scored.round),
             payment=split_round(task, settlement, scored.included or ()).get(msp_id, Payment(0, 0)),
         )

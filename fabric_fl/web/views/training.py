@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from fabric_fl.analyses.presentation import Headline
 from fabric_fl.ledger.mirror import Snapshot
-from fabric_fl.reporting.model_quality import guesses, terms_of
+from fabric_fl.reporting.model_quality import baseline_metrics, terms_of
 from fabric_fl.reporting.revoked import RevokedData, revoked_data
 from fabric_fl.tabular.benefit.creation import why_no_benefit
 from fabric_fl.tasks.taskgroup import Question
@@ -176,7 +176,10 @@ def earnings(snapshot: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
 @until_next_settlement
 def _metric_plots(snapshot: Snapshot, name: str) -> tuple[Plot, ...]:
     task = require_record(snapshot, Task, name)
-    result, known = queries.task_outcome(snapshot, task.to_json()), guesses(task.model.loss, terms_of(task.data))
+    result, known = (
+        queries.task_outcome(snapshot, task.to_json()),
+        baseline_metrics(task.model.loss, terms_of(task.data)),
+    )
     return tuple(plots(measurements(snapshot, name), known, result.outcome.curve if result else "", task.trainers))
 
 

@@ -14,9 +14,9 @@ from fabric_fl.aggregation import encode
 from fabric_fl.analyses.jobs.external_validation import check_file, schema_to_check
 from fabric_fl.analyses.text.validation_text import SIGNED, checked_by_others, sign_check
 from fabric_fl.data import TableError
-from fabric_fl.data.mapping.build_preview import look
+from fabric_fl.data.mapping.build_preview import build_preview
 from fabric_fl.data.mapping.preview import FITS, TablePreview
-from fabric_fl.data.mapping.replies import replied_to
+from fabric_fl.data.mapping.replies import apply_preview_replies
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import TrainingTask
 from fabric_fl.ledger.mirror import mirrored_ledger
@@ -116,7 +116,7 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, wor
             task,
             model,
             file,
-            run_in_subprocess(look, file.path, schema, choice.said, dict(choices.earlier_mappings)),
+            run_in_subprocess(build_preview, file.path, schema, choice.said, dict(choices.earlier_mappings)),
         )
 
     def forget(name: str, file: str) -> None:
@@ -179,7 +179,9 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, wor
         before = choices.of(_choice_key(name))
         try:
             if (table := (await run_in_threadpool(looked, name))[-1]) is not None:
-                choices.save(_choice_key(name), TableChoice(before.file, replied_to(table, before.said, form)))
+                choices.save(
+                    _choice_key(name), TableChoice(before.file, apply_preview_replies(table, before.said, form))
+                )
             if "begin" in form:
                 await run_in_threadpool(partial(compare, name, who.name, sure=True))
         except TableError as error:

@@ -10,7 +10,7 @@ from studies import lifelines, run, schema, tables_of, told_in_threes
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.registry import new_study, read_study
 from fabric_fl.analyses.survival.lifetable import LifeTable, headings, steps_of
-from fabric_fl.data.random_rounding import chance_of, running
+from fabric_fl.data.random_rounding import keyed_uniform, round_series
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 
@@ -125,7 +125,7 @@ def test_people_censored_within_a_step_count_half():
 
 @given(st.lists(st.lists(st.integers(0, 3), min_size=64, max_size=64), min_size=3, max_size=16), st.binary(min_size=1))
 def test_each_step_has_ten_events_despite_random_rounding(counts, key):
-    parts = [running(own, "died by day", chance_of(key + bytes([site]))) for site, own in enumerate(counts)]
+    parts = [round_series(own, "died by day", keyed_uniform(key + bytes([site]))) for site, own in enumerate(counts)]
     ends = steps_of(np.sum(parts, axis=0).tolist(), 10, len(counts))
     exact = np.sum(counts, axis=0)
     starts = [0, *(end + 1 for end in ends)]

@@ -12,7 +12,7 @@ from fabric_fl.analyses.registry import new_study
 from fabric_fl.analyses.report import Report
 from fabric_fl.cli.results import as_json
 from fabric_fl.data.participant_flow import MISSING, NOT_RECORDED, PROTECTED, Exclusion, Flow, OwnFlow
-from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.data.random_rounding import keyed_uniform
 from fabric_fl.web import tables
 
 SCHEMA = """
@@ -49,11 +49,11 @@ def test_a_patient_with_several_records_has_one_reason():
 @pytest.mark.parametrize(("missing", "protected"), [(0, 0), (1, 0), (3, 4), (3, 7), (11, 2), (20, 10)])
 def test_published_exclusion_counts_are_unbiased_and_never_from_one_to_eight(missing, protected):
     own = OwnFlow(50, 50, (Exclusion(MISSING, missing, "age"), Exclusion(PROTECTED, protected)), min(missing, 2))
-    published = np.array([own.totals(chance_of(key.to_bytes(2))) for key in range(1000)])
+    published = np.array([own.totals(keyed_uniform(key.to_bytes(2))) for key in range(1000)])
 
     assert not ((published > 0) & (published < 9)).any()
     assert published[:, 3:].sum(axis=1).mean() == pytest.approx(missing + protected, abs=0.5)
-    assert own.totals(chance_of(b"key")) == own.totals(chance_of(b"key"))
+    assert own.totals(keyed_uniform(b"key")) == own.totals(keyed_uniform(b"key"))
 
 
 @pytest.mark.parametrize(

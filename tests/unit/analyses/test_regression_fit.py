@@ -15,7 +15,7 @@ from fabric_fl.analyses.registry import read_study
 from fabric_fl.analyses.regression.client import FederatedRegression
 from fabric_fl.analyses.regression.fit import fit_of
 from fabric_fl.analyses.regression.local_sums import added_up
-from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.data.random_rounding import keyed_uniform
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 
@@ -290,7 +290,7 @@ def test_group_of_22_patients_keeps_its_row_under_any_random_rounding():
     for draw in range(300):
         totals = 0
         for site, table in enumerate(tables):
-            own = study.at_home(table, chance_of(f"{draw}, {site}".encode()))
+            own = study.at_home(table, keyed_uniform(f"{draw}, {site}".encode()))
             totals = totals + own.totals(own.usable(table))[study.length :]
         assert study._counted(totals).why[place] == 0
 

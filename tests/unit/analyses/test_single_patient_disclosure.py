@@ -15,7 +15,7 @@ from studies import run, schema, tables_of, told_in_threes
 from fabric_fl.analyses.registry import new_study
 from fabric_fl.analyses.stats.min_cell_size import GroupCounts
 from fabric_fl.data.analysis_plan import Plan
-from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.data.random_rounding import keyed_uniform
 
 SCHEMA = """\
 columns:
@@ -81,7 +81,7 @@ def totals(name, frame):
     """Return by name what an organisation with these records adds, if the earlier rounds stay as they are."""
     study, model = analysed(name)
     (table,) = tables_of([frame], study.terms.schema)
-    study = study.at_home(table, chance_of(b"key"))
+    study = study.at_home(table, keyed_uniform(b"key"))
     if study.kind == "summary":
         return of_table_1(study, model, table)
     known, earlier, own = study.known(model), {}, {}

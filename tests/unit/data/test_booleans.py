@@ -24,7 +24,7 @@ def asked(tmp_path):
         (tmp_path / "table.csv").write_text("\n".join(["age,status", *lines]), encoding="utf-8")
         examined = examine(tmp_path / "table.csv", read_schema(tmp_path / "schema.yaml"), ReadingOptions(**options))
         if examined.problems:
-            return [problem.told(True) for problem in examined.problems]
+            return [problem.describe(True) for problem in examined.problems]
         return [record["status"] for record in examined.table.records()][: len(words)]
 
     return read
@@ -128,7 +128,7 @@ def test_new_records_are_read_with_the_same_answers(tmp_path):
     terms = DataSpec(read_schema(tmp_path / "schema.yaml"))
     reading = ReadingOptions(yes={"smoker": "2", "status": "2"})
     (tmp_path / "new.csv").write_text("smoker\n1\n2\n")
-    assert read_table(tmp_path / "new.csv", terms.unanswered, reading).values["smoker"].tolist() == [0, 1]
+    assert read_table(tmp_path / "new.csv", terms.prediction_schema, reading).values["smoker"].tolist() == [0, 1]
     assert [terms.table_of({"smoker": word}, reading=reading).values["smoker"].tolist() for word in (1, 2)] == [
         [0],
         [1],
@@ -139,7 +139,7 @@ def test_one_typo_among_new_records_is_no_question(tmp_path):
     (tmp_path / "schema.yaml").write_text(
         "columns:\n- {name: smoker, kind: yes-no}\n- {name: status, kind: yes-no}\ntarget: status\n"
     )
-    schema = DataSpec(read_schema(tmp_path / "schema.yaml")).unanswered
+    schema = DataSpec(read_schema(tmp_path / "schema.yaml")).prediction_schema
     reading = ReadingOptions(yes={"smoker": "2"}, no={"smoker": "1"})
     for typo, options in (("11", None), ("11", reading)):
         (tmp_path / "new.csv").write_text(f"smoker\n1\n{typo}\n1\n")
@@ -175,6 +175,6 @@ def test_constant_outcome_causes_a_warning(tmp_path, column, word, question):
     schema = read_schema(tmp_path / "schema.yaml")
     (tmp_path / "table.csv").write_text("age,ill\n" + f"50,{word}\n" * 1200)
     assert read_table(tmp_path / "table.csv", schema).doubts == (question,)
-    assert read_table(tmp_path / "table.csv", DataSpec(schema).unanswered).doubts == ()
+    assert read_table(tmp_path / "table.csv", DataSpec(schema).prediction_schema).doubts == ()
     (tmp_path / "table.csv").write_text("age,ill\n" + f"50,{word}\n" * 9)
     assert read_table(tmp_path / "table.csv", schema).doubts == ()

@@ -10,8 +10,8 @@ from columnkinds import EXAMPLES, OF_MODELS
 
 from fabric_fl.analyses.regression.design_matrix import predictors
 from fabric_fl.data import DataSpec, ReadingOptions, SchemaError, read_table
-from fabric_fl.data.counts import count, count_in_threes, join, split
-from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.data.counts import count, count_rounded, join, split
+from fabric_fl.data.random_rounding import keyed_uniform
 from fabric_fl.data.schemafile import schema_of
 from fabric_fl.devices.columns import columns_of
 from fabric_fl.devices.counting import table_of
@@ -79,7 +79,7 @@ def test_device_reads_the_same_inputs_as_the_sdk(tmp_path, example, flagged):
 
 
 def test_each_column_kind_has_exact_and_rounded_counts(site):
-    for counts in (count(site.table), count_in_threes(site.table, chance_of(b"key"))):
+    for counts in (count(site.table), count_rounded(site.table, keyed_uniform(b"key"))):
         assert len(counts["x"]) == site.example.counts
         assert sum(counts["x"]) == 12
         assert counts["x"][0] == 3
@@ -91,7 +91,7 @@ def test_counts_of_devices_become_a_table_with_the_same_counts(site):
     again = table_of(site.schema, counts.astype(np.int64))
     sent = site.table.take(site.table.complete())  # a device keeps the others
     assert np.count_nonzero(again.given("x")) == 9
-    assert count_in_threes(again, chance_of(b"key"))["x"] == count_in_threes(sent, chance_of(b"key"))["x"]
+    assert count_rounded(again, keyed_uniform(b"key"))["x"] == count_rounded(sent, keyed_uniform(b"key"))["x"]
 
 
 def test_each_column_kind_gives_the_expected_predictors(site):

@@ -5,7 +5,7 @@ from owntables import column_of, number, open_questions, schema_with, with_outco
 
 from fabric_fl.data import ReadingOptions, TableError, examine, read_table
 from fabric_fl.data.mapping.infer_schema import count_records, draft_schema
-from fabric_fl.data.mapping.matching import own_columns
+from fabric_fl.data.mapping.matching import sample_columns
 
 
 def money(unit="unit: EUR"):
@@ -197,7 +197,7 @@ def test_the_further_header_rows_of_a_survey_are_no_records(tmp_path, below):
 
     assert column_of(path, schema, "x", columns={"Q1": "x"}) == weights
     assert column_of(path, schema, "x", columns={QUESTIONS[1]: "x", QUESTIONS[2]: "sick"}) == weights
-    assert (count_records(path), len(own_columns(path)[1].cells)) == (30, 30)
+    assert (count_records(path), len(sample_columns(path)[1].cells)) == (30, 30)
 
 
 def test_a_unit_in_the_wording_of_a_question_counts(tmp_path):

@@ -373,7 +373,7 @@ def test_no_message_or_log_quotes_a_cell_and_no_other_column_is_kept(tmp_path, s
     examination = examine(path, schema)
     for text in (str(error.value), error.value.remedy, repr(examination), caplog.text, repr(examination.table)):
         assert not [word for word in ("Jo Doe", "secret", "perhaps", "64") if word in text]
-    assert examination.problems[0].told(True) == "row 2, sick: is neither yes nor no: perhaps"
+    assert examination.problems[0].describe(True) == "row 2, sick: is neither yes nor no: perhaps"
     assert set(examination.table.values) == {"age", "glucose", "sex", "sick"}
 
 

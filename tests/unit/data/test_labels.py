@@ -2,7 +2,7 @@
 
 import pytest
 
-from fabric_fl.data.labels import event_of, had_none, spoken
+from fabric_fl.data.labels import as_words, event_of, had_none
 
 
 @pytest.mark.parametrize(
@@ -26,7 +26,7 @@ from fabric_fl.data.labels import event_of, had_none, spoken
     ],
 )
 def test_spoken_gives_a_column_name_as_it_reads_in_a_sentence(name, said):
-    assert spoken(name) == said
+    assert as_words(name) == said
 
 
 def test_had_none_negates_an_outcome_in_plain_english():

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fabric_fl.data.formats.source import Layout
-from fabric_fl.data.mapping.matching import matches, own_columns
+from fabric_fl.data.mapping.matching import matches, sample_columns
 from fabric_fl.data.schema import Category, Level, Number, YesNo
 
 AGE = Number("age", low="0", high="120", unit="years", usual=("45", "70"))
@@ -16,7 +16,7 @@ STATUS = YesNo("status")
 
 def table(header, *rows):
     cells = [header.split(";"), *(row.split(";") for row in rows * 5)]
-    return own_columns(Layout("a table", cells[:50], lambda: iter(cells), explicit=True))
+    return sample_columns(Layout("a table", cells[:50], lambda: iter(cells), explicit=True))
 
 
 def test_other_languages_and_short_forms_are_found():

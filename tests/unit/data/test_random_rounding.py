@@ -5,24 +5,24 @@ import pandas as pd
 import pytest
 from studies import schema, tables_of
 
-from fabric_fl.data.counts import count_in_threes
-from fabric_fl.data.random_rounding import chance_of, nobody_or_three, round_to_base_3
+from fabric_fl.data.counts import count_rounded
+from fabric_fl.data.random_rounding import keyed_uniform, round_keeping_nonzero, round_to_base_3
 
 
 @pytest.mark.parametrize("size", [0, 1, 2, 3, 7, 20])
 def test_round_to_base_3_gives_a_neighbouring_multiple_without_bias(size):
-    told = [round_to_base_3(size, "smokers", chance_of(bytes([key % 256, key // 256]))) for key in range(6000)]
+    told = [round_to_base_3(size, "smokers", keyed_uniform(bytes([key % 256, key // 256]))) for key in range(6000)]
     assert set(told) <= {size // 3 * 3, -(-size // 3) * 3}
     assert np.mean(told) == pytest.approx(size, abs=0.1)
 
 
 def test_same_key_and_label_always_round_the_same_way():
-    chance = chance_of(b"own")
+    chance = keyed_uniform(b"own")
     assert len({round_to_base_3(7, "smokers", chance) for _ in range(10)}) == 1
 
 
 def test_nobody_or_three_gives_zero_only_for_an_empty_group():
-    assert [nobody_or_three(size, "smokers", chance_of(b"own")) for size in range(4)] == [0, 3, 3, 3]
+    assert [round_keeping_nonzero(size, "smokers", keyed_uniform(b"own")) for size in range(4)] == [0, 3, 3, 3]
 
 
 def test_rounded_counts_include_rare_levels_and_missing_values():
@@ -35,7 +35,7 @@ target: ill
 """
     people = {"age": [10, 64, None] * 10, "ward": ["north"] * 27 + ["isle"] * 3, "ill": ["yes"] * 6 + ["no"] * 24}
     (table,) = tables_of([pd.DataFrame(people)], schema(text))
-    told = count_in_threes(table, chance_of(b"own"))
+    told = count_rounded(table, keyed_uniform(b"own"))
     assert told["ward"] == (0, 0, 27, 3)
     assert told["ill"] == (0, 24, 6)
     known = {place: number for place, number in enumerate(told["age"]) if number}

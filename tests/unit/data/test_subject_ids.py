@@ -66,7 +66,9 @@ def test_the_group_is_not_in_records_and_no_model_reads_it(tmp_path, schemas):
     assert grouped.schema.width == plain.schema.width == 1
     assert grouped.table_of({"age": 5}).values["age"].tolist() == [5]
     assert grouped.table_of({"age": 5, "patient": "A"}).values["age"].tolist() == [5]
-    assert read_table(written(tmp_path / "new.csv", "age", "7"), grouped.unanswered).values["age"].tolist() == [7]
+    assert read_table(written(tmp_path / "new.csv", "age", "7"), grouped.prediction_schema).values["age"].tolist() == [
+        7
+    ]
 
 
 def test_a_schema_without_a_group_is_written_as_before(schemas):

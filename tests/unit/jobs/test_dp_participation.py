@@ -18,7 +18,7 @@ from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import ModelError
 from fabric_fl.ledger.budgets import spent_of
-from fabric_fl.reporting.budgets import meaning, noise_told
+from fabric_fl.reporting.budgets import meaning, privacy_sentences
 from fabric_fl.tasks.dp_calibration import calibrate_noise, read_privacy, require_no_task_without_noise
 from fabric_fl.tasks.taskfile import TaskFileError
 from fl_chaincode.records import Budget
@@ -46,11 +46,11 @@ def test_six_rounds_spend_a_budget_of_three_and_an_auditor_replays_them(
     declared.create_task(**NOISY | changes | {"rounds": 6})
     ledger = declared.ledgers["Org1MSP"]
     cost = "has spent 0.00 of 3 for credit. After all rounds of task-1 it will be 3.00."
-    assert cost in noise_told(ledger, ledger.task(TASK))
+    assert cost in privacy_sentences(ledger, ledger.task(TASK))
     declared.run()
     assert (ledger.status(TASK).head.status, ledger.status(TASK).head.j) == ("finished", 6)
     assert {spent_of(ledger.budget(msp_id, "credit")) for msp_id in ORGANISATIONS} == {"3.00"}
-    assert noise_told(ledger, ledger.task(TASK)).endswith("Each organisation has spent 3.00 of 3 for credit.")
+    assert privacy_sentences(ledger, ledger.task(TASK)).endswith("Each organisation has spent 3.00 of 3 for credit.")
     replay = replay_task(
         ledger, BlobReader(BlobStore(tmp_path / "auditor"), declared.stores), TASK, tmp_path / "replay"
     )
@@ -119,11 +119,11 @@ def test_cost_notice_includes_running_tasks_that_use_the_same_budget(declared: C
     ledger = declared.ledgers["Org1MSP"]
     spec = ledger.task(TASK).to_json() | {"id": "second", "budget": 0}
     second = ledger.create_task({name: value for name, value in spec.items() if name != "sponsor"})
-    told = noise_told(ledger, second)
+    told = privacy_sentences(ledger, second)
     ledger.declare_budget("credit", "6", "0.00001")
     assert "will be 3.55, together with task-1, which uses the same privacy budget: more than the budget" in told
     enough = "Org1MSP has spent 0.00 of 6 for credit. After all rounds of second it will be 3.55, together with task-1"
-    assert enough in noise_told(ledger, second)
+    assert enough in privacy_sentences(ledger, second)
 
 
 def test_a_task_file_names_an_epsilon_or_the_noise_itself() -> None:

@@ -4,7 +4,7 @@ import pytest
 from organisations import TASK
 
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.reporting.nextstep import quiet_on
+from fabric_fl.reporting.nextstep import idle_seconds
 from hlf.gateway.errors import ErrorDetail, EvaluateError
 
 ANSWERS = {
@@ -35,8 +35,8 @@ def test_missing_history_is_named_as_the_cause_and_times_are_unknown(consortium,
     assert caught.value.code == "FL-LEDGER-HISTORY"
     assert cause in f"{caught.value.message} {caught.value.remedy}"
     assert ledger.last_written_ms(f"task/{TASK}") is None
-    assert quiet_on(ledger, TASK) is None
-    assert quiet_on(whole, TASK) is not None
+    assert idle_seconds(ledger, TASK) is None
+    assert idle_seconds(whole, TASK) is not None
 
 
 def test_a_record_that_never_existed_is_not_blamed_on_a_snapshot(consortium):

@@ -6,7 +6,7 @@ from scenes import COUNTS, SCHEMA
 from fabric_fl.aggregation.millionths import CAP
 from fabric_fl.data import DataSpec
 from fabric_fl.data.schema import Number, Schema, YesNo
-from fabric_fl.reporting.model_quality import decimals, guesses, outcome
+from fabric_fl.reporting.model_quality import baseline_metrics, decimals, outcome
 
 DATA = DataSpec(SCHEMA, COUNTS, "heart-data").to_text()  # 355 of 500 said no
 PATIENTS = 42
@@ -44,11 +44,11 @@ def test_the_best_model_is_the_first_with_the_lowest_loss():
 
 
 def test_the_simplest_guess_follows_from_the_counts():
-    guess = guesses("binary_crossentropy", DataSpec.from_text(DATA))
+    guess = baseline_metrics("binary_crossentropy", DataSpec.from_text(DATA))
 
     assert guess["accuracy"] == 0.71
     assert guess["loss"] == pytest.approx(0.6022, abs=1e-4)  # -(0.71 ln 0.71 + 0.29 ln 0.29)
-    assert guesses("binary_crossentropy", None) == {"auc": 0.5}
+    assert baseline_metrics("binary_crossentropy", None) == {"auc": 0.5}
 
 
 def test_regression_error_is_stated_in_the_outcomes_unit():

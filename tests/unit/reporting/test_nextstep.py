@@ -9,7 +9,7 @@ from fabric_fl.data import DataSpec
 from fabric_fl.data.schema import Number, Schema, YesNo
 from fabric_fl.ledger.display_names import all_of, called, joined, named
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.reporting.nextstep import next_steps, quiet_on
+from fabric_fl.reporting.nextstep import idle_seconds, next_steps
 from fabric_fl.web.queries import duties, steps
 
 ORGANISATIONS = ("Org1MSP", "Org2MSP", "Org3MSP")
@@ -244,7 +244,7 @@ def test_next_steps_also_work_on_the_ledger_mirror(tmp_path):
 def test_quiet_on_measures_the_time_since_the_last_update(clients):
     create(clients, start=None)
     clients["Org2MSP"].submit_update("t1", 1, "a" * 64)
-    assert quiet_on(clients["Org1MSP"], "t1") > 0
+    assert idle_seconds(clients["Org1MSP"], "t1") > 0
 
 
 def test_named_replaces_only_marked_msp_ids_with_display_names():

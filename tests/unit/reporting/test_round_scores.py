@@ -13,7 +13,7 @@ from organisations import TASK, Consortium
 from served_pages import ATTRIBUTES, ServedPages
 from specifications import specification
 
-from fabric_fl.reporting.round_scores import RoundScore, worth
+from fabric_fl.reporting.round_scores import RoundScore, scores_of_round
 from fl_chaincode import memory
 from fl_chaincode.records import Settlement, Task
 from hlf.devnet.identity import Organization
@@ -30,11 +30,14 @@ def test_single_scorer_gives_no_score_under_a_cumulative_rule():
     task = Task.from_json(specification(id=TASK, sponsor=first))
     scores, grades = {first: 0, third: 5_000}, {first: 1, third: 2}
 
-    assert worth(task, settlement(scores, (first, second), grades)) == {
+    assert scores_of_round(task, settlement(scores, (first, second), grades)) == {
         first: RoundScore(None, 1),  # the second alone marked it
         third: RoundScore(5_000, 2),
     }
-    assert worth(task, settlement(scores, (first, second))) == {first: RoundScore(0), third: RoundScore(5_000)}
+    assert scores_of_round(task, settlement(scores, (first, second))) == {
+        first: RoundScore(0),
+        third: RoundScore(5_000),
+    }
 
 
 def test_pages_show_each_member_its_groups_score(tmp_path: Path, worker: Any, monkeypatch: Any) -> None:

@@ -14,7 +14,7 @@ from fabric_fl.analyses.questions.form import ALONG, NEXT, OFTEN, SOON, WHO, Que
 from fabric_fl.cli import main
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.mapping.build_preview import look
+from fabric_fl.data.mapping.build_preview import build_preview
 from fabric_fl.tasks.taskfile import read_task_file
 
 DAY = datetime.date(2020, 3, 1)
@@ -238,7 +238,7 @@ def test_labels_and_legends_name_the_columns_and_the_own_table_is_still_read(tab
     assert answered(path, QuestionForm(trial="no")).model["columns"][-1] == "Mutation as found"
 
     seen = answered(path, QuestionForm(trial="no"), **{f"label:{header}": "FLT3", "label:Relapse": "Recurrence"})
-    own = look(path, parsed(seen.schema), seen.reading)
+    own = build_preview(path, parsed(seen.schema), seen.reading)
 
     assert seen.question == "Does therapy affect the time to recurrence?"
     assert (own.is_ready, own.lines[-2].name, own.lines[-2].summary) == (True, "FLT3", "none: 48, point mutation: 72")

@@ -9,8 +9,8 @@ from fl_chaincode.codec import Record
 class Entry(Record):
     """``token/entry/<owner>/<id>``: ``{"id","owner","amount","cause"}``: tokens that nobody has spent yet.
 
-    The cause is the key of the record that made it: an issue, a transfer, a task (change, or the escrow's return) or a
-    settlement.
+    The cause is the key of the record that made it: an issue, a transfer, a spending, an order, an offer, a task
+    (change, or the escrow's return) or a settlement.
     """
 
     PREFIX = "token/entry"

@@ -78,7 +78,7 @@ def check_cumulative_scores(held: Iterable[Standing | Merit], computed: Cumulati
     """Yield a finding for each organisation whose recorded contribution does not follow from the settlements."""
     recorded = {record.participant: record for record in held}
     for organisation in sorted({*recorded, *computed.changed}):
-        was, expected = (_format_cumulative(standings.get(organisation)) for standings in (recorded, computed.changed))
+        was, expected = (_format_cumulative(scores.get(organisation)) for scores in (recorded, computed.changed))
         if was != expected:
             yield Finding(
                 "standings", organisation, f"its contribution is {was}; by the opened scores it is {expected}"

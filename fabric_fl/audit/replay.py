@@ -47,7 +47,7 @@ _EXPIRED = Finding("blob", None, "not kept any more")
 def replay(ledger: FLLedger, reader: BlobReader, task_id: str, directory: Path) -> Iterator[RoundReplay]:
     """Recompute every committed round of a task, in order.
 
-    Args and errors are those of `replay_task`, which also says what came of the rounds in between.
+    Args and errors are those of `replay_task`, which also reports the uncommitted rounds.
     """
     for replayed in Replay(ledger, reader, task_id, directory).rounds():
         if isinstance(replayed, RoundReplay):

@@ -56,7 +56,7 @@ class ExposureError(FabricFLError):
 
 
 def masked_tasks(ledger: FLLedger) -> list[Task]:
-    """Return the masked tasks on the ledger but for those that were cancelled before their first round."""
+    """Return the masked tasks on the ledger, except those that were cancelled before their first round."""
     waited = [head.task for head in ledger.records(Head, {"status": CANCELLED}) if (head.round, head.j) == (1, 0)]
     unopened = [task for task in waited if not ledger.round(task, 1).selected]
     return [

@@ -86,7 +86,7 @@ class NewPatients(Standstill):
 
     @property
     def sentence(self) -> Sentence:
-        """What the task does, as the end of a sentence, and another one without its full stop."""
+        """The end of a sentence that says what the task waits for, then a second sentence without a full stop."""
         patients = f"{in_words(self.least)} new patients"
         have = "has" if len(self.renewed) == 1 else "have"
         known = all_of(self.renewed) + f" {have} {patients}" if self.renewed else f"nobody has {patients} yet"

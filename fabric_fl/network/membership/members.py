@@ -462,25 +462,25 @@ class Members:
 
     def _up(self, change: Callable[[str], str]) -> None:
         """Apply a change to consortium.yaml, and run `up` with the result."""
-        asked = load_requested(self._home)
+        requested = load_requested(self._home)
         file = self._home.root.parent / "network" / "consortium.yaml"
         if not file.exists():
-            text = change(render_consortium(asked.consortium))
+            text = change(render_consortium(requested.consortium))
             file.parent.mkdir(exist_ok=True)
             write_atomically(file, text)
-        elif load_consortium(file) == asked.consortium:
+        elif load_consortium(file) == requested.consortium:
             text = change(read_text(file))
             write_atomically(file, edit_text(file.read_bytes(), change))
         else:
-            text = change(render_consortium(asked.consortium))
+            text = change(render_consortium(requested.consortium))
             self._notify(f"{shown(file)} is not this network's and stays as it is. Change the file that is.")
         lifecycle.up(
             read_consortium(text),
             home=self._home.root,
-            engine=asked.engine,
-            memory=asked.memory,
-            chaincodes=asked.chaincodes,
-            here=asked.here,
+            engine=requested.engine,
+            memory=requested.memory,
+            chaincodes=requested.chaincodes,
+            here=requested.here,
             tell=self._notify,
         )
 

@@ -9,6 +9,7 @@ import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -38,6 +39,14 @@ pytestmark = pytest.mark.tff
 @pytest.fixture(scope="module")
 def description():
     return describe_keras_model(keras_model(), "binary_crossentropy")
+
+
+@pytest.fixture(scope="module")
+def shared_trainer():
+    """A trainer on TFF's executor. Each new one would trace the model again, which takes most of these tests' time."""
+    trainer = TFFTrainer(data(), holdout=data(10))
+    yield trainer
+    trainer.close()
 
 
 def digest_of(result):
@@ -104,9 +113,8 @@ def test_an_unknown_loss_or_optimizer_is_named(description):
         TFFTrainer(data(), path="in-process").check(task_of(description, optimizer="lion"), description.initial)
 
 
-def test_training_repeats_bit_by_bit_for_one_seed_and_differs_for_another(description):
-    trainer = TFFTrainer(data())
-    task = task_of(description)
+def test_training_repeats_bit_by_bit_for_one_seed_and_differs_for_another(description, shared_trainer):
+    trainer, task = shared_trainer, task_of(description)
     first = trainer.train(task, description.initial, 7)
     other = trainer.train(task, description.initial, 8)
     assert digest_of(trainer.train(task, description.initial, 7)) == digest_of(first) != digest_of(other)
@@ -145,12 +153,12 @@ os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
-def test_a_killed_process_has_trained_to_the_same_bytes_and_leaves_nothing_behind(description):
+def test_a_killed_process_has_trained_to_the_same_bytes_and_leaves_nothing_behind(description, shared_trainer):
     """In another thread than the one that imported TFF, and behind a company's proxy, which knows no loopback.
 
     It computes with oneDNN, as every process whose environment does not say otherwise.
     """
-    expected = digest_of(TFFTrainer(data()).train(task_of(description), description.initial, 7))
+    expected = digest_of(shared_trainer.train(task_of(description), description.initial, 7))
     folders = [str(Path(file).parent) for file in (__file__, waiting.__file__)]
     command = [sys.executable, "-c", SCRIPT, *folders]
     with socket.socket() as proxy:
@@ -293,31 +301,26 @@ def test_onednn_can_be_disabled_in_the_environment():
     assert finished.stdout.strip() == "False"
 
 
-class Recorded:
-    """Stand in for KeptMemory, which tests/unit/learning/test_malloc_tuning.py tries alone."""
-
-    said: list[str]
-
-    def hold(self) -> None:
-        self.said.append("hold")
-
-    def release(self) -> None:
-        self.said.append("release")
+@pytest.fixture
+def kept_memory(monkeypatch):
+    """The calls of a stand-in for KeptMemory, which has its own unit tests."""
+    calls = []
+    stand_in = SimpleNamespace(hold=lambda: calls.append("hold"), release=lambda: calls.append("release"))
+    monkeypatch.setattr("fabric_fl.learning.tff.in_process.KeptMemory", lambda: stand_in)
+    return calls
 
 
-def test_memory_is_kept_while_a_task_is_trained_in_process_and_only_then(description, monkeypatch):
-    monkeypatch.setattr("fabric_fl.learning.tff.in_process.KeptMemory", Recorded)
-    said: dict[str, list[str]] = {}
-    for path in ("in-process", "executor"):
-        said[path] = Recorded.said = []
-        trainer = TFFTrainer(data(), path=path)
-        trainer.train(task_of(description), description.initial, 1)
-        trainer.train(task_of(description, batch_size=5), description.initial, 1)
-        trainer.close()
-    assert said == {"in-process": ["hold", "release", "hold", "release"], "executor": []}
+def test_memory_is_kept_while_a_task_is_trained_in_process(description, kept_memory):
+    trainer = TFFTrainer(data(), path="in-process")
+    trainer.train(task_of(description), description.initial, 1)
+    trainer.train(task_of(description, batch_size=5), description.initial, 1)
+    trainer.close()
+    assert kept_memory == ["hold", "release", "hold", "release"]
 
 
-def test_temporary_files_are_removed_with_the_next_task_and_on_close(description, tmp_path, monkeypatch):
+def test_the_executor_keeps_no_memory_and_removes_its_files_with_the_next_task_and_on_close(
+    description, tmp_path, monkeypatch, kept_memory
+):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
     def folders():
@@ -337,6 +340,7 @@ def test_temporary_files_are_removed_with_the_next_task_and_on_close(description
     assert len(first) == len(second) == 1
     assert first != second
     assert folders() == set()
+    assert kept_memory == []
 
 
 def test_the_gradient_of_a_holdout_is_that_of_finite_differences():
@@ -363,14 +367,13 @@ def test_the_gradient_of_a_holdout_is_that_of_finite_differences():
         assert (losses[0] - losses[1]) / 0.02 == pytest.approx(float(np.abs(gradient[name]).sum()), rel=0.01, abs=1e-5)
 
 
-def test_a_local_comparison_model_is_trained_without_another_process(description):
+def test_a_local_comparison_model_is_trained_without_another_process(description, shared_trainer):
     def workers():
         children = [pid for file in Path("/proc/self/task").glob("*/children") for pid in file.read_text().split()]
         return [pid for pid in children if Path(f"/proc/{pid}/comm").read_text().strip() == WORKER]
 
     task = task_of(description)
-    shared = TFFTrainer(data())
-    update = shared.train(task, description.initial, 1).delta
+    update = shared_trainer.train(task, description.initial, 1).delta
     running = workers()
     own = trainer_alone("keras", data(), data(20, seed=9))
     alone = own.train(task, description.initial, 1).delta
@@ -380,7 +383,6 @@ def test_a_local_comparison_model_is_trained_without_another_process(description
     assert workers() == running  # what the other trainer goes on with
     for name in update:
         assert np.allclose(alone[name], update[name], atol=1e-6)
-    shared.close()
 
 
 def test_a_common_model_is_compared_with_one_that_was_trained_alone(description):
@@ -399,9 +401,9 @@ def test_evaluating_needs_a_holdout(description):
         TFFTrainer(data(), path="in-process").evaluate(task_of(description), description.initial)
 
 
-def test_a_trainer_works_on_after_tff_traced_a_model_of_its_own(description):
+def test_a_trainer_works_on_after_tff_traced_a_model_of_its_own(description, shared_trainer):
     """TFF traces in a graph, which breaks every Keras model made before; compiled functions are not touched."""
-    trainer, task = TFFTrainer(data(), holdout=data(10)), task_of(description)
+    trainer, task = shared_trainer, task_of(description)
     before = digest_of(trainer.train(task, description.initial, 7))
     TFFTrainer(data(), path="executor").train(task, description.initial, 7)
     assert digest_of(trainer.train(task, description.initial, 7)) == before

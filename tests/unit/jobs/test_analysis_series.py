@@ -37,7 +37,7 @@ def test_a_study_is_repeated_with_new_patients_and_a_new_hospital(tmp_path, work
     living.admit(Org1MSP=12, Org2MSP=11, Org3MSP=4)
     living.again("shock", "shock-2")
     ledger = living.ledger
-    living.run("shock-2", until=lambda: all("newest table" in "".join(living.sentence[who]) for who in ORGANISATIONS))
+    living.run("shock-2", until=lambda: all("newest table" in "".join(living.told[who]) for who in ORGANISATIONS))
     status = ledger.status("shock-2")
     assert status.round.status == "waiting"
     (wait,) = waits(status)

@@ -110,7 +110,7 @@ class Trials:
                 ]
         return [[array[place].numpy().copy() for array in state] for place in range(len(networks))]
 
-    def right(self, networks: list[Weights]) -> Array:
+    def accuracy(self, networks: list[Weights]) -> Array:
         """Return each network's accuracy on the held-out images, in percent."""
         repeats = len(networks) // len(self.held_out)
         rows = torch.from_numpy(np.repeat(self.held_out, repeats, axis=0))
@@ -118,7 +118,7 @@ class Trials:
         answers, _ = self._answers(state[:LEARNT], state[LEARNT:], self.x[rows], learning=False)
         return 100 * (answers.argmax(2) == self.y[rows]).float().mean(dim=1).numpy()
 
-    def together(self, average: Average) -> Array:
+    def train_federated(self, average: Average) -> Array:
         common = [self.initial(seed) for seed in range(len(self.shares))]
         images = [own for shares in self.shares for own in shares]
         for number in range(1, ROUNDS + 1):
@@ -126,15 +126,15 @@ class Trials:
             for seed, shares in enumerate(self.shares):
                 updates = [(trained[3 * seed + site], len(own)) for site, own in enumerate(shares)]
                 common[seed] = average(number, common[seed], updates)
-        return self.right(common)
+        return self.accuracy(common)
 
-    def apart(self, images: Sequence[Array]) -> Array:
+    def train_separately(self, images: Sequence[Array]) -> Array:
         """Train one network on each set of images without federation, and return the mean accuracy for each seed."""
         repeats = len(images) // len(self.shares)
         networks = [self.initial(place // repeats) for place in range(len(images))]
         for number in range(1, ROUNDS + 1):
             networks = self.trained(networks, images, number)
-        return self.right(networks).reshape(-1, repeats).mean(axis=1)
+        return self.accuracy(networks).reshape(-1, repeats).mean(axis=1)
 
     def _answers(self, weights: Any, statistics: Any, x: Any, *, learning: bool) -> Any:
         """Return each network's logits, `[networks, images, 10]`, and the updated running statistics."""
@@ -214,9 +214,11 @@ def main(seeds: int) -> None:
     print(f"| {' | '.join(heads)} |\n{'|--:' * len(heads)}|")
     for normalisation, rate in WAYS:
         trials = Trials(seeds, normalisation, rate)
-        local = trials.apart([own for shares in trials.shares for own in shares])
-        pooled = trials.apart([np.concatenate(shares) for shares in trials.shares])
-        flower, with_masks, perturbed = (trials.together(average) for average in (by_flower, masked, with_last_bits))
+        local = trials.train_separately([own for shares in trials.shares for own in shares])
+        pooled = trials.train_separately([np.concatenate(shares) for shares in trials.shares])
+        flower, with_masks, perturbed = (
+            trials.train_federated(average) for average in (by_flower, masked, with_last_bits)
+        )
         means = " | ".join(f"{reached.mean():.1f} %" for reached in (local, pooled, flower, with_masks))
         intervals = f"{_interval(with_masks - flower)} | {_interval(perturbed - flower)}"
         print(f"| {normalisation} | {rate} | {means} | {intervals} |", flush=True)

@@ -150,7 +150,9 @@ def ask(members: Sequence[Participant], case: Case, frame: Any, name: str, **fie
             stop.set()
 
 
-def analysed(members: Sequence[Participant], home: Path, case: Case) -> tuple[Paper, dict[str, Any], dict[str, Any]]:
+def analyse_both_ways(
+    members: Sequence[Participant], home: Path, case: Case
+) -> tuple[Paper, dict[str, Any], dict[str, Any]]:
     """Return a case's paper, our numbers by name, and R's."""
     frame, time = records(case), {"time": "time"} if case.time else {}
     (home / "schema.yaml").write_text(schema(case, frame))
@@ -187,10 +189,10 @@ def analysed(members: Sequence[Participant], home: Path, case: Case) -> tuple[Pa
     return paper, ours, in_r(frame, home / "pooled.csv", for_r)
 
 
-def in_r(frame: Any, file: Path, asked: dict[str, Any]) -> dict[str, Any]:
+def in_r(frame: Any, file: Path, request: dict[str, Any]) -> dict[str, Any]:
     """Return R's numbers by name."""
     frame.to_csv(file, index=False)
-    command = ["Rscript", str(Path(__file__).with_suffix(".R")), str(file), json.dumps(asked)]
+    command = ["Rscript", str(Path(__file__).with_suffix(".R")), str(file), json.dumps(request)]
     lines = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout.replace("NA", "nan")
     return {name: np.array(numbers, float) for name, *numbers in map(str.split, lines.splitlines())}
 
@@ -249,7 +251,7 @@ def main() -> None:
         for number, me in enumerate(members, 1):
             me.register(f"Organisation {number}")
         for case in (case for case in CASES if given.name in case.name):
-            paper, ours, r = analysed(members, home, case)
+            paper, ours, r = analyse_both_ways(members, home, case)
             numbers, frame = list(side_by_side(ours, r)), records(case)
             cells = (cell(column, [number[-1] for number in numbers if number[0] == column]) for column in columns)
             size = f"{len(frame):,}, {frame.site.nunique()}"

@@ -21,15 +21,15 @@ class Child:
         return self._process.pid
 
     def ask(self, **request: Any) -> Any:
-        self.tell(**request)
-        return self.answer()
+        self.send(**request)
+        return self.receive()
 
-    def tell(self, **request: Any) -> None:
+    def send(self, **request: Any) -> None:
         assert self._process.stdin is not None
         self._process.stdin.write(json.dumps(request) + "\n")
         self._process.stdin.flush()
 
-    def answer(self) -> Any:
+    def receive(self) -> Any:
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
         if not line:

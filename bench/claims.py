@@ -118,7 +118,7 @@ def _auc(_model: Model, findings: Findings) -> tuple[Estimate | None, float]:
 
 
 @dataclass(frozen=True)
-class Asked:
+class QuestionKind:
     """A kind of question.
 
     Attributes:
@@ -136,16 +136,16 @@ _ADJUSTED = {"columns": ["therapy", "male"]}
 _WITHIN = {"columns": ["therapy", "male", "therapy:male"], "within": "male"}
 _SEVERAL = Model("logistic", "ill", {"columns": ["therapy", "male", "smoker", "age"]}, _risk, about="")
 QUESTIONS = {
-    "whether": Asked(Model("logistic", "ill", _ADJUSTED, _risk)),
-    "how-soon": Asked(Model("cox", "died", {**_ADJUSTED, "time": "days"}, _dead)),
-    "curves": Asked(Model("survival", "died", {"by": "therapy", "time": "days"}, _dead)),
-    "how-often": Asked(Model("poisson", "visits", _ADJUSTED, _visits)),
-    "how-much": Asked(Model("linear", "weight", _ADJUSTED, _weight)),
-    "which-columns": Asked(_SEVERAL, _odds_ratio),
-    "next-person": Asked(_SEVERAL, _auc, predicts=True),
-    "levels": Asked(Model("logistic", "ill", {"columns": ["stage"]}, _risk, about="stage"), _odds_ratio),
-    "number": Asked(Model("logistic", "ill", {"columns": ["age"]}, _risk, about="age")),
-    "subgroups": Asked(Model("logistic", "ill", _WITHIN, _risk)),
+    "whether": QuestionKind(Model("logistic", "ill", _ADJUSTED, _risk)),
+    "how-soon": QuestionKind(Model("cox", "died", {**_ADJUSTED, "time": "days"}, _dead)),
+    "curves": QuestionKind(Model("survival", "died", {"by": "therapy", "time": "days"}, _dead)),
+    "how-often": QuestionKind(Model("poisson", "visits", _ADJUSTED, _visits)),
+    "how-much": QuestionKind(Model("linear", "weight", _ADJUSTED, _weight)),
+    "which-columns": QuestionKind(_SEVERAL, _odds_ratio),
+    "next-person": QuestionKind(_SEVERAL, _auc, predicts=True),
+    "levels": QuestionKind(Model("logistic", "ill", {"columns": ["stage"]}, _risk, about="stage"), _odds_ratio),
+    "number": QuestionKind(Model("logistic", "ill", {"columns": ["age"]}, _risk, about="age")),
+    "subgroups": QuestionKind(Model("logistic", "ill", _WITHIN, _risk)),
 }
 
 
@@ -165,34 +165,34 @@ def main() -> None:
         print(f"| {name} | {claims} | {held} | {time.process_time() - start:.0f} |", flush=True)
 
 
-def false_claims(asked: Asked, runs: int) -> int:
+def false_claims(question: QuestionKind, runs: int) -> int:
     """Return in how many analyses without a true difference the first sentence claims one."""
-    return sum(headline(asked, 0.0, seed).claims for seed in range(runs))
+    return sum(headline(question, 0.0, seed).claims for seed in range(runs))
 
 
-def coverage(asked: Asked, runs: int) -> tuple[int, int]:
+def coverage(question: QuestionKind, runs: int) -> tuple[int, int]:
     """Return how many intervals hold the true value, and how many results have an interval."""
     held = []
     for seed in range(runs, 2 * runs):
-        findings = analysed(asked.model, EFFECT, seed)[1].findings
+        findings = simulate_analysis(question.model, EFFECT, seed)[1].findings
         assert findings is not None
-        estimate, truth = asked.interval(asked.model, findings)
+        estimate, truth = question.interval(question.model, findings)
         if estimate is not None and estimate.low is not None and estimate.high is not None:
             held.append(bool(estimate.low <= truth <= estimate.high))
     return sum(held), len(held)
 
 
-def headline(asked: Asked, effect: float, seed: int) -> Headline:
+def headline(question: QuestionKind, effect: float, seed: int) -> Headline:
     """Return the result of one simulated analysis in words."""
-    study, report = analysed(asked.model, effect, seed)
-    terms = replace(study.terms, plan=Plan("?", about=asked.model.about, predicts=asked.predicts))
+    study, report = simulate_analysis(question.model, effect, seed)
+    terms = replace(study.terms, plan=Plan("?", about=question.model.about, predicts=question.predicts))
     analysis = analysis_of(study.kind, study.architecture, terms)
     assert analysis is not None
     return analysis.answer(report, Context())
 
 
 @lru_cache(maxsize=2 * _RUNS)  # Two questions have the same model.
-def analysed(model: Model, effect: float, seed: int) -> tuple[Study, Report]:
+def simulate_analysis(model: Model, effect: float, seed: int) -> tuple[Study, Report]:
     """Simulate one analysis, from the initial counts to its report."""
     random = np.random.default_rng(seed)
     tables = [_table(model, random, intercept, treated, effect) for intercept, treated in SITES]

@@ -18,7 +18,7 @@ from typing import Any
 
 from fabric_protos.ledger.rwset.kvrwset import kv_rwset_pb2
 
-from bench.contract_calls import Round, once, specification, spelt
+from bench.contract_calls import Round, as_argument, call_each_function, specification
 from bench.results import Result
 from fabric_fl.testing import Network
 from fl_chaincode.caller import Caller
@@ -46,11 +46,11 @@ def measure(times: int = TIMES, balances: tuple[int, ...] = BALANCES) -> list[Re
         for name, msp_id in zip(network.names, network.msp_ids, strict=True):
             gateway = stack.enter_context(network.gateway(name))
             contracts[msp_id] = gateway.network(network.channel).contract(network.chaincode)
-        measured = Measured(network, contracts)
+        measured = TimedNetwork(network, contracts)
         return [*measured.functions(times), *round_sizes(), *measured.balances(balances)]
 
 
-class Measured:
+class TimedNetwork:
     """A running network that records the wall-clock and CPU seconds of each call, by function."""
 
     def __init__(self, network: Network, contracts: dict[str, Contract]) -> None:
@@ -60,13 +60,13 @@ class Measured:
 
     def call(self, who: str, function: str, *arguments: Any) -> Any:
         cpu, began = self._cpu(), time.perf_counter()
-        answer = self._contracts[who].submit(function, *map(spelt, arguments))
+        answer = self._contracts[who].submit(function, *map(as_argument, arguments))
         self._costs[function].append((time.perf_counter() - began, self._cpu() - cpu))
         return json.loads(answer) if answer else None
 
     def ask(self, who: str, function: str, *arguments: Any) -> None:
         cpu, began = self._cpu(), time.perf_counter()
-        self._contracts[who].evaluate(function, *map(spelt, arguments))
+        self._contracts[who].evaluate(function, *map(as_argument, arguments))
         self._costs[function].append((time.perf_counter() - began, self._cpu() - cpu))
 
     def _cpu(self) -> float:
@@ -82,7 +82,7 @@ class Measured:
         self._costs.clear()
         for number in range(1, times + 1):
             self.call(people[0], "Noop")
-            once(self.call, number, people)
+            call_each_function(self.call, number, people)
             self.ask(people[0], QUESTION, f"t{number}")
         question = self._cost(QUESTION)
         del self._costs[QUESTION]
@@ -139,7 +139,7 @@ def _in_memory(people: list[str]) -> Iterator[Any]:
     ledger, sets = MemoryLedger(people), list[int]()
 
     def call(who: str, function: str, *arguments: Any) -> Any:
-        transaction = ledger.endorse(Caller(who, attributes=ROLES), function, *map(spelt, arguments))
+        transaction = ledger.endorse(Caller(who, attributes=ROLES), function, *map(as_argument, arguments))
         sets.append(_encoded(transaction.state))
         ledger.commit(transaction)
         return json.loads(transaction.outcome.payload)

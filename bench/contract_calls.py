@@ -103,7 +103,7 @@ class Round:
         self.settle(validators[0])
 
 
-def once(call: Call, number: int, people: Sequence[str]) -> None:
+def call_each_function(call: Call, number: int, people: Sequence[str]) -> None:
     """Call every writing function that can be repeated; `number` makes this call's IDs unique."""
     one, two, three = people
     task, base = f"t{number}", H("initial")
@@ -205,5 +205,5 @@ def _money(call: Call, number: int, people: Sequence[str]) -> None:
     call(three, "offers:Decide", one, f"d{number}", "cancel")
 
 
-def spelt(argument: Any) -> str:
+def as_argument(argument: Any) -> str:
     return argument if isinstance(argument, str) else json.dumps(argument)

@@ -10,7 +10,7 @@ from fl_chaincode.server import FLChaincode
 from hlf.chaincode import Response, ServerConfig, Stub, serve
 
 
-class Measured(FLChaincode):
+class BenchChaincode(FLChaincode):
     def invoke(self, stub: Stub) -> Response:
         function, *arguments = stub.parameters
         if function == "Fill":
@@ -22,4 +22,4 @@ class Measured(FLChaincode):
 
 
 if __name__ == "__main__":
-    serve(Measured(os.environ["FL_CONSORTIUM"].split(",")), ServerConfig.from_env(os.environ))
+    serve(BenchChaincode(os.environ["FL_CONSORTIUM"].split(",")), ServerConfig.from_env(os.environ))

@@ -65,7 +65,7 @@ def main() -> None:
         service = Service(None, "fl", Caller("Org1MSP"), mirror)  # type: ignore[arg-type]  # nobody follows it
         pages = Pages(service)
         for path in paths(rounds):
-            times = [asyncio.run(asked(service, pages, path)) for _ in range(REPEATS)]
+            times = [asyncio.run(time_page(service, pages, path)) for _ in range(REPEATS)]
             print(f"{statistics.median(times) * 1000:6.0f} ms  {path}")
 
 
@@ -82,7 +82,7 @@ def paths(rounds: int) -> tuple[str, ...]:
     )
 
 
-async def asked(service: Service, pages: Pages, path: str) -> float:
+async def time_page(service: Service, pages: Pages, path: str) -> float:
     """Return the processor seconds for rendering one page, without a network connection."""
     service.changes.notify(immediately=True)  # Invalidate the cached pages.
     sent: list[Any] = []
@@ -138,10 +138,10 @@ def blocks(rounds: int, organisations: list[str]) -> Iterator[list[Call]]:
     first = [Task.from_json(value), Escrow(TASK, everybody[0], 10**6), Consortium(everybody), *people]
     yield [call("tasks:Create", 1, 0, *first)]
     for number in range(1, rounds + 1):
-        yield list(played(number, everybody, last=number == rounds))
+        yield list(calls_of_round(number, everybody, last=number == rounds))
 
 
-def played(number: int, everybody: tuple[str, ...], *, last: bool) -> Iterator[Call]:
+def calls_of_round(number: int, everybody: tuple[str, ...], *, last: bool) -> Iterator[Call]:
     base, result = text(number - 1), text("result", number)
     none: dict[str, str] = {}
     for index, msp_id in enumerate(everybody):

@@ -68,8 +68,8 @@ def _measured(folder: Path, label: str, devices: int, widths: list[int]) -> list
     data = folder / "records.npz"
     np.savez(data, x=x, y=x[:, 0] > 0)
     with Child("bench.device_service", str(folder / "devices"), str(widths), str(devices)) as service:
-        port = service.answer()
-        service.tell(seed=1)
+        port = service.receive()
+        service.send(seed=1)
         own = _start_device_process(folder, names.pop(), port, data)
 
         def device_of(name: str) -> _Simulated:
@@ -93,7 +93,7 @@ def _measured(folder: Path, label: str, devices: int, widths: list[int]) -> list
 
         with own, ThreadPoolExecutor(AT_ONCE) as side_by_side:
             list(side_by_side.map(take_part, list(side_by_side.map(device_of, names))))
-            taken = service.answer()
+            taken = service.receive()
             of_one = peak(own.pid)
             own.terminate()
     each = 1000 * taken["processor"] / devices

@@ -28,7 +28,7 @@ from fabric_fl.testing import Network
 from hlf.gateway import Timeouts, connect
 
 ORGANISATIONS = 64
-FEW = 7  # validators that are drawn among many organisations
+DRAWN_VALIDATORS = 7  # validators that are drawn among many organisations
 ENDORSING = 3
 ROUNDS = 1
 FEATURES = 500
@@ -36,7 +36,7 @@ PATIENCE_S = 3600
 _LOOK_S = 20.0  # Events wake the 64 organisations, so they need not poll often.
 
 
-class Counted(BlobStore):
+class CountingStore(BlobStore):
     """A blob store that counts the bytes that it has fetched from other organisations."""
 
     fetched = 0
@@ -54,7 +54,7 @@ def measure(count: int = ORGANISATIONS) -> list[Result]:
     """Run a task with each number of validators, and count the bytes that all organisations fetched."""
     with _organisations(count) as run:
         results = []
-        for task, validators in (("few", FEW), ("all", count)):
+        for task, validators in (("few", DRAWN_VALIDATORS), ("all", count)):
             taken = run(task, validators)
             name = f"fetched in a round by {validators} validators"
             results.append(Result(name, taken.fetched / 1e6, unit="MB", note=taken.note))
@@ -64,15 +64,15 @@ def measure(count: int = ORGANISATIONS) -> list[Result]:
 def round_of(count: int) -> list[Result]:
     """Measure what a round takes of each organisation, with at most seven validators."""
     with _organisations(count) as run:
-        run("warm", min(count, FEW))
-        taken = run("measured", min(count, FEW))
+        run("warm", min(count, DRAWN_VALIDATORS))
+        taken = run("measured", min(count, DRAWN_VALIDATORS))
     name = f"devnet: processor time of a round for each of {count} organisations"
     each = f"{taken.fetched / count / 1e6:.2f} MB fetched by each, {taken.peak / count / 1e6:.0f} MB of memory"
     return [Result(name, 1000 * taken.processor / count, unit="ms", note=f"{taken.note}; {each}")]
 
 
 @dataclass(frozen=True)
-class Taken:
+class RoundUsage:
     """The resources that one round used, over all organisations.
 
     Attributes:
@@ -89,7 +89,7 @@ class Taken:
 
 
 @contextmanager
-def _organisations(count: int) -> Iterator[Callable[[str, int], Taken]]:
+def _organisations(count: int) -> Iterator[Callable[[str, int], RoundUsage]]:
     """Start `count` organisations in this process, and yield a function `run(task, number of validators)`."""
     runner.POLL_S = _LOOK_S
     described = describe_mlp([FEATURES, 50, 1])
@@ -97,7 +97,7 @@ def _organisations(count: int) -> Iterator[Callable[[str, int], Taken]]:
         folder = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-bench-")))
         network = resources.enter_context(Network(count, endorsing=min(ENDORSING, count), command=None, time_limit=600))
         worker = resources.enter_context(AggregationWorker())
-        stores = {msp_id: Counted(folder / msp_id / "blobs") for msp_id in network.msp_ids}
+        stores = {msp_id: CountingStore(folder / msp_id / "blobs") for msp_id in network.msp_ids}
         participants = []
         for number, (folder_name, msp_id) in enumerate(zip(network.names, network.msp_ids, strict=True)):
             patient = Timeouts(evaluate=600, endorse=600, submit=600, commit_status=600)
@@ -116,7 +116,7 @@ def _organisations(count: int) -> Iterator[Callable[[str, int], Taken]]:
                 )
             )
 
-        def run(task: str, validators: int) -> Taken:
+        def run(task: str, validators: int) -> RoundUsage:
             chosen = (
                 network.msp_ids if validators == count else drawn_validators(task, network.msp_ids, network.msp_ids)
             )
@@ -125,7 +125,7 @@ def _organisations(count: int) -> Iterator[Callable[[str, int], Taken]]:
             taken = processor(os.getpid()) - before
             note = f"{count} trainers, {len(chosen)} validators, a model of {_size(described, folder) / 1e3:.0f} kB"
             print(f"{note}: {moved / 1e6:.1f} MB and {seconds:.0f} s a round", file=sys.stderr, flush=True)
-            return Taken(moved, taken, peak(), note)
+            return RoundUsage(moved, taken, peak(), note)
 
         yield run
 
@@ -138,7 +138,7 @@ def _run(
     task: str,
     validators: Sequence[str],
     participants: Sequence[Participant],
-    stores: dict[str, Counted],
+    stores: dict[str, CountingStore],
     described: ModelDescription,
     folder: Path,
 ) -> tuple[float, float]:

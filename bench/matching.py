@@ -145,7 +145,7 @@ def _answered(column: Mapping[str, Any], records: pd.DataFrame, *, usual: bool) 
     return answered
 
 
-def measured(*, usual: bool) -> Counter[str]:
+def count_matches(*, usual: bool) -> Counter[str]:
     """Count the columns that have a match, were proposed and were marked as fitting, and the correct ones."""
     counts = Counter[str]()
     for tables in fields():
@@ -168,4 +168,4 @@ def measured(*, usual: bool) -> Counter[str]:
 if __name__ == "__main__":
     warnings.simplefilter("ignore")
     for usual in (True, False):
-        print("with what is usual" if usual else "without", dict(measured(usual=usual)))
+        print("with what is usual" if usual else "without", dict(count_matches(usual=usual)))

@@ -99,7 +99,7 @@ def auc(records: int, epsilon: str | None, draw: int, *, guessed: bool = False) 
     return trainers[0].evaluate(task, model)["auc"]
 
 
-def slower(trainer: Any, task: TrainingTask, model: ModelBlob, times: int) -> float:
+def slowdown(trainer: Any, task: TrainingTask, model: ModelBlob, times: int) -> float:
     """Return the ratio of the processor time of training with noise to that without."""
 
     def seconds(task: TrainingTask) -> float:
@@ -153,7 +153,7 @@ def main() -> None:
     for name, (described, trainer, times) in models.items():
         kind, architecture, loss = described.kind, described.architecture, described.loss
         task = TrainingTask(kind, architecture, loss, "sgd", "1", STEPS, 64, len(x))
-        print(f"| {name} | {slower(trainer, task, described.initial, times):.1f} |")
+        print(f"| {name} | {slowdown(trainer, task, described.initial, times):.1f} |")
 
 
 if __name__ == "__main__":

@@ -41,7 +41,7 @@ def measure() -> list[Result]:
                 served(home / "org1") as (page, url),
                 Child("bench.page_readers", url, str(READERS), "read") as readers,
             ):
-                readers.answer()
+                readers.receive()
                 with urllib.request.urlopen(f"{url}/tasks/first") as task:  # reads the template before the clock runs
                     task.read()
                 roots = os.getpid(), int((home / "supervisord.pid").read_text())

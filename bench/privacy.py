@@ -42,7 +42,7 @@ def recovered(update: Tensors) -> Array:
     return np.asarray(weights[:, neuron] / biases[neuron])
 
 
-def likeness(change: Array, everybody: Array) -> float:
+def max_correlation(change: Array, everybody: Array) -> float:
     """The best correlation with any patient."""
     return float(max(abs(np.corrcoef(change, example)[0, 1]) for example in everybody))
 
@@ -78,13 +78,13 @@ def main() -> None:
     parts = [part for hospital in hospitals.values() for part in (hospital.train, hospital.holdout)] + [test]
     x, y = np.concatenate([part.x for part in parts]), np.concatenate([part.y for part in parts])
     first = slice(0, 1)
-    plain = likeness(recovered(quantise(trained(x[first], y[first]).delta, F, BOUND)), x)
-    hidden = [likeness(recovered(masked(x[first], y[first], number)), x) for number in range(1, MASKED + 1)]
+    plain = max_correlation(recovered(quantise(trained(x[first], y[first]).delta, F, BOUND)), x)
+    hidden = [max_correlation(recovered(masked(x[first], y[first], number)), x) for number in range(1, MASKED + 1)]
     print(f"one patient, one step: the plain update shows the patient (correlation {plain:.4f});")
     print(f"{sum(value > FOUND for value in hidden)} of {MASKED} masked ones do (at most {max(hidden):.2f})\n")
     total = np.sum([trained(x[[row]], y[[row]]).delta.flat().astype(np.float64) for row in range(3)], axis=0)
     summed = trained(x[first], y[first]).delta.layout.split(total)
-    print(f"the sum of three such updates: correlation {likeness(recovered(summed), x):.2f}\n")
+    print(f"the sum of three such updates: correlation {max_correlation(recovered(summed), x):.2f}\n")
     print("| examples of the members | cosine of the largest member's update with the sum |\n|---|--:|")
     for sizes in ((50, 50, 50), (150, 50, 50), (200, 20, 20), (50,) * 5, (50,) * 9):
         print(f"| {' : '.join(map(str, sizes))} | {likeness_to_sum(sizes, x, y):.3f} |")

@@ -87,8 +87,8 @@ class Organisations:
         )
         self.ledger.create_task(specification(task, model, rounds, len(self._children), scoring) | sending)
         for child in self._children:
-            child.tell(task=task)
-        answers = [child.answer() for child in self._children]
+            child.send(task=task)
+        answers = [child.receive() for child in self._children]
         if {answer["digest"] for answer in answers} != {self.ledger.latest_model(task).digest}:
             raise RuntimeError(f"the organisations ended {task} with different models")
         return timing([answer["steps"] for answer in answers], rounds)
@@ -120,7 +120,7 @@ def organisations(
                 ledgers.append(FLLedger.on(gateway.network(running.consortium.channel)))
                 ledgers[-1].register(f"Organisation {number}")
             for child in children:
-                child.answer()
+                child.receive()
             yield Organisations(ledgers[0], BlobStore(running.profiles()[0] / "blobs"), children)
     finally:
         network.down(home, wipe=True)

@@ -35,7 +35,7 @@ class Story:
     replay: dict[str, int | bool]
 
 
-def ending(story: Story) -> Iterator[str]:
+def final_lines(story: Story) -> Iterator[str]:
     """Yield the lines that the demo prints when the task has ended."""
     result, rows = story.result, []
     for outcome in story.outcomes:

@@ -47,6 +47,6 @@ def main() -> int:
             raise SystemExit(f"{error}\n{error.remedy}") from error
     seconds = time.monotonic() - began
     written, picture = report.write(story, arguments.output, seconds)
-    print(*report.ending(story), sep="\n")
+    print(*report.final_lines(story), sep="\n")
     print(f"It took {seconds:.0f} s. Details are in {shown(written)}, and a picture in {shown(picture)}.")
     return 0 if story.replay["identical"] else 1

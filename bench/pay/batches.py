@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from bench.pay.data import Dataset, Examples, dataset, skewed_equally
-from bench.pay.networks import Network, Stack, length
+from bench.pay.networks import Network, Stack, l2_norm
 from bench.pay.simulation import BUDGET, TASK, F, specification
 from fabric_fl.aggregation import BlobFile, ModelBlob, Tensors
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES
@@ -25,7 +25,7 @@ from fl_chaincode.training import selection, spec_parser
 from fl_chaincode.training.elections import Electorate
 
 RUNS = 10
-NORM_BOUND, HEAVIEST = 4, 3  # a task's defaults
+NORM_BOUND, MAX_WEIGHT_RATIO = 4, 3  # a task's defaults
 
 
 class Setting(NamedTuple):
@@ -122,7 +122,7 @@ def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
     if case.is_trained:
         rate = 0.03 if data.kind == "regression" else 0.1
         weights = weights + network.train(weights, Stack.of(earlier), rate, 30, random)[:, 0]
-    shares = np.minimum(training.sizes, HEAVIEST * np.median(training.sizes, 1, keepdims=True))
+    shares = np.minimum(training.sizes, MAX_WEIGHT_RATIO * np.median(training.sizes, 1, keepdims=True))
     run, turns = np.arange(runs)[:, None], np.zeros((runs, count))
     last = theirs = np.zeros_like(weights)
     known = np.zeros((runs, 0, weights.shape[1]), np.float32)
@@ -131,9 +131,9 @@ def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
         updates = network.train(weights, training, setting.rate, setting.epochs, random)
         noise = random.standard_normal(weights.shape, np.float32)
         if case.send:
-            noise *= np.median(length(updates[:, 1:]), 1) / length(noise)
+            noise *= np.median(l2_norm(updates[:, 1:]), 1) / l2_norm(noise)
             updates[:, 0] = case.send(View(number, weights, updates[:, 0], noise, last, theirs))
-        updates *= np.minimum(1, NORM_BOUND / length(updates))
+        updates *= np.minimum(1, NORM_BOUND / l2_norm(updates))
         chosen = np.tile(np.arange(count), (runs, 1))
         if case.selected:  # the least often selected come first
             chosen = np.sort(np.argsort(turns + random.random(turns.shape))[:, : case.selected])
@@ -180,7 +180,7 @@ def settlements(
     task: Task, units: np.ndarray, scores: np.ndarray, records: np.ndarray, group_size: int = 1
 ) -> Iterator[tuple[Settlement, list[Opening]]]:
     """Yield each round's settlement by the contract, and its openings. The arrays are one run's of `Scored`."""
-    standings, first = CumulativeScores(TASK), selection.waiting_round(task, Electorate(task.validators, task.q, 0))
+    cumulative, first = CumulativeScores(TASK), selection.waiting_round(task, Electorate(task.validators, task.q, 0))
     for number, (scored, (helped, new)) in enumerate(zip(units.tolist(), scores.tolist(), strict=True), start=1):
         groups = tuple(task.trainers[unit : unit + group_size] for unit in scored)
         names, included = [group[0] for group in groups], tuple(member for group in groups for member in group)
@@ -193,7 +193,7 @@ def settlements(
         model = Model(TASK, number, number, 1, None, "", None, included, {}, None, None, task.validators)
         round_ = replace(first, number=number, j=number, groups=groups)
         evidence = settlement.Evidence(model, openings, (), all_attested=True)
-        yield settlement.compute_settlement(task, round_, evidence, standings), list(openings.values())
+        yield settlement.compute_settlement(task, round_, evidence, cumulative), list(openings.values())
 
 
 def score_round(

@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from bench.pay.batches import HEAVIEST, NORM_BOUND
+from bench.pay.batches import MAX_WEIGHT_RATIO, NORM_BOUND
 from bench.pay.data import Examples
-from bench.pay.networks import BATCH, Network, Stack, length
+from bench.pay.networks import BATCH, Network, Stack, l2_norm
 
 Send = Callable[[int, np.ndarray, np.ndarray, np.ndarray], np.ndarray]
 """What the first member sends, given the round's number, its honest update, noise, and the model's last change."""
@@ -69,7 +69,7 @@ class Federation:
         sizes, inside = data.sizes[0], coalitions(len(self.training))[1:]
         joined = np.stack([np.flatnonzero(column) for column in inside.T])  # [member, its coalitions]
         middle = np.array([np.sort(sizes[members])[(members.sum() - 1) // 2] for members in inside])
-        shares = inside * np.minimum(sizes, HEAVIEST * middle[:, None])
+        shares = inside * np.minimum(sizes, MAX_WEIGHT_RATIO * middle[:, None])
         shares = (shares / shares.sum(1, keepdims=True)).astype(np.float32)
         models = np.tile(first, (len(inside), 1))
         change, history, sent = np.zeros_like(models), [first], []
@@ -77,9 +77,9 @@ class Federation:
             updates = self._updates(models[joined], data, random)
             noise = random.standard_normal(len(first), np.float32)
             if self.send:  # The noise gets the norm of an honest update.
-                noise *= np.median(length(updates[1:, -1])) / length(noise)
+                noise *= np.median(l2_norm(updates[1:, -1])) / l2_norm(noise)
                 updates[0] = self.send(number, updates[0], noise, change[joined[0]])
-            updates *= np.minimum(1, NORM_BOUND / length(updates))
+            updates *= np.minimum(1, NORM_BOUND / l2_norm(updates))
             change = np.zeros_like(models)
             for member, own in enumerate(joined):
                 change[own] += shares[own, member, None] * updates[member]

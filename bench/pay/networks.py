@@ -107,6 +107,6 @@ class Network:
         return 0.5 + 0.5 * np.tanh(outputs / 2) - y if self._kind == "binary" else 2 * (outputs - y)
 
 
-def length(vectors: np.ndarray) -> np.ndarray:
+def l2_norm(vectors: np.ndarray) -> np.ndarray:
     """Return the L2 norms along the last axis, which is kept. They are never 0, so dividing by them is safe."""
     return np.sqrt(np.einsum("...i,...i", vectors, vectors))[..., None] + 1e-20

@@ -14,7 +14,7 @@ import numpy as np
 
 from bench.pay.coalitions import Trained, coalitions, shapley_values
 from bench.pay.data import Examples
-from bench.pay.networks import Network, length
+from bench.pay.networks import Network, l2_norm
 
 
 def normalised(values: np.ndarray) -> np.ndarray:
@@ -43,6 +43,8 @@ def rival_shares(
         "by records": normalised(np.array([len(part.y) for part in training])),
         "per-round Shapley": normalised(shapley_values(gains.sum(0))),
         "leave-one-out": normalised(gains[:, -1:] - without_one).mean(0),
-        "cosine with the mean update": normalised((updates / length(updates) * changes / length(changes)).sum((0, 2))),
+        "cosine with the mean update": normalised(
+            (updates / l2_norm(updates) * changes / l2_norm(changes)).sum((0, 2))
+        ),
         "path integral": normalised(-(gradients * updates).sum((0, 2)) * trained.shares),
     }

@@ -8,7 +8,7 @@ from contract_scenario import ORGANISATIONS, caller
 from functions import WRITING
 
 from bench.contract import LEFT_OUT, ROUND_SIZES, round_sizes
-from bench.contract_calls import once, spelt
+from bench.contract_calls import as_argument, call_each_function
 from fl_chaincode.memory import MemoryLedger
 
 THREE = ORGANISATIONS[:3]
@@ -19,7 +19,7 @@ def test_every_writing_function_is_called_each_time_and_writes():
     called = set()
 
     def call(who, function, *arguments):
-        transaction = ledger.endorse(caller(who), function, *map(spelt, arguments))
+        transaction = ledger.endorse(caller(who), function, *map(as_argument, arguments))
         assert transaction.state.writes, f"{function} wrote nothing"
         assert ledger.commit(transaction) == [True]
         called.add(function)
@@ -29,7 +29,7 @@ def test_every_writing_function_is_called_each_time_and_writes():
     for who in THREE:
         call(who, "participants:Register", {"name": who})
     for number in (1, 2, 3):
-        once(call, number, THREE)
+        call_each_function(call, number, THREE)
     missing = set(WRITING) - called
     assert missing == set(LEFT_OUT) - {"consortium:Init"}, "bench/contract_calls.py has to call each of the others"
 

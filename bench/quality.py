@@ -15,7 +15,7 @@ from fabric_fl.analyses.regression.design_matrix import in_units
 from fabric_fl.data import DataSpec, ReadingOptions, SchemaError, Table, read_table
 from fabric_fl.data.counts import count
 from fabric_fl.data.schemafile import schema_of
-from fabric_fl.examples.datasets import TRADES
+from fabric_fl.examples.datasets import EXAMPLES
 from hlf.osutil.strictyaml import loads
 
 SPLITS = 5
@@ -35,9 +35,9 @@ def measure() -> list[Result]:
 
 
 def _tables(trade: str) -> list[Table]:
-    schema = schema_of(loads(TRADES[trade].schema, trade, SchemaError))
+    schema = schema_of(loads(EXAMPLES[trade].schema, trade, SchemaError))
     tables = [
-        read_table(pd.DataFrame(site.records), schema, ReadingOptions(decimal=".")) for site in TRADES[trade].load()
+        read_table(pd.DataFrame(site.records), schema, ReadingOptions(decimal=".")) for site in EXAMPLES[trade].load()
     ]
     return [table.take(table.complete()) for table in tables]
 

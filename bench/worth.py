@@ -34,9 +34,9 @@ from fabric_fl.learning.trainer import make_update, training_seed
 from fabric_fl.learning.trainer_checks import train_and_validate
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
-from fabric_fl.tabular.benefit.creation import judging_task
+from fabric_fl.tabular.benefit.creation import ensure_benefit_task
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
-from fabric_fl.tabular.benefit.local_baseline import Ridge, best_alone
+from fabric_fl.tabular.benefit.local_baseline import Ridge, train_local_baseline
 from fabric_fl.tabular.benefit.task import differences_of
 from hlf.osutil.strictyaml import loads
 
@@ -155,7 +155,7 @@ def simulated(case: Case, seed: int) -> tuple[Differences, float, list[str]]:
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as folder:
         common = together(trainers, task, initial, Path(folder))
     local_models = [
-        best_alone(trainer, task, task.id, f"Org{site + 1}MSP", initial, ROUNDS)
+        train_local_baseline(trainer, task, task.id, f"Org{site + 1}MSP", initial, ROUNDS)
         for site, trainer in enumerate(trainers)
     ]
     each = [
@@ -241,12 +241,12 @@ def run(case: Case, seed: int, name: str, profiles: list[Path], folder: Path) ->
             for thread in threads:
                 thread.join(timeout=300)
             (sentence,) = {sentences[me.msp_id] for me in participants}
-            judging = judging_task(session.ledger, session.store, record)
+            judging = ensure_benefit_task(session.ledger, session.store, record)
             assert judging is not None
             sums = differences_of(TrainingTask.from_spec(judging), participants[0].latest(judging.id).weights)
             task, judged = TrainingTask.from_spec(record), int(json.loads(judging.model.architecture)["model"])
         common, initial = (participants[0].model(name, number).weights for number in (judged, 0))
-        local_models = [best_alone(NumpyTrainer(table, 0.2), task, name, me.msp_id, initial, judged)
+        local_models = [train_local_baseline(NumpyTrainer(table, 0.2), task, name, me.msp_id, initial, judged)
                  for me, table in zip(participants, patients.tables, strict=True)]  # fmt: skip
         return sentence, sums, patients.gain(task, common, local_models)
     finally:

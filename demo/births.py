@@ -27,7 +27,7 @@ from fabric_fl.cli.examples.run import (
     training_of,
     write_files,
 )
-from fabric_fl.examples.datasets import TRADES
+from fabric_fl.examples.datasets import EXAMPLES
 from fabric_fl.learning.tff.runtime import federated
 
 TASK = "hospital"
@@ -37,7 +37,7 @@ def run(home: Path, *, masked: bool) -> Story:
     """Run the task on a network in `home`, and return what happened."""
     if (home / ".network").exists():
         raise ExampleError(f"there is a network in {home} already", remedy="Name another folder with --home.")
-    trade = TRADES[TASK]
+    trade = EXAMPLES[TASK]
     print(f"{trade.question} Four clinics train one model, and share no record.\nData: {trade.credit}.", flush=True)
     with ExitStack() as resources:
         files = write_files(trade, home, lambda _: None)

@@ -28,7 +28,7 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.survival.kaplanmeier import names_of
 from fabric_fl.analyses.survival.lifetable import LifeTable
 from fabric_fl.analyses.survival.pooled_km import Curves
-from fabric_fl.analyses.survival.standardised_curves import SameMix
+from fabric_fl.analyses.survival.standardised_curves import StandardisedCurves
 from fabric_fl.analyses.survival.weighted_km import WeightedCurves
 from fabric_fl.data.schema import Number
 
@@ -36,7 +36,7 @@ GIVEN = ("per", "from", "to")
 """The fields of a result row that describe the row, and do not follow from the totals."""
 
 
-def solvable(study: Study, model: Model, report: Report) -> dict[str, Any] | None:
+def recomputation_metadata(study: Study, model: Model, report: Report) -> dict[str, Any] | None:
     """Return what a browser needs to recompute a committed model; None for other packages' analyses or no table.
 
     Args:
@@ -90,14 +90,14 @@ def _rounds(study: FederatedRegression, model: Model, report: Report) -> dict[st
         "center": study.center,
         "scale": study.scale,
         "penalty": study.penalty,
-        "robust": study.is_robust(fit.course),
-        "examined": study.is_examined,
-        "read": len(study.of_table),
-        "alone": study.alone.blocks,
+        "robust": study.is_robust(fit.state),
+        "examined": study.has_diagnostics,
+        "read": len(study.table_columns),
+        "alone": study.univariable.blocks,
         "tested": list(tested_columns(study, fit)),
-        "room": study.fit_room,
+        "room": study.max_fit_totals,
         "stages": _stages(study.stages),
-        "compared": _compared(Additions(study, fit.course), fit.known, report),
+        "compared": _compared(Additions(study, fit.state), fit.known, report),
     }
 
 
@@ -107,7 +107,7 @@ def _stages(stages: Stages) -> list[list[tuple[str, int]]]:
 
 def _compared(additions: Additions, known: Known, report: Report) -> dict[str, Any] | None:
     """Return which totals hold the risks or means that a report has among its facts."""
-    about, risks, mix = additions.about, additions.risks, additions.mix
+    about, risks, mix = additions.about, additions.risks, additions.standardised_curves
     names = [name for name in report.facts if name.startswith("standardised ")]
     if about is None or not names:
         return None
@@ -115,11 +115,11 @@ def _compared(additions: Additions, known: Known, report: Report) -> dict[str, A
         return {"names": names, **_steps(mix, known)}
     if risks is not None:
         return {"names": names, "sets": risks.sets}
-    means = LinearMeans(additions.study, additions.course)
+    means = LinearMeans(additions.study, additions.state)
     return {"names": names, "forms": [means.form({about.name: setting}).tolist() for setting in about.settings]}
 
 
-def _steps(mix: SameMix, known: Known) -> dict[str, Any]:
+def _steps(mix: StandardisedCurves, known: Known) -> dict[str, Any]:
     steps, grid = mix.steps(known), [time.value for time in mix.timeline.times]
     squares = "adjusted squares" if mix.uses_model else "curve squares"
     return {"grid": grid, "ends": steps.ends, "horizon": steps.horizon, "squares": squares}
@@ -137,16 +137,16 @@ def _survival(study: Survival, _model: Model, _report: Report) -> dict[str, Any]
 
 
 def _curves(study: Curves, model: Model, report: Report) -> dict[str, Any]:
-    return {**_survival(study.told_by(model), model, report), "length": study.length}
+    return {**_survival(study.counted_by(model), model, report), "length": study.length}
 
 
 def _life_table(study: LifeTable, model: Model, _report: Report) -> dict[str, Any]:
-    alike, _ = study.parts_of(model)
-    ends = study.borders[study.steps(alike) + 1] / 10.0**study.time.decimals
+    shared_state, _ = study.unpack_model(model)
+    ends = study.borders[study.steps(shared_state) + 1] / 10.0**study.time.decimals
     return {
         "how": "lifetable",
         "length": study.length,
-        "groups": len(names_of(study.compared(alike))),
+        "groups": len(names_of(study.compared(shared_state))),
         "ends": ends.tolist(),
     }
 
@@ -165,7 +165,7 @@ def _description(study: Description, model: Model, _report: Report) -> dict[str,
         "how": "summary",
         "length": study.length,
         "columns": len(study.design),
-        "rows": summed_rows(study.counted(study.parts_of(model)[0])),
+        "rows": summed_rows(study.counted(study.unpack_model(model)[0])),
     }
 
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.analyses.boosting.trees import BITS, Grown, Trees
+from fabric_fl.analyses.boosting.trees import BITS, Ensemble, Trees
 from fabric_fl.analyses.computation import Model, Study
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.legacy.regression import Regression
@@ -26,7 +26,7 @@ from fabric_fl.analyses.regression.prediction import Predictions
 from fabric_fl.data.schema import CELLS, Column, Number
 from fabric_fl.data.spec import DataSpec
 
-FEW = 10
+MIN_PEOPLE = 10
 """The page warns about values that fewer people had in the initial counts."""
 _MAX_FACTORS = 50_000  # the most factors that a page evaluates without delay
 
@@ -114,11 +114,11 @@ def _no_calculator_error(message: str) -> StudyError:
 
 def _of_rounds(study: FederatedRegression, model: Model) -> Calculator:
     fit = fit_of(study, model)
-    predictors, joined = study.predictors(fit.course), dict[str, dict[int, int]]()
-    for column, level, other in study.design.joins(study.verdicts(fit.course).why):
+    predictors, joined = study.predictors(fit.state), dict[str, dict[int, int]]()
+    for column, level, other in study.design.joins(study.verdicts(fit.state).why):
         joined.setdefault(column.name, {})[level] = other
     weighed = [(slope, term.factors) for term, slope in zip(predictors.terms, fit.slopes.tolist(), strict=True)]
-    start = 0.0 if study.common else fit.level
+    start = 0.0 if study.common else fit.intercept
     which = "the one that predicts as many outcomes as occurred in all" if "predicted" in fit.known else "their mean"
     notes = () if study.common else (f"Each organisation has its own intercept. This calculator uses {which}.",)
     calculator = _of_regression(study, predictors, weighed, start, joined, study.time, notes)
@@ -127,13 +127,13 @@ def _of_rounds(study: FederatedRegression, model: Model) -> Calculator:
 
 def _covariance(study: FederatedRegression, fit: Fit) -> tuple[tuple[float, ...], ...]:
     """Return the covariance of a logistic calculator's start and weights; nothing if the totals do not give it."""
-    course, scores = fit.course, fit.known.get("logits", np.zeros(0))
-    if study.kind != LOGISTIC or fit.spread is None or study.is_robust(course) or not (study.common or scores.any()):
+    state, scores = fit.state, fit.known.get("logits", np.zeros(0))
+    if study.kind != LOGISTIC or fit.spread is None or study.is_robust(state) or not (study.common or scores.any()):
         return ()
-    variance, centre = 0.0, np.zeros(len(course.good))
+    variance, centre = 0.0, np.zeros(len(state.beta))
     if not study.common:
-        variance, centre = Predictions(LOGISTIC, course, is_common=False).intercept_uncertainty(fit.known, fit.matrix)
-    forms = np.vstack([-centre, np.diag(1 / course.deviation)[study.kept(course) & (course.good != 0)]])
+        variance, centre = Predictions(LOGISTIC, state, is_common=False).intercept_uncertainty(fit.known, fit.matrix)
+    forms = np.vstack([-centre, np.diag(1 / state.deviation)[study.kept(state) & (state.beta != 0)]])
     covariance = forms @ fit.spread @ forms.T
     covariance[0, 0] += variance
     return tuple(map(tuple, covariance.tolist()))
@@ -175,7 +175,7 @@ def _of_regression(
     )
 
 
-def _of_trees(study: Trees, grown: Grown) -> Calculator:
+def _of_trees(study: Trees, grown: Ensemble) -> Calculator:
     number = isinstance(study.target, Number)
     center, scale = map(float, study.terms.scaling[study.target.name]) if number else (0.0, 1.0)
     used = {(code - 1) // study.bins for code in grown.splits.reshape(-1).tolist() if code}
@@ -225,16 +225,16 @@ def _field(terms: DataSpec, column: Column, joined: Mapping[int, int], *, needed
     counts = None if terms.counts is None else terms.counts[column.name][1:]
     common: dict[str, Any] = {"name": column.name, "needed": needed, "joined": dict(joined)}
     if not isinstance(column, Number):
-        level_counts = (counts or (FEW,) * len(column.answers))[-len(column.answers) :]
-        few = tuple(place for place, count in enumerate(level_counts) if count < FEW)
+        level_counts = (counts or (MIN_PEOPLE,) * len(column.answers))[-len(column.answers) :]
+        few = tuple(place for place, count in enumerate(level_counts) if count < MIN_PEOPLE)
         usual = float(max(range(len(level_counts)), key=lambda place: level_counts[place]))
         return Field(unit="", choices=column.answers, usual=usual, low=0, high=0, few=few, **common)
     low, high = float(column.low), float(column.high)
     center = float(terms.scaling[column.name][0])
-    if counts is not None and sum(counts) >= 2 * FEW:
+    if counts is not None and sum(counts) >= 2 * MIN_PEOPLE:
         step = (high - low) / CELLS
-        below = next(place for place, count in enumerate(accumulate(counts)) if count >= FEW)
-        above = next(place for place, count in enumerate(accumulate(reversed(counts))) if count >= FEW)
+        below = next(place for place, count in enumerate(accumulate(counts)) if count >= MIN_PEOPLE)
+        above = next(place for place, count in enumerate(accumulate(reversed(counts))) if count >= MIN_PEOPLE)
         low, high = low + below * step, high - above * step
     fine = 10.0**column.decimals
     return Field(

@@ -13,7 +13,7 @@ import numpy.typing as npt
 from fabric_fl.analyses import encoding
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.options import Options
-from fabric_fl.analyses.regression.design_matrix import Term, how_many
+from fabric_fl.analyses.regression.design_matrix import Term, initial_count
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.participant_flow import Flow, OwnFlow
@@ -231,7 +231,7 @@ class Study(ABC):
             return
         for word, number in zip(("no", "yes"), self.terms.counts[self.target.name][1:], strict=True):
             if number < self.terms.schema.least:
-                raise too_few(
+                raise too_few_records_error(
                     f"{self.target.name}: {number} {word} were counted, and an analysis needs {self.terms.schema.least}"
                 )
 
@@ -300,14 +300,16 @@ def require_records(terms: DataSpec, columns: Iterable[Term], smallest: int) -> 
         return
     records = sum(counts[terms.schema.target][1:])
     kept = sum(
-        all(factor.kind == "number" or how_many(counts, factor) >= smallest for factor in column.factors)
+        all(factor.kind == "number" or initial_count(counts, factor) >= smallest for factor in column.factors)
         for column in columns
     )
     if records < least * kept:
-        raise too_few(f"{records:,} records were counted, and a regression of {kept} columns needs {least * kept:,}")
+        raise too_few_records_error(
+            f"{records:,} records were counted, and a regression of {kept} columns needs {least * kept:,}"
+        )
 
 
-def too_few(message: str) -> StudyError:
+def too_few_records_error(message: str) -> StudyError:
     """Return the error for an analysis with too few records."""
     remedy = "Take fewer columns, or columns with larger groups; more organisations help, too."
     return StudyError(message, code="FL-DATA-TOO-FEW", remedy=remedy)

@@ -17,7 +17,7 @@ import numpy as np
 import numpy.typing as npt
 
 BASE = 256
-MOST_ORGANISATIONS = 32
+MAX_ORGANISATIONS = 32
 """With up to this many organisations, every sum of digits can be recovered exactly from float32."""
 
 _MAX_INT64_DIGITS = 8  # Up to this many digits are added in int64, modulo 2^64: the sum itself fits.

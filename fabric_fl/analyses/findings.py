@@ -1,4 +1,4 @@
-"""What an analysis found, as numbers. Sentences, pages and papers are made from these; `results.py` fills them in.
+"""What an analysis found, as numbers. Sentences, pages and papers are made from these.
 
 A field is None or empty if the totals do not give it: for another kind of analysis, for an earlier version, or because
 too few people contribute. Risks are shares from 0 to 1. All intervals are 95% confidence intervals.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-ALIKE, ALMOST_THE_SAME = 10, 100
+VIF_WARNING, VIF_LIMIT = 10, 100
 """The VIF from which a results table gets a note on collinearity, and the VIF from which it is withheld."""
 
 
@@ -59,7 +59,7 @@ class Comparison:
     Attributes:
         groups: The reference level first. For a number: its 10th and 90th percentiles, and the median between them if
             the model has its square.
-        people: How many people the groups are standardised to. Organisations with fewer than five people in a group
+        people: How many people the groups are standardised to. Organisations with fewer than half of `least` in a group
             are not among them.
         difference: The second group minus the first; None unless there are exactly two.
         ratio: The second group divided by the first: a risk ratio or a rate ratio.

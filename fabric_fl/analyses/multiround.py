@@ -37,10 +37,10 @@ class MultiRoundStudy(Study):
 
     @property
     @abstractmethod
-    def room(self) -> int:
+    def max_totals(self) -> int:
         """Return the maximum number of totals in a round."""
 
-    def expected(self, before: Model | None) -> Float64:
+    def expected_state(self, before: Model | None) -> Float64:
         """Return the shared state that every organisation must write after `before`, which is None in round 1.
 
         By default, the state is the first round's combined counts.
@@ -50,37 +50,41 @@ class MultiRoundStudy(Study):
         """
         if before is None:
             return np.zeros(self.length)
-        alike, opened = self.parts_of(before)
-        return alike if alike.any() else np.array([float(total) for total in opened[: self.length].tolist()])
+        shared_state, combined = self.unpack_model(before)
+        return (
+            shared_state
+            if shared_state.any()
+            else np.array([float(total) for total in combined[: self.length].tolist()])
+        )
 
     @property
     def count(self) -> int:
         """Return how many totals an organisation sends."""
-        return self.length + self.room + self.flow_count
+        return self.length + self.max_totals + self.flow_count
 
     @property
     def size(self) -> int:
         """Return how many numbers the model has."""
-        return _DIGITS * self.length + self.width * (self.room + self.flow_count)
+        return _DIGITS * self.length + self.width * (self.max_totals + self.flow_count)
 
     @property
     def secrets(self) -> int:
         """Return the number of secret bytes that randomise an organisation's digits; see `encoding.py`."""
-        return (self.width - 1) * (self.room + self.flow_count)
+        return (self.width - 1) * (self.max_totals + self.flow_count)
 
-    def joint(self, alike: Float64, opened: encoding.Integers) -> encoding.Integers:
+    def pack_update(self, shared_state: Float64, combined: encoding.Integers) -> encoding.Integers:
         """Return an organisation's totals for a round: the bits of the shared state, its own sums and its flow."""
-        bits = [int(number) for number in alike.view(np.uint64).tolist()]
-        rest = [0] * (self.room - len(opened))
-        return np.array([*bits, *(int(number) for number in opened.tolist()), *rest, *self.flow_totals()], object)
+        bits = [int(number) for number in shared_state.view(np.uint64).tolist()]
+        rest = [0] * (self.max_totals - len(combined))
+        return np.array([*bits, *(int(number) for number in combined.tolist()), *rest, *self.flow_totals()], object)
 
     def digits(self, totals: encoding.Integers, secret: npt.NDArray[np.uint8] | None) -> npt.NDArray[np.float64]:
         """Return the digits of the shared state without a secret, followed by those of the sums with it."""
-        alike, own = totals[: self.length], totals[self.length :]
+        shared_state, own = totals[: self.length], totals[self.length :]
         hidden = None if secret is None else secret.reshape(len(own), -1)
-        return np.concatenate([encoding.digits(alike, _DIGITS), encoding.digits(own, self.width, hidden)])
+        return np.concatenate([encoding.digits(shared_state, _DIGITS), encoding.digits(own, self.width, hidden)])
 
-    def parts_of(self, model: Model) -> tuple[Float64, encoding.Integers]:
+    def unpack_model(self, model: Model) -> tuple[Float64, encoding.Integers]:
         """Return a committed model's shared state, and its round's combined totals.
 
         Raises:
@@ -90,24 +94,24 @@ class MultiRoundStudy(Study):
         added = np.rint(model[:border].astype(np.float64) * self.organisations).astype(np.int64)
         digits, rest = np.divmod(added, self.organisations)
         if rest.any() or digits.min(initial=0) < 0 or digits.max(initial=0) > 255:
-            raise not_alike()
-        alike: Float64 = digits.astype(np.uint8).view(np.float64)
-        return alike, encoding.totals(model[border:], self.organisations, self.width)[: self.room]
+            raise state_mismatch_error()
+        shared_state: Float64 = digits.astype(np.uint8).view(np.float64)
+        return shared_state, encoding.totals(model[border:], self.organisations, self.width)[: self.max_totals]
 
-    def repeated(self, opened: encoding.Integers) -> encoding.Integers:
+    def per_organisation(self, combined: encoding.Integers) -> encoding.Integers:
         """Return totals that every organisation has repeated, divided by the number of organisations.
 
         Raises:
             StudyError: The organisations repeated different totals (FL-MODEL-STATE).
         """
-        if any(total % self.organisations for total in opened.tolist()):
-            raise not_alike()
-        return np.asarray(opened // self.organisations)
+        if any(total % self.organisations for total in combined.tolist()):
+            raise state_mismatch_error()
+        return np.asarray(combined // self.organisations)
 
     def follows(self, before: Model | None, model: Model) -> bool:
         """Return whether a model holds the shared state that follows from the model before it."""
         try:
-            return self.parts_of(model)[0].tobytes() == self.expected(before).tobytes()
+            return self.unpack_model(model)[0].tobytes() == self.expected_state(before).tobytes()
         except StudyError:
             return False
 
@@ -125,7 +129,7 @@ class Reader:
         return numbers
 
 
-def not_alike() -> StudyError:
+def state_mismatch_error() -> StudyError:
     """Return the error for a model into which the organisations wrote different shared states."""
     return StudyError(
         "the organisations did not write the same numbers into the model",

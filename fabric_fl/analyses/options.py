@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import Any
 
-from fabric_fl.analyses.encoding import MOST_ORGANISATIONS
+from fabric_fl.analyses.encoding import MAX_ORGANISATIONS
 from fabric_fl.analyses.errors import StudyError
 from hlf.osutil.strictyaml import Field
 
@@ -31,7 +31,7 @@ class Options:
 
     def organisations(self) -> int:
         """Return the number of organisations whose totals are added."""
-        return self.whole("organisations", None, 1, MOST_ORGANISATIONS)
+        return self.whole("organisations", None, 1, MAX_ORGANISATIONS)
 
     def whole(self, name: str, default: int | None, least: int, most: int) -> int:
         """Return a whole number within these bounds."""

@@ -62,22 +62,22 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
         _scans(home, notify, out, plain=plain)
         return
     from fabric_fl.cli.examples.run import started
-    from fabric_fl.examples.datasets import TRADES
+    from fabric_fl.examples.datasets import EXAMPLES
 
-    if plain and TRADES[trade].model:
+    if plain and EXAMPLES[trade].model:
         raise click.UsageError("an analysis is always masked: its totals reveal more than the weights of a network")
     with (
         tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder,
         started(trade, home or Path(folder), notify) as running,
         running.training(plain=plain) as processes,
     ):
-        if TRADES[trade].model:
+        if EXAMPLES[trade].model:
             _study(running, processes, notify, out)
             return
         outcomes = running.outcomes(processes)
     value = {
         "trade": trade,
-        "question": TRADES[trade].question,
+        "question": EXAMPLES[trade].question,
         "organisations": [vars(organisation) for organisation in outcomes],
     }
     rows = [
@@ -171,10 +171,10 @@ def _machines(seeds: int, home: Path | None, out: Output) -> None:
 def _study(running: RunningExample, processes: Processes, notify: Callable[[str], None], out: Output) -> None:
     """Print the result of the federated analysis, and compare it with the analysis of the pooled records."""
     from fabric_fl.cli.results import as_json, report_lines
-    from fabric_fl.examples.datasets import TRADES
+    from fabric_fl.examples.datasets import EXAMPLES
     from fabric_fl.examples.pooled import pooled_hazards
 
-    example = TRADES[running.task]
+    example = EXAMPLES[running.task]
     report = running.findings(processes)
     columns = [record["term"].partition(":")[0] for record in report.records]
     notify("the same analysis of the pooled records, which only this example has in one place")

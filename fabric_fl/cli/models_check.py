@@ -39,7 +39,7 @@ def check(
     Everything is computed here, and nothing leaves this computer without --sign.
     """
     from fabric_fl.analyses.jobs.external_validation import check_model
-    from fabric_fl.analyses.text.validation_text import SIGNED, checked_by_others, sign_check
+    from fabric_fl.analyses.text.validation_text import SIGNING_NOTICE, checked_by_others, sign_check
     from fabric_fl.learning.trainer import TrainingTask
     from fabric_fl.models import CommittedModels
     from hlf.profile import ConnectionProfile
@@ -57,10 +57,16 @@ def check(
         others = checked_by_others(record, committed.digest, session.ledger.validations(task))
     lines = [validation.sentence, *notes, others]
     if signed is None:
-        lines.append(f"Nothing has been sent. --sign publishes the result on the ledger. {SIGNED}")
+        lines.append(f"Nothing has been sent. --sign publishes the result on the ledger. {SIGNING_NOTICE}")
     elif session.msp_id in record.trainers:
         lines.append("It is signed. You have trained this model, so this does not count as an independent check.")
     else:
         lines.append("It is signed.")
-    value = {"task": task, "model": wanted, "digest": committed.digest, **asdict(validation), "seen": validation.seen}
+    value = {
+        "task": task,
+        "model": wanted,
+        "digest": committed.digest,
+        **asdict(validation),
+        "seen": validation.observed,
+    }
     out.text("\n".join(lines), value | {"notes": list(notes), "signed": None if signed is None else signed.to_json()})

@@ -383,7 +383,7 @@ def _ask_about_answers(me: Participant, task: str) -> None:
 
 def _ask_about_corrections(me: Participant, task: str, private: Path) -> None:
     """On a terminal, ask for confirmation if a few corrected values would cause records to be excluded."""
-    from fabric_fl.analyses.jobs.disclosure_preview import own_part
+    from fabric_fl.analyses.jobs.disclosure_preview import select_records
     from fabric_fl.learning import TrainingTask
     from fabric_fl.learning.registry import kind_of
 
@@ -391,9 +391,9 @@ def _ask_about_corrections(me: Participant, task: str, private: Path) -> None:
     if record is None or not kind_of(record.model.kind).results or not sys.stdin.isatty():
         return
     if me.table is not None and me.msp_id in record.trainers:
-        part = own_part(TrainingTask.from_spec(record), me.table, private)
+        part = select_records(TrainingTask.from_spec(record), me.table, private)
         if part.corrected:
-            click.confirm(f"{part.told[0]} Take part like this?", abort=True, err=True)
+            click.confirm(f"{part.notices[0]} Take part like this?", abort=True, err=True)
 
 
 def _ask_about_spending(me: Participant, task: str) -> None:

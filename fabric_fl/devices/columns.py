@@ -10,7 +10,7 @@ from fabric_fl.data.schema import CELLS, Category, Column, Number, YesNo
 from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.words import heading
 from fabric_fl.learning.errors import DataError
-from fabric_fl.tabular.local_table import learns_from_logs
+from fabric_fl.tabular.local_table import needs_log_error
 
 
 def columns_of(data: str, reading: ReadingOptions | None = None) -> list[dict[str, Any]]:
@@ -25,7 +25,7 @@ def columns_of(data: str, reading: ReadingOptions | None = None) -> list[dict[st
     """
     terms = DataSpec.from_text(data)
     if terms.policy is not None:
-        raise learns_from_logs()
+        raise needs_log_error()
     target = terms.schema.column(terms.schema.target)
     reading = reading or ReadingOptions()
     return [_column(terms, column, reading) for column in (*terms.schema.features, target)]

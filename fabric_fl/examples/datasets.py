@@ -11,7 +11,7 @@ from operator import itemgetter
 from typing import Any
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.examples.file_styles import GERMAN, UNICODE_TEXT, Habit, Record
+from fabric_fl.examples.file_styles import GERMAN, UNICODE_TEXT, FileStyle, Record
 
 
 class ExamplesMissingError(FabricFLError):
@@ -26,12 +26,12 @@ class Site:
     """One organisation of an example."""
 
     name: str
-    habit: Habit
+    habit: FileStyle
     records: Sequence[Record] = field(repr=False)
 
 
 @dataclass(frozen=True)
-class Trade:
+class Example:
     """The definition of one example, such as `hospital` or `bank`.
 
     Attributes:
@@ -88,14 +88,14 @@ def _trial() -> list[Site]:
     }
     frame = frame[frame["Preg.ended...37.wk"].str.strip() != ""]
     german = replace(GERMAN, headers={"treated": "Behandelt", "days": "Dauer", "preterm": "Frühgeburt"})
-    habits = {
-        "NY": Habit(yes_no=("Y", "N")),
+    styles = {
+        "NY": FileStyle(yes_no=("Y", "N")),
         "MN": german,
         "MS": UNICODE_TEXT,
-        "KY": Habit(title="Trial, Kentucky clinic"),
+        "KY": FileStyle(title="Trial, Kentucky clinic"),
     }
     return [
-        Site(_CLINICS[key], habit, _records(frame[frame["Clinic"] == key], columns)) for key, habit in habits.items()
+        Site(_CLINICS[key], habit, _records(frame[frame["Clinic"] == key], columns)) for key, habit in styles.items()
     ]
 
 
@@ -111,21 +111,21 @@ def _births() -> list[Site]:
         "gestation": lambda row: row["GA.at.outcome"],
         "birth_weight": lambda row: row["Birthweight"],
     }
-    pounds = Habit(
+    pounds = FileStyle(
         encoding="utf-8-sig",
         yes_no=("Y", "N"),
         headers={"age": "Mother's age", "gestation": "Gestation (days)", "birth_weight": "Birthweight (lb)"},
         units={"birth_weight": lambda grams: grams / 453.59237},
     )
     german = {"age": "Alter der Mutter", "tobacco": "Raucherin", "birth_weight": "Geburtsgewicht [kg]"}
-    habits = {
+    styles = {
         "NY": pounds,
         "MN": replace(GERMAN, headers=german, units={"birth_weight": lambda grams: grams / 1000}),
         "MS": replace(UNICODE_TEXT, headers={"birth_weight": "BWT_G", "gestation": "GEST_DAYS"}),
-        "KY": Habit(title="Births, Kentucky clinic", missing="unknown"),
+        "KY": FileStyle(title="Births, Kentucky clinic", missing="unknown"),
     }
     return [
-        Site(_CLINICS[key], habit, _records(frame[frame["Clinic"] == key], columns)) for key, habit in habits.items()
+        Site(_CLINICS[key], habit, _records(frame[frame["Clinic"] == key], columns)) for key, habit in styles.items()
     ]
 
 
@@ -147,13 +147,13 @@ def _trips() -> list[Site]:
         words=days,
         units={"distance": lambda miles: miles * 1.609344},
     )
-    habits = {
-        "Flash Cab": Habit(title="Flash Cab, trips January to April", yes_no=("TRUE", "FALSE")),
-        "Sun Taxi": Habit(headers={"distance": "Trip Miles", "local": "Same Community", "weekday": "Day of Week"}),
+    styles = {
+        "Flash Cab": FileStyle(title="Flash Cab, trips January to April", yes_no=("TRUE", "FALSE")),
+        "Sun Taxi": FileStyle(headers={"distance": "Trip Miles", "local": "Same Community", "weekday": "Day of Week"}),
         "City Service": kilometres,
         "Chicago Independents": UNICODE_TEXT,
     }
-    return [Site(name, habit, _records(frame[frame["company"] == name], columns)) for name, habit in habits.items()]
+    return [Site(name, habit, _records(frame[frame["company"] == name], columns)) for name, habit in styles.items()]
 
 
 def _loans() -> list[Site]:
@@ -163,11 +163,11 @@ def _loans() -> list[Site]:
     columns: dict[str, Callable[[Any], Any]] = {name: itemgetter(column) for name, column in numbers.items()}
     columns["records"] = lambda row: _yes(row["Records"])
     columns["default"] = lambda row: row["Status"] == "bad"
-    habits = {
-        "owner": Habit(),
+    styles = {
+        "owner": FileStyle(),
         "rent": replace(GERMAN, headers={"age": "Alter", "income": "Einkommen", "default": "Ausfall"}),
         "parents": replace(UNICODE_TEXT, missing="NA"),
-        "other": Habit(title="Consumer loans", separator=";", missing="n/a", yes_no=("true", "false")),
+        "other": FileStyle(title="Consumer loans", separator=";", missing="n/a", yes_no=("true", "false")),
     }
     names = {
         "owner": "Homeowners' bank",
@@ -175,7 +175,7 @@ def _loans() -> list[Site]:
         "parents": "Youth bank",
         "other": "Savings bank",
     }
-    return [Site(names[key], habit, _records(frame[frame["Home"] == key], columns)) for key, habit in habits.items()]
+    return [Site(names[key], habit, _records(frame[frame["Home"] == key], columns)) for key, habit in styles.items()]
 
 
 def _batches() -> list[Site]:
@@ -185,12 +185,12 @@ def _batches() -> list[Site]:
     columns: dict[str, Callable[[Any], Any]] = {name: itemgetter(name) for name in names}
     slag, ash = frame["blast_furnace_slag"] > 0, frame["fly_ash"] > 0
     german = {"cement": "Zement", "water": "Wasser", "compressive_strength": "Druckfestigkeit"}
-    psi = Habit(
+    psi = FileStyle(
         headers={"compressive_strength": "compressive strength (psi)"},
         units={"compressive_strength": lambda megapascal: megapascal * 145.0377},
     )
     parts = [
-        ("Plant with plain cement", Habit(), ~slag & ~ash),
+        ("Plant with plain cement", FileStyle(), ~slag & ~ash),
         ("Plant with slag", replace(GERMAN, headers=german), slag & ~ash),
         ("Plant with fly ash", psi, ~slag & ash),
         ("Plant with both", UNICODE_TEXT, slag & ash),
@@ -205,8 +205,8 @@ _OPT = (
     "Therapy Dataset, TSHS Resources Portal, 2019; Michalowicz et al., N Engl J Med 2006; 355:1885-1894"
 )
 
-TRADES: Mapping[str, Trade] = {
-    "hospital": Trade(
+EXAMPLES: Mapping[str, Example] = {
+    "hospital": Example(
         "How much will a newborn weigh?",
         _OPT,
         """\
@@ -230,7 +230,7 @@ missing: [unknown, "-9"]
 """,
         _births,
     ),
-    "city": Trade(
+    "city": Example(
         "Will this passenger tip?",
         f"modeldata::taxi (© Posit Software, PBC, {_R_PACKAGES}), from the City of Chicago's data portal",
         """\
@@ -255,7 +255,7 @@ target: tip
 """,
         _trips,
     ),
-    "bank": Trade(
+    "bank": Example(
         "Will this loan default?",
         f"modeldata::credit_data (© Posit Software, PBC, {_R_PACKAGES}), from Lluís A. Belanche Muñoz and "
         "Gaston Sanchez",
@@ -278,7 +278,7 @@ missing: [NA, n/a]
         _loans,
         "All are customers of one lender, divided into four banks by how they live.",
     ),
-    "plant": Trade(
+    "plant": Example(
         "How strong will this concrete be?",
         f"modeldata::concrete (© Posit Software, PBC, {_R_PACKAGES}): Yeh, Cement and Concrete Research 28, 1998",
         """\
@@ -304,7 +304,7 @@ target: compressive_strength
         _batches,
         "All are tests of one laboratory, divided into four plants by what is in the concrete.",
     ),
-    "study": Trade(
+    "study": Example(
         "Does treating gum disease in pregnancy prevent births before 37 weeks?",
         _OPT,
         """\
@@ -319,3 +319,6 @@ target: preterm
         {"kind": "cox", "time": "days"},
     ),
 }
+
+
+Trade, TRADES = Example, EXAMPLES  # Released programs use these names.

@@ -12,7 +12,7 @@ Record = Mapping[str, Any]
 
 
 @dataclass(frozen=True)
-class Habit:
+class FileStyle:
     """The format and vocabulary in which one organisation writes its table.
 
     Attributes:
@@ -60,5 +60,8 @@ class Habit:
         return f"{round(number, 4):.10g}".replace(".", self.decimal)
 
 
-GERMAN = Habit(separator=";", decimal=",", encoding="cp1252", yes_no=("J", "N"))
-UNICODE_TEXT = Habit(suffix=".txt", separator="\t", encoding="utf-16", yes_no=("1", "0"), missing="-9")
+GERMAN = FileStyle(separator=";", decimal=",", encoding="cp1252", yes_no=("J", "N"))
+UNICODE_TEXT = FileStyle(suffix=".txt", separator="\t", encoding="utf-16", yes_no=("1", "0"), missing="-9")
+
+Habit = FileStyle
+"""The earlier name, which released programs use."""

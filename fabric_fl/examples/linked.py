@@ -21,7 +21,7 @@ NOTE = (
     "The data come from one bank. Here its columns are divided among three organisations, each of which lacks some "
     "people."
 )
-ALONE = "University"
+HELPER = "University"
 """The organisation that has no columns and only helps to compute."""
 
 _MISSING_SHARE = 0.05  # the probability that a person is missing from a table
@@ -117,9 +117,9 @@ def write_files(home: Path) -> tuple[dict[str, Path | None], Path]:
         part = f"from: {name}\nrecords: {len(frame)}\n{holder.part}"
         (home / _part(holder)).write_text(part, encoding="utf-8")
     parts = ", ".join(map(_part, HOLDERS.values()))
-    names = ", ".join([*HOLDERS, ALONE])
+    names = ", ".join([*HOLDERS, HELPER])
     (home / "task.yaml").write_text(_TASK_FILE.format(task=TASK, names=names, parts=parts), encoding="utf-8")
-    return {**tables, ALONE: None}, home / "task.yaml"
+    return {**tables, HELPER: None}, home / "task.yaml"
 
 
 def _part(holder: Holder) -> str:

@@ -25,7 +25,7 @@ from fabric_fl.tabular.offline_rl.policy import decisions
 from fabric_fl.tabular.offline_rl.transitions import Log
 
 SERVICE, BREAKDOWN = 4_000, 30_000  # EUR
-LEAST, MOST = 500, 1_500  # EUR that a day's work earns
+MIN_EARNINGS, MAX_EARNINGS = 500, 1_500  # EUR that a day's work earns
 MACHINES, DAYS = 2, 120  # in each plant's log
 POLICY = Policy(("work", "service"), discount="0.9", scale="1000", state=("wear", "planned work"))
 ROUNDS = 200
@@ -67,7 +67,7 @@ PLANTS = tuple(
 
 
 @dataclass(frozen=True)
-class Days:
+class History:
     """The simulated history of some machines.
 
     Attributes:
@@ -89,7 +89,7 @@ class Days:
         return 365 * self.breakdowns / len(self.log.reward)
 
 
-def run(wear: float, rule: Rule, machines: int, days: int, seed: int | Sequence[int]) -> Days:
+def run(wear: float, rule: Rule, machines: int, days: int, seed: int | Sequence[int]) -> History:
     """Simulate new machines for some days under a policy."""
     random = np.random.default_rng(seed)
     worn, age, work = np.zeros(machines), np.zeros(machines), random.random(machines)
@@ -99,12 +99,12 @@ def run(wear: float, rule: Rule, machines: int, days: int, seed: int | Sequence[
         serviced = rule(state, age)
         grown = worn + wear * (0.5 + work) * random.exponential(4, machines) * (random.random(machines) < 0.25)
         broken = ~serviced & (random.random(machines) < _risk(grown))
-        earned = LEAST + (MOST - LEAST) * work - BREAKDOWN * broken
+        earned = MIN_EARNINGS + (MAX_EARNINGS - MIN_EARNINGS) * work - BREAKDOWN * broken
         worn, age = (np.where(serviced | broken, 0, value) for value in (grown, age + 1))
         work = random.random(machines)
         breakdowns += int(broken.sum())
         steps.append((state, serviced, np.where(serviced, -SERVICE, earned), _state(worn, work)))
-    return Days(Log.of([np.concatenate(part) for part in zip(*steps, strict=True)]), breakdowns)
+    return History(Log.of([np.concatenate(part) for part in zip(*steps, strict=True)]), breakdowns)
 
 
 def _risk(worn: Array) -> Array:
@@ -145,7 +145,7 @@ def _initial_model() -> ModelDescription:
     return describe_mlp([len(POLICY.state), 16, len(POLICY.actions)], "mean_squared_error")
 
 
-def learnt(task: TrainingTask, logs: Sequence[Log], rounds: int = ROUNDS) -> ModelBlob:
+def train_policy(task: TrainingTask, logs: Sequence[Log], rounds: int = ROUNDS) -> ModelBlob:
     """Train with FedAvg on the logs in memory, with the validators' quantised arithmetic, and return the model."""
     trainers = [LogTrainer(log) for log in logs]
     model = _initial_model().initial
@@ -166,7 +166,7 @@ def learnt(task: TrainingTask, logs: Sequence[Log], rounds: int = ROUNDS) -> Mod
 
 
 @dataclass(frozen=True)
-class Tried:
+class PolicyResult:
     """The performance of one policy on the machines of a new plant.
 
     Attributes:
@@ -180,7 +180,7 @@ class Tried:
     breakdowns: float
 
 
-def logs_of(seed: int) -> list[Days]:
+def logs_of(seed: int) -> list[History]:
     """Simulate each plant's log under its own fixed schedule."""
     return [
         run(plant.wear, by_calendar(plant.every), MACHINES, DAYS, (seed, number)) for number, plant in enumerate(PLANTS)
@@ -199,14 +199,14 @@ def write_files(home: Path) -> list[Path]:
     return [*files, task]
 
 
-def trial(seed: int, rounds: int = ROUNDS) -> list[Tried]:
+def trial(seed: int, rounds: int = ROUNDS) -> list[PolicyResult]:
     """Return the performance of the common policy, each plant's own policy and each schedule, in this order."""
     task, logs = training_task(), [days.log for days in logs_of(seed)]
-    rules = {COMMON: by_model(task, learnt(task, logs, rounds))}
+    rules = {COMMON: by_model(task, train_policy(task, logs, rounds))}
     rules |= {
-        f"{plant.name}, learnt from its own log": by_model(task, learnt(task, [log], rounds))
+        f"{plant.name}, learnt from its own log": by_model(task, train_policy(task, [log], rounds))
         for plant, log in zip(PLANTS, logs, strict=True)
     }
     rules |= {f"{plant.name}, every {plant.every} days as today": by_calendar(plant.every) for plant in PLANTS}
     tried = {name: run(_NEW_PLANT_WEAR, rule, 100, 365, 2**32) for name, rule in rules.items()}
-    return [Tried(name, days.earned, days.broken) for name, days in tried.items()]
+    return [PolicyResult(name, days.earned, days.broken) for name, days in tried.items()]

@@ -1,6 +1,6 @@
 """A clinic's own training script takes part in a task: `python take_part.py ORGANISATION SCANS.npz`.
 
-Put in your own data, network and loop. What makes a participant of a training script stands in `main`.
+Put in your own data, network and loop. `main` shows what a training script needs to take part.
 """
 
 import sys
@@ -18,7 +18,7 @@ TASK = "scans"
 
 
 def network() -> Any:
-    """Make the network that everybody trains; the task names this function."""
+    """Make the network that all clinics train; the task names this function."""
     return nn.Sequential(nn.Conv2d(1, 16, 3), nn.GroupNorm(4, 16), nn.ReLU(), nn.Flatten(), nn.Linear(576, 10))
 
 
@@ -29,7 +29,7 @@ def dataset(file: str, kind: str) -> Any:
 
 
 def train(net: Any, data: Any, epochs: int, learning_rate: float) -> None:
-    """Train a network: the loop that everybody writes."""
+    """Train a network with an ordinary PyTorch loop."""
     optimizer = torch.optim.SGD(net.parameters(), lr=learning_rate, momentum=0.9)
     for _ in range(epochs):
         for images, labels in DataLoader(data, batch_size=16, shuffle=True):

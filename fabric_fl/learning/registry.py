@@ -278,12 +278,12 @@ _BUILT_IN_KINDS: Mapping[str, Kind] = {
     ),
     "worth": Kind(
         trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),
-        adapter="fabric_fl.tabular.benefit.task:WorthTrainer",
+        adapter="fabric_fl.tabular.benefit.task:BenefitTrainer",
         task={**MASKED_SUMS, "rounds": 1, "budget": 0},
         everybody=True,
         holds_out=False,
         continues=False,
-        results="fabric_fl.tabular.benefit.task:worth_results",
+        results="fabric_fl.tabular.benefit.task:benefit_report",
     ),
 }
 """The built-in kinds that are not analyses."""

@@ -10,9 +10,9 @@ from fabric_fl.jobs.journal import JournalError, make_folder
 from fabric_fl.learning import DataError, TrainingTask
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import abilities
-from fabric_fl.tabular.benefit.comparison import Comparison, compared
+from fabric_fl.tabular.benefit.comparison import Comparison, compare_predictions
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
-from fabric_fl.tabular.benefit.local_baseline import best_alone
+from fabric_fl.tabular.benefit.local_baseline import train_local_baseline
 
 logger = logging.getLogger(__name__)
 
@@ -32,9 +32,9 @@ def compare(member: OrganisationContext, task: str, chosen: int) -> tuple[Compar
     # No noise is needed, because this model never leaves the organisation.
     local_task = replace(training, privacy=None)
     start = member.model(task, 0).weights
-    own = best_alone(trainer, local_task, task, member.msp_id, start, chosen)
+    own = train_local_baseline(trainer, local_task, task, member.msp_id, start, chosen)
     predictions = HoldoutPredictions.of(trainer, training, model.weights, own)
-    comparison = compared(predictions, training, task, chosen, member.private)
+    comparison = compare_predictions(predictions, training, task, chosen, member.private)
     try:
         make_folder(member.private / task)
         comparison.keep(member.private)

@@ -25,7 +25,7 @@ from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.privacy.keys import own_key
 from fabric_fl.learning.registry import KINDS
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
-from fabric_fl.tabular.local_table import OwnTable, learns_from_logs
+from fabric_fl.tabular.local_table import OwnTable, needs_log_error
 from fabric_fl.tasks.taskgroup import COUNTS, counted_task, counts_id
 from hlf.osutil.atomic_write import write_atomically
 
@@ -147,7 +147,7 @@ class CountsTrainer:
     def _own_table(self, task: TrainingTask) -> OwnTable:
         if self._table is None:
             if DataSpec.from_text(task.data or "").policy is not None:
-                raise learns_from_logs()
+                raise needs_log_error()
             raise DataError(
                 "this task counts the columns of a table, and the trainer was given arrays",
                 code="FL-DATA-TYPE",

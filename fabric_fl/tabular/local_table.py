@@ -28,7 +28,7 @@ from fabric_fl.learning.errors import DataError
 from fabric_fl.tabular.holdout_registry import FirstSchemas
 
 
-def learns_from_logs() -> DataError:
+def needs_log_error() -> DataError:
     """Return the error for an organisation that has brought a table or arrays instead of a log."""
     return DataError(
         "this task learns a rule for decisions from logs",
@@ -107,7 +107,7 @@ class OwnTable:
         """
         terms = DataSpec.from_text(data)
         if terms.policy is not None:
-            raise learns_from_logs()
+            raise needs_log_error()
         schema = terms.schema
         try:
             require_enough(self.parts(schema)[0], schema.least)

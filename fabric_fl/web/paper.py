@@ -11,7 +11,7 @@ from typing import Any
 from fabric_fl.analyses.presentation import Undescribed
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.text.headline import Headline, analysis_in
-from fabric_fl.analyses.text.paper_text import Described, variables
+from fabric_fl.analyses.text.paper_text import PaperText, variables
 from fabric_fl.analyses.text.related_tasks import context_of
 from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
@@ -171,10 +171,10 @@ class _AnalysisLookup:
     def _day(self, key: str) -> datetime.date:
         return datetime.datetime.fromtimestamp(self.written_ms(key) / 1000, datetime.UTC).date()
 
-    def described(self, task: Task, report: Report) -> Described:
+    def described(self, task: Task, report: Report) -> PaperText:
         head = self.head(task)
         analysis = analysis_in(task) or Undescribed(task.model.kind, {}, DataSpec.from_text(task.data or ""))
-        return Described(
+        return PaperText(
             task=task,
             head=head,
             analysis=analysis,

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from fabric_fl.analyses.kinds.comparative import Comparing
-from fabric_fl.analyses.kinds.sentences import p_text, who, with_level
+from fabric_fl.analyses.kinds.comparative import ComparativeAnalysis
+from fabric_fl.analyses.kinds.sentences import group_phrase, p_text, with_level
 from fabric_fl.analyses.presentation import Analysis
 from fabric_fl.analyses.report import Report, measured, p_value
 from fabric_fl.analyses.report import ratio as short
@@ -79,7 +79,12 @@ def people_tables(report: Report) -> Iterator[Table]:
 def comparison_tables(analysis: Analysis, report: Report) -> Iterator[Table]:
     """Yield the risks or means of the groups in question, with their difference: overall, and in each subgroup."""
     numbers = report.findings
-    if not isinstance(analysis, Comparing) or numbers is None or numbers.comparison is None or not numbers.about:
+    if (
+        not isinstance(analysis, ComparativeAnalysis)
+        or numbers is None
+        or numbers.comparison is None
+        or not numbers.about
+    ):
         return
     measure, schema, subgroups = analysis.measure, analysis.terms.schema, numbers.subgroups
     comparisons, notes = {"all": numbers.comparison}, []
@@ -93,7 +98,7 @@ def comparison_tables(analysis: Analysis, report: Report) -> Iterator[Table]:
             f"{scale.gap(comparison)} ({scale.span(estimate)})" if estimate and estimate.low is not None else _NOTHING
         )
         rows.append((name, *(scale.value(group.estimate.value) for group in comparison.groups), difference))
-    groups = (who(schema.column(numbers.about), group) for group in numbers.comparison.groups)
+    groups = (group_phrase(schema.column(numbers.about), group) for group in numbers.comparison.groups)
     caption = capitalised(measure.subject(numbers.comparison))
     yield Table("groups", caption, ("", *groups, "difference (95% interval)"), rows, notes)
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
-from fabric_fl.analyses.text.plan_text import correction_clause, curves_told, horizon_clause
+from fabric_fl.analyses.text.plan_text import correction_clause, curves_clause, horizon_clause
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.labels import as_words
 from fabric_fl.data.options import mapping_targets
@@ -221,7 +221,7 @@ def _plan_sentences(task: Task, sponsor: str) -> Iterator[str]:
         if terms.plan.trial:
             yield _sentence(f"{as_words(terms.plan.about)} was randomised")
         if terms.plan.curves:
-            yield _sentence(curves_told(terms, terms.plan))
+            yield _sentence(curves_clause(terms, terms.plan))
         if terms.plan.message:
             yield f"Message from {sponsor}: {terms.plan.message}"
     if terms is not None and task.model.kind == COUNTS:

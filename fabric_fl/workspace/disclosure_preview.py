@@ -92,9 +92,9 @@ def preview_disclosure(
     columns, warnings, obstacle = tuple(column.name for column in schema.columns), list[str](), None
     parts = rehearse(task, terms, counts, table, private)
     if parts:
-        trained, kept = parts[0].records, parts[0].kept
+        trained, kept = parts[0].records, parts[0].held_out
         columns = (*parts[0].study.columns_read, parts[0].study.target.name)
-        warnings += parts[0].told
+        warnings += parts[0].notices
     else:
         trained, kept = table.parts(schema) if version == 1 else table.records(schema, held_out=False)
     try:
@@ -103,7 +103,7 @@ def preview_disclosure(
         else:
             table.require_fitting(terms.to_text())
         for part in parts:
-            table.rules.require_max_unique(part.alone, name_of(task))
+            table.rules.require_max_unique(part.unique_patients, name_of(task))
     except DataError as error:
         obstacle = error.message, error.code, error.remedy
         warnings.append(f"You could not join: {error.message}.")

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.jobs.disclosure_preview import OwnPart, own_part
+from fabric_fl.analyses.jobs.disclosure_preview import SelectedRecords, select_records
 from fabric_fl.analyses.jobs.model_kind import describe_study
 from fabric_fl.data import DataSpec
 from fabric_fl.data.counts import Counts
@@ -30,7 +30,7 @@ def planned_kind(task: Task) -> str:
     return task.model.kind if plan is None else str(plan.model.get("kind", COUNTS))
 
 
-def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, private: Path) -> list[OwnPart]:
+def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, private: Path) -> list[SelectedRecords]:
     """Return the organisation's part in each analysis of a question, after computing its first totals.
 
     Args:
@@ -46,7 +46,7 @@ def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, priva
     parts = []
     for analysis in _analyses(task, terms, counts):
         require_planned_model(analysis)
-        part = own_part(TrainingTask.from_spec(analysis), table, private)
+        part = select_records(TrainingTask.from_spec(analysis), table, private)
         part.study.totals(part.records, None)
         parts.append(part)
     return parts

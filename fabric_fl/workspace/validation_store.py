@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from fabric_fl.analyses.stats.discrimination import Checked
+from fabric_fl.analyses.stats.discrimination import ValidationResult
 from fabric_fl.workspace.folder import Workspace
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
@@ -31,7 +31,7 @@ class StoredValidation:
     digest: str
     file: str
     person: str
-    made: Checked
+    made: ValidationResult
     notes: tuple[str, ...] = ()
     signed: bool = False
 
@@ -47,7 +47,9 @@ class ValidationStore:
         """Return the latest result for a task; None if its model has not been validated here."""
         with suppress(OSError, ValueError, KeyError, TypeError):
             fields = json.loads(self._file(task).read_text(encoding="utf-8"))
-            return StoredValidation(**{**fields, "made": Checked(**fields["made"]), "notes": tuple(fields["notes"])})
+            return StoredValidation(
+                **{**fields, "made": ValidationResult(**fields["made"]), "notes": tuple(fields["notes"])}
+            )
         return None
 
     def save(self, task: str, check: StoredValidation) -> None:

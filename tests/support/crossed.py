@@ -11,7 +11,7 @@ import numpy as np
 
 from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.analyses.linked.mpc import Exchange, Received, writers
-from fabric_fl.analyses.linked.party import Brought, Outcome, Plan, Seat, Seating
+from fabric_fl.analyses.linked.party import HolderInput, Outcome, Party, PartyRound, Plan
 
 OPENED = "5e" * 32
 NAMES = ("OrgA", "OrgB", "OrgC", "OrgD")
@@ -35,15 +35,15 @@ class Meeting:
     """
 
     plan: Plan
-    brought: Mapping[str, Brought]
+    brought: Mapping[str, HolderInput]
     keys: Sequence[MaskingKey] = field(default_factory=keys)
     messages: dict[int, dict[str, bytes]] = field(default_factory=dict)
     read: dict[tuple[int, str], set[int]] = field(default_factory=dict)
 
-    def seat(self, me: int) -> Seat:
+    def seat(self, me: int) -> Party:
         publics = {name: key.public for name, key in zip(NAMES, self.keys, strict=True) if name != NAMES[me]}
-        seating = Seating("joint", 1, OPENED, NAMES, me)
-        return Seat(self.plan, seating, self.keys[me], publics, self.brought.get(NAMES[me]))
+        seating = PartyRound("joint", 1, OPENED, NAMES, me)
+        return Party(self.plan, seating, self.keys[me], publics, self.brought.get(NAMES[me]))
 
     def run(self) -> list[Outcome]:
         """Run all four to the end."""
@@ -82,11 +82,11 @@ class Meeting:
             yield Received(wanted, sizes, digests)
 
 
-def brought(columns: Sequence[Any], people: Sequence[int], words: Callable[[int], Any] | None = None) -> Brought:
+def brought(columns: Sequence[Any], people: Sequence[int], words: Callable[[int], Any] | None = None) -> HolderInput:
     """Return what a holder brings of these people, who are known by a number, and by a name in small letters."""
     made = words or (lambda person: [(str(person),), (f"name{person}", "1980-12-31")])
     chosen = np.stack([np.asarray(column)[list(people)] for column in columns]).astype(np.int64)
-    return Brought([made(person) for person in people], chosen.view(np.uint64))
+    return HolderInput([made(person) for person in people], chosen.view(np.uint64))
 
 
 def totals(outcomes: Sequence[Outcome]) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from fabric_fl.data.counts import Counts, count, count_rounded
 from fabric_fl.data.random_rounding import keyed_uniform
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.schemafile import schema_of
-from fabric_fl.examples.datasets import TRADES
+from fabric_fl.examples.datasets import EXAMPLES
 from hlf.osutil.strictyaml import loads
 
 
@@ -61,7 +61,7 @@ def _totals(tables: Sequence[Table], counts: Sequence[Counts], task: str) -> Dat
 
 def example(trade: str) -> tuple[DataSpec, list[Table]]:
     """Return an example's organisations and their terms."""
-    tables = tables_of([pd.DataFrame(site.records) for site in TRADES[trade].load()], schema(TRADES[trade].schema))
+    tables = tables_of([pd.DataFrame(site.records) for site in EXAMPLES[trade].load()], schema(EXAMPLES[trade].schema))
     return counted(tables), tables
 
 

@@ -7,7 +7,7 @@ import numpy as np
 from fabric_fl.analyses.encoding import Integers
 
 
-def joined(histograms: Integers, least: int) -> Integers:
+def merge_small_bins(histograms: Integers, least: int) -> Integers:
     """Merge neighbouring bins until each has enough records, and put each merged sum in the bin nearest its mean.
 
     Args:

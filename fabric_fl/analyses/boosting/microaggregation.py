@@ -36,23 +36,23 @@ def groups_of(values: Float64, least: int) -> Iterator[npt.NDArray[Any]]:
         pending += [indices[:end], indices[end:]]
 
 
-def alike(binned: Integers, answers: Float64, weights: Float64, least: int) -> tuple[Integers, Float64]:
+def microaggregate(binned: Integers, outcomes: Float64, weights: Float64, least: int) -> tuple[Integers, Float64]:
     """Return the bins and outcomes with each record's values replaced by the mean of its group.
 
     If most of a group lack a value, the whole group lacks it. So only sums over whole groups are revealed.
 
     Args:
         binned: Bin of each record, `[features, records]`; bin 0 holds missing values.
-        answers: Outcomes, `[records]`.
+        outcomes: Outcomes, `[records]`.
         weights: Importance of each feature, `[features]`.
         least: Minimum number of records in a group.
     """
     spread = binned.std(axis=1)
     values = (binned * (weights / np.where(spread > 0, spread, 1))[:, np.newaxis]).T
-    group_bins, group_answers = np.empty_like(binned), np.empty_like(answers)
+    group_bins, group_answers = np.empty_like(binned), np.empty_like(outcomes)
     for indices in groups_of(values, least):
         given = (binned[:, indices] > 0).sum(axis=1)
         mean = np.rint(binned[:, indices].sum(axis=1) / np.maximum(given, 1)).astype(np.int64)
         group_bins[:, indices] = np.where(2 * given >= len(indices), mean, 0)[:, np.newaxis]
-        group_answers[indices] = answers[indices].mean()
+        group_answers[indices] = outcomes[indices].mean()
     return group_bins, group_answers

@@ -14,7 +14,7 @@ from fabric_fl.analyses.report import Report, measured
 from fabric_fl.data.schema import Column, Number
 
 DOUBLING = 20
-"""How many more points double the odds of yes."""
+"""The number of points that doubles the odds of yes."""
 POINTS = (0.0, DOUBLING / math.log(2))
 """The center and scale that turn the logarithm of the odds into points."""
 

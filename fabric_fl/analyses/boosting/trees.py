@@ -20,8 +20,8 @@ import numpy as np
 from fabric_fl._text import count_of
 from fabric_fl.analyses import encoding
 from fabric_fl.analyses.boosting.bins import Feature, Integers, last_cells
-from fabric_fl.analyses.boosting.merge_bins import joined
-from fabric_fl.analyses.boosting.microaggregation import alike
+from fabric_fl.analyses.boosting.merge_bins import merge_small_bins
+from fabric_fl.analyses.boosting.microaggregation import microaggregate
 from fabric_fl.analyses.boosting.scorecard import POINTS, Scorecard
 from fabric_fl.analyses.computation import FLOW, Model, Secret, Study
 from fabric_fl.analyses.errors import StudyError
@@ -43,7 +43,7 @@ _IMPORTANCE_TREES = 30  # local trees that estimate feature importance
 
 
 @dataclass(frozen=True)
-class Grown:
+class Ensemble:
     """The trees that have been grown so far.
 
     Attributes:
@@ -59,7 +59,7 @@ class Grown:
     gains: Integers
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Grown) and np.array_equal(self.numbers(), other.numbers())
+        return isinstance(other, Ensemble) and np.array_equal(self.numbers(), other.numbers())
 
     __hash__ = None  # type: ignore[assignment]
 
@@ -166,16 +166,16 @@ class Trees(Study):
         return self._added * (self.width - 1)
 
     @cached_property
-    def _nothing(self) -> Grown:
+    def _empty_ensemble(self) -> Ensemble:
         splits, leaves = ((1 << self.depth) - 1, 1 << self.depth)
-        return Grown(
+        return Ensemble(
             0,
             np.zeros((self.trees, splits), np.int64),
             np.zeros((self.trees, leaves), np.int64),
             np.zeros(len(self.features), np.int64),
         )
 
-    def written(self, model: Model) -> tuple[Grown, Integers]:
+    def written(self, model: Model) -> tuple[Ensemble, Integers]:
         """Return the trees that were grown before a committed model's round, and that round's combined histograms.
 
         Raises:
@@ -185,23 +185,23 @@ class Trees(Study):
         totals = encoding.totals(model[:border], self.organisations, _GROWN_WIDTH)
         each, rest = np.divmod(totals, self.organisations)
         if rest.any():
-            raise not_alike()
+            raise trees_mismatch_error()
         splits, leaves = (1 << self.depth) - 1, 1 << self.depth
         parts = np.split(each, np.cumsum([1, self.trees * splits, self.trees * leaves]))
-        grown = Grown(int(parts[0][0]), parts[1].reshape(-1, splits), parts[2].reshape(-1, leaves), parts[3])
+        grown = Ensemble(int(parts[0][0]), parts[1].reshape(-1, splits), parts[2].reshape(-1, leaves), parts[3])
         codes = len(self.features) * self.bins
         if not 0 <= grown.levels < self.rounds or grown.splits.min() < 0 or grown.splits.max() > codes:
-            raise not_alike()
+            raise trees_mismatch_error()
         added = encoding.totals(model[border:], self.organisations, self.width)
         return grown, added[: math.prod(self._shape)].reshape(self._shape)
 
-    def grown(self, model: Model | None) -> Grown:
+    def grown(self, model: Model | None) -> Ensemble:
         """Return the trees including the level that follows from a committed model; no trees for None.
 
         Raises:
             StudyError: The organisations wrote different trees (FL-MODEL-TREES).
         """
-        return self._nothing if model is None else self._grow(*self.written(model))
+        return self._empty_ensemble if model is None else self._grow(*self.written(model))
 
     def follows(self, before: Model | None, model: Model) -> bool:
         """Return whether all have written the trees that follow from the model before."""
@@ -210,7 +210,7 @@ class Trees(Study):
         except StudyError:
             return False
 
-    def _grow(self, grown: Grown, histograms: Integers) -> Grown:
+    def _grow(self, grown: Ensemble, histograms: Integers) -> Ensemble:
         """Add one level."""
         tree, level = divmod(grown.levels, self.depth)
         splits, leaves, gains = grown.splits.copy(), grown.leaves.copy(), grown.gains.copy()
@@ -225,7 +225,7 @@ class Trees(Study):
                 if count:
                     start = (2 * node + side) * below
                     leaves[tree, start : start + below] = self._leaf(gradient, hessian)
-        return Grown(grown.levels + 1, splits, leaves, gains)
+        return Ensemble(grown.levels + 1, splits, leaves, gains)
 
     def _split(self, histogram: Integers) -> tuple[int, float, list[tuple[int, int, int]]]:
         """Return the best split of a node, its gain, and the sums `(g, h, n)` of both sides."""
@@ -249,8 +249,8 @@ class Trees(Study):
         code = 1 + feature * self.bins + last
         return code, float(gain[feature, last]), [_sums(left[feature, last]), _sums(right[feature, last])]
 
-    def _leaf(self, slope: int, curvature: int) -> int:
-        return round(-self.rate * slope / (curvature + self.penalty * 2.0**BITS) * float(1 << BITS))
+    def _leaf(self, gradient: int, hessian: int) -> int:
+        return round(-self.rate * gradient / (hessian + self.penalty * 2.0**BITS) * float(1 << BITS))
 
     @property
     def start(self) -> int:
@@ -285,43 +285,43 @@ class Trees(Study):
         feature, last = np.divmod(np.maximum(code - 1, 0), self.bins)
         return np.asarray((code > 0) & (binned[feature, records] > last), np.int64)
 
-    def margins(self, grown: Grown, binned: Integers, first: int = 0, until: int | None = None) -> Integers:
+    def margins(self, grown: Ensemble, binned: Integers, first: int = 0, until: int | None = None) -> Integers:
         """Return each record's sum of leaf values over the trees from `first` to `until`, in steps of 2^-20."""
         sums = np.zeros(binned.shape[1], np.int64)
         for tree in range(first, self.trees if until is None else until):
             sums += grown.leaves[tree, self.paths(grown.splits[tree], binned, self.depth)]
         return sums
 
-    def histograms(self, grown: Grown, binned: Integers, answers: Float64, margins: Integers) -> Integers:
+    def histograms(self, grown: Ensemble, binned: Integers, outcomes: Float64, margins: Integers) -> Integers:
         """Return an organisation's histograms of the next level, `[node, feature, bin, (g, h, n)]`.
 
         Args:
             grown: The trees so far.
             binned: The organisation's binned records; see `binned`.
-            answers: Outcomes: 0 and 1, or scaled numbers.
+            outcomes: Outcomes: 0 and 1, or scaled numbers.
             margins: Each record's margin from all complete trees, in steps of 2^-20.
         """
         sums = np.zeros(self._shape, np.int64)
-        if len(answers) < self.terms.schema.least:
+        if len(outcomes) < self.terms.schema.least:
             return sums
         tree, level = divmod(grown.levels, self.depth)
         predicted = margins * 2.0**-BITS
         if isinstance(self.target, Number):
-            gradient, hessian = predicted - answers, np.ones_like(answers)
+            gradient, hessian = predicted - outcomes, np.ones_like(outcomes)
         else:
             yes = 0.5 * (1 + np.tanh(0.5 * predicted))
-            gradient, hessian = yes - answers, yes * (1 - yes)
-        weights = [np.rint(part * 2.0**BITS) for part in (gradient, hessian)] + [np.ones_like(answers)]
-        nodes = self._told_nodes(grown.splits[tree], binned, level)
+            gradient, hessian = yes - outcomes, yes * (1 - yes)
+        weights = [np.rint(part * 2.0**BITS) for part in (gradient, hessian)] + [np.ones_like(outcomes)]
+        nodes = self._counted_nodes(grown.splits[tree], binned, level)
         size = self._nodes * self.bins
         for feature, bins in enumerate(binned):
             indices = nodes * self.bins + bins
             for part, weight in enumerate(weights):  # whole numbers below 2^53 add up exactly
                 added = np.bincount(indices, weight, size).reshape(self._nodes, self.bins)
                 sums[:, feature, :, part] = added.astype(np.int64)
-        return joined(sums, self.terms.schema.least)
+        return merge_small_bins(sums, self.terms.schema.least)
 
-    def _told_nodes(self, splits: Integers, binned: Integers, depth: int) -> Integers:
+    def _counted_nodes(self, splits: Integers, binned: Integers, depth: int) -> Integers:
         """Return the node in which each record is counted. A side with too few local records joins the other side."""
         node = np.zeros(binned.shape[1], np.int64)
         records, least = np.arange(binned.shape[1]), self.terms.schema.least
@@ -336,23 +336,25 @@ class Trees(Study):
         """Return an organisation's update: the trees so far, followed by its histograms of the next level."""
         grown = self.grown(before)
         if self._own is None or self._own.table is not table:
-            binned, answers = self.binned(table), self.answers(table)
+            binned, outcomes = self.binned(table), self.answers(table)
             if self.strict and len(table):
-                binned, answers = alike(binned, answers, self._weights(binned, answers), self.terms.schema.least)
-            self._own = _LocalRecords(table, binned, answers, np.full(len(table), self.start, np.int64))
+                binned, outcomes = microaggregate(
+                    binned, outcomes, self._weights(binned, outcomes), self.terms.schema.least
+                )
+            self._own = _LocalRecords(table, binned, outcomes, np.full(len(table), self.start, np.int64))
         own, complete_trees = self._own, grown.levels // self.depth
         own.margins += self.margins(grown, own.binned, own.trees, complete_trees)
         own.trees = complete_trees
         histograms = self.histograms(grown, own.binned, own.answers, own.margins)
         return np.concatenate([grown.numbers(), histograms.reshape(-1), np.array(self.flow_totals(), np.int64)])
 
-    def _weights(self, binned: Integers, answers: Float64) -> Float64:
+    def _weights(self, binned: Integers, outcomes: Float64) -> Float64:
         """Return each feature's importance, from a few trees that the organisation grows locally and never sends."""
         fields = {name: value for name, value in self.fields.items() if name not in ("strict", FLOW)}
         local = Trees(self.kind, fields | {"organisations": 1, "trees": _IMPORTANCE_TREES}, without_privacy(self.terms))
-        grown, margins = local._nothing, np.full(len(answers), self.start, np.int64)
+        grown, margins = local._empty_ensemble, np.full(len(outcomes), self.start, np.int64)
         for level in range(1, local.rounds + 1):
-            grown = local._grow(grown, local.histograms(grown, binned, answers, margins))
+            grown = local._grow(grown, local.histograms(grown, binned, outcomes, margins))
             if level % self.depth == 0:
                 tree = level // self.depth
                 margins += local.margins(grown, binned, tree - 1, tree)
@@ -386,10 +388,12 @@ class Trees(Study):
 
     def outputs(self, model: Model, table: Table) -> dict[str, Float64]:
         """Return the model's predictions for each record, by output name."""
-        answers = self.predictions(model, table)
-        return {self.target.name: answers} if isinstance(self.target, Number) else {"yes": answers, "no": 1 - answers}
+        outcomes = self.predictions(model, table)
+        return (
+            {self.target.name: outcomes} if isinstance(self.target, Number) else {"yes": outcomes, "no": 1 - outcomes}
+        )
 
-    def scorecard(self, grown: Grown) -> Scorecard:
+    def scorecard(self, grown: Ensemble) -> Scorecard:
         """Return what each bin adds in trees of depth 1."""
         added = np.zeros((len(self.features), self.bins))
         base = self.start * 2.0**-BITS
@@ -441,7 +445,7 @@ def _sums(side: Integers) -> tuple[int, int, int]:
     return gradient, hessian, count
 
 
-def not_alike() -> StudyError:
+def trees_mismatch_error() -> StudyError:
     """Return the error for a model into which the organisations wrote different trees."""
     return StudyError(
         "the organisations did not write the same trees",

@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.analyses.boosting.trees import BITS, Grown, Trees
+from fabric_fl.analyses.boosting.trees import BITS, Ensemble, Trees
 from fabric_fl.data.schema import Number
 
 _ROOT = 2147483647
@@ -64,7 +64,7 @@ _NAMES = str.maketrans("[]<", "()(")
 """Replaces the characters that XGBoost rejects in feature names."""
 
 
-def _tree(study: Trees, grown: Grown, tree: int, values: npt.NDArray[np.float64]) -> dict[str, Any]:
+def _tree(study: Trees, grown: Ensemble, tree: int, values: npt.NDArray[np.float64]) -> dict[str, Any]:
     """Return one tree in XGBoost's format. A node without a split is replaced by its left child."""
     left: list[int] = []
     right: list[int] = []

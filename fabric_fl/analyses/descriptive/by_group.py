@@ -14,7 +14,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.analyses import encoding
-from fabric_fl.analyses.computation import Model, too_few
+from fabric_fl.analyses.computation import Model, too_few_records_error
 from fabric_fl.analyses.descriptive.per_patient import one_per_patient
 from fabric_fl.analyses.descriptive.quantile_bins import first_ends, next_ends
 from fabric_fl.analyses.descriptive.table1 import Table1Totals, table1
@@ -24,7 +24,7 @@ from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.regression.design_matrix import Float64, in_units, levels
 from fabric_fl.analyses.regression.shared import VERSION
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.stats.min_cell_size import GroupCounts, People, of_enough_people
+from fabric_fl.analyses.stats.min_cell_size import GroupCounts, PeopleCounter, of_enough_people
 from fabric_fl.data.random_rounding import round_series
 from fabric_fl.data.schema import CELLS, Column, Number
 from fabric_fl.data.table import Table
@@ -86,7 +86,7 @@ class Groups(MultiRoundStudy):
         return self.terms.schema.least
 
     @property
-    def _told(self) -> int:
+    def _group_count_totals(self) -> int:
         """Return the number of counts of groups, and of values within groups, in the first round."""
         return levels(self.by) * (len(self.values) + 1)
 
@@ -94,7 +94,7 @@ class Groups(MultiRoundStudy):
     def _sizes(self) -> tuple[int, int, int]:
         """Return the number of totals in each of the three rounds."""
         groups, numbers = levels(self.by), len(self.numbers)
-        counted = self._told + (numbers * CELLS + 1 if self.version >= OF_PATIENTS else 0)
+        counted = self._group_count_totals + (numbers * CELLS + 1 if self.version >= OF_PATIENTS else 0)
         return counted, groups * (3 * numbers + len(self.values)) + numbers * groups * CELLS, numbers * (groups + 1)
 
     @property
@@ -103,21 +103,21 @@ class Groups(MultiRoundStudy):
         return 1 + sum(self._sizes[:2])
 
     @property
-    def room(self) -> int:
+    def max_totals(self) -> int:
         """Return the maximum number of totals in a round."""
         return max(self._sizes)
 
-    def expected(self, before: Model | None) -> Float64:
+    def expected_state(self, before: Model | None) -> Float64:
         """Return the shared state that every organisation must write after the model `before`."""
         if before is None:
             return np.zeros(self.length)
-        alike, opened = self.parts_of(before)
+        shared_state, combined = self.unpack_model(before)
         counted, added, _ = self._sizes
-        after, phase = alike.copy(), int(alike[0])
+        after, phase = shared_state.copy(), int(shared_state[0])
         if phase == COUNTING:
-            after[1 : 1 + counted] = [float(total) for total in opened[:counted].tolist()]
+            after[1 : 1 + counted] = [float(total) for total in combined[:counted].tolist()]
         elif phase == ADDING:
-            after[1 + counted :] = encoding.from_steps(opened[:added], BITS)
+            after[1 + counted :] = encoding.from_steps(combined[:added], BITS)
         after[0] = min(phase + 1, RANKING)
         return after
 
@@ -134,22 +134,26 @@ class Groups(MultiRoundStudy):
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
         """Return an organisation's update: the shared state, followed by its counts, sums or ranks."""
-        alike, plan = self.expected(before), self.terms.plan
+        shared_state, plan = self.expected_state(before), self.terms.plan
         if self.version >= OF_PATIENTS:
             table = one_per_patient(table, self.by.name, None if plan is None else plan.model.get("time"))
-        if alike[0] == COUNTING:
-            return self.joint(alike, self._count(table))
-        publishable = self._there(alike)
-        own = self._add(table, publishable, alike) if alike[0] == ADDING else self._rank(table, publishable, alike)
-        return self.joint(alike, encoding.steps(own, BITS))
+        if shared_state[0] == COUNTING:
+            return self.pack_update(shared_state, self._count(table))
+        publishable = self._publishable(shared_state)
+        own = (
+            self._add(table, publishable, shared_state)
+            if shared_state[0] == ADDING
+            else self._rank(table, publishable, shared_state)
+        )
+        return self.pack_update(shared_state, encoding.steps(own, BITS))
 
-    def _people(self, table: Table) -> People:
-        return People(table, self._least, self.chance)
+    def _people(self, table: Table) -> PeopleCounter:
+        return PeopleCounter(table, self._least, self.chance)
 
     def _groups(self, table: Table) -> list[Mask]:
         return [np.asarray(table.values[self.by.name] == level) for level in range(levels(self.by))]
 
-    def _has(self, table: Table) -> list[tuple[str, Mask]]:
+    def _value_masks(self, table: Table) -> list[tuple[str, Mask]]:
         """Return a label and a mask of the records for each value: a number that is known, or a level."""
         return [
             (
@@ -163,8 +167,8 @@ class Groups(MultiRoundStudy):
         people, counts = self._people(table), list[int]()
         for number, group in enumerate(self._groups(table)):
             label = f"{self.by.name} {number}"
-            counts.append(people.told(group, label))
-            counts += [people.told(group & has, f"{label}|{value}") for value, has in self._has(table)]
+            counts.append(people.encoded_count(group, label))
+            counts += [people.encoded_count(group & has, f"{label}|{value}") for value, has in self._value_masks(table)]
         if self.version >= OF_PATIENTS:
             for column in self.numbers:
                 counts += self._in_cells(table, column, first_ends(self.terms, column), table.given(column.name), "all")
@@ -176,21 +180,23 @@ class Groups(MultiRoundStudy):
         counts = np.bincount(np.searchsorted(ends[1:-1], table.values[column.name][chosen]), minlength=CELLS)
         return round_series(counts.tolist(), f"{label}|{column.name} cells", self.chance)
 
-    def _ends(self, column: Number, alike: Float64) -> list[int]:
+    def _ends(self, column: Number, shared_state: Float64) -> list[int]:
         """Return the ends of a number's cells in the second round."""
-        start = 1 + self._told + self.numbers.index(column) * CELLS
-        return next_ends(first_ends(self.terms, column), [round(count) for count in alike[start : start + CELLS]])
+        start = 1 + self._group_count_totals + self.numbers.index(column) * CELLS
+        return next_ends(
+            first_ends(self.terms, column), [round(count) for count in shared_state[start : start + CELLS]]
+        )
 
-    def _edges(self, column: Number, alike: Float64) -> Float64:
+    def _edges(self, column: Number, shared_state: Float64) -> Float64:
         """Return where a number's cells begin and where the last one ends, in its unit, `[CELLS + 1]`."""
         if self.version < OF_PATIENTS:
             return np.linspace(float(column.low), float(column.high), CELLS + 1)
-        ends = self._ends(column, alike)
+        ends = self._ends(column, shared_state)
         return (np.pad(ends, (0, CELLS + 1 - len(ends)), "edge") + 0.5) / 10.0**column.decimals
 
-    def _there(self, alike: Float64) -> Mask:
+    def _publishable(self, shared_state: Float64) -> Mask:
         """Return a mask of the publishable `[groups, values]`, such that no small count follows by subtraction."""
-        counted = alike[1 : 1 + self._told].astype(np.int64)
+        counted = shared_state[1 : 1 + self._group_count_totals].astype(np.int64)
         counts = GroupCounts.of(counted.astype(object))
         enough, sizes = (part.reshape(levels(self.by), -1) for part in (counts.enough(self._least), counts.sizes))
         publishable = enough[:, 1:] & enough[:, :1]
@@ -219,15 +225,15 @@ class Groups(MultiRoundStudy):
         share = (in_units(column, table.values[column.name]) - low) / ((high - low) or 1.0)
         return np.clip((share * CELLS).astype(np.int64), 0, CELLS - 1)
 
-    def _add(self, table: Table, there: Mask, alike: Float64) -> Float64:
-        people, groups, has = self._people(table), self._groups(table), dict(self._has(table))
+    def _add(self, table: Table, publishable: Mask, shared_state: Float64) -> Float64:
+        people, groups, has = self._people(table), self._groups(table), dict(self._value_masks(table))
         moments = np.zeros((len(self.numbers), len(groups), 3))
         cells = np.zeros((len(self.numbers), len(groups), CELLS))
         counts = np.zeros((len(groups), len(self.values)))
         for place, (column, level) in enumerate(self.values):
             for number, group in enumerate(groups):
                 chosen = group & has[f"{column.name} {level}"]
-                if not there[number, place]:
+                if not publishable[number, place]:
                     continue
                 if not isinstance(column, Number):
                     counts[number, place] = np.count_nonzero(chosen)
@@ -235,34 +241,36 @@ class Groups(MultiRoundStudy):
                 index, x = self.numbers.index(column), self._scaled(column, table)[chosen]
                 moments[index, number] = len(x), x.sum(), (x * x).sum()
                 if self.version >= OF_PATIENTS:
-                    ends, label = self._ends(column, alike), f"{self.by.name} {number}"
+                    ends, label = self._ends(column, shared_state), f"{self.by.name} {number}"
                     cells[index, number] = self._in_cells(table, column, ends, chosen, label)
                     continue
                 of_cell = self._of_cell(column, table)
                 for cell in np.unique(of_cell[chosen]).tolist():
                     label = f"{self.by.name} {number}|{column.name} cell {cell}"
-                    cells[index, number, cell] = people.about(chosen & (of_cell == cell), label)
+                    cells[index, number, cell] = people.rounded(chosen & (of_cell == cell), label)
         return np.concatenate([moments.reshape(-1), counts.reshape(-1), cells.reshape(-1)])
 
-    def _cells(self, alike: Float64) -> Float64:
+    def _cells(self, shared_state: Float64) -> Float64:
         count = len(self.numbers) * levels(self.by) * CELLS
-        return alike[len(alike) - count :].reshape(len(self.numbers), levels(self.by), CELLS)
+        return shared_state[len(shared_state) - count :].reshape(len(self.numbers), levels(self.by), CELLS)
 
-    def _rank(self, table: Table, there: Mask, alike: Float64) -> Float64:
+    def _rank(self, table: Table, publishable: Mask, shared_state: Float64) -> Float64:
         """Return an organisation's sums of ranks, from 0 to 1, interpolated from the combined cell counts."""
         groups, sums = self._groups(table), np.zeros((len(self.numbers), levels(self.by) + 1))
         for place, (column, _) in enumerate(self.values):
             if not isinstance(column, Number):
                 continue
             index, known = self.numbers.index(column), table.given(column.name)
-            cumulative = np.concatenate([[0.0], np.cumsum(self._cells(alike)[index].sum(axis=0))])
+            cumulative = np.concatenate([[0.0], np.cumsum(self._cells(shared_state)[index].sum(axis=0))])
             if not cumulative[-1]:
                 continue
             ranks = np.interp(
-                in_units(column, table.values[column.name]), self._edges(column, alike), cumulative / cumulative[-1]
+                in_units(column, table.values[column.name]),
+                self._edges(column, shared_state),
+                cumulative / cumulative[-1],
             )
             for number, group in enumerate(groups):
-                if there[number, place]:
+                if publishable[number, place]:
                     chosen = ranks[group & known]
                     sums[index, number] = chosen.sum()
                     sums[index, -1] += (chosen * chosen).sum()
@@ -270,19 +278,19 @@ class Groups(MultiRoundStudy):
 
     def report(self, model: Model) -> Report:
         """Return the table of groups."""
-        alike, opened = self.parts_of(model)
-        if alike[0] != RANKING:
+        shared_state, combined = self.unpack_model(model)
+        if shared_state[0] != RANKING:
             return Report("The groups are counted, and not described yet.", (), (), ())
-        described = self._found(alike, opened)
+        described = self._table_totals(shared_state, combined)
         if not sum(described.sizes):
-            raise too_few("no records are left")
+            raise too_few_records_error("no records are left")
         return table1(described, self.flow(model, sum(described.sizes)))
 
-    def _found(self, alike: Float64, opened: encoding.Integers) -> Table1Totals:
+    def _table_totals(self, shared_state: Float64, combined: encoding.Integers) -> Table1Totals:
         """Return the combined totals of all three rounds."""
         groups, numbers = levels(self.by), len(self.numbers)
-        counted = GroupCounts.of(alike[1 : 1 + self._told].astype(np.int64).astype(object))
-        reader = Reader(alike[1 + self._sizes[0] :])
+        counted = GroupCounts.of(shared_state[1 : 1 + self._group_count_totals].astype(np.int64).astype(object))
+        reader = Reader(shared_state[1 + self._sizes[0] :])
         return Table1Totals(
             terms=self.terms,
             by=self.by,
@@ -290,11 +298,11 @@ class Groups(MultiRoundStudy):
             values=self.values,
             is_of_patients=self.version >= OF_PATIENTS,
             sizes=tuple(counted.sizes.reshape(groups, -1)[:, 0].tolist()),
-            there=self._there(alike),
+            publishable=self._publishable(shared_state),
             moments=reader.take(3 * numbers * groups).reshape(numbers, groups, 3),
             counts=reader.take(groups * len(self.values)).reshape(groups, -1),
-            cells=self._cells(alike),
-            ranks=encoding.from_steps(opened[: self._sizes[2]], BITS).reshape(numbers, groups + 1),
-            edges=tuple(self._edges(column, alike) for column in self.numbers),
-            are_independent=self.version < OF_PATIENTS or not alike[self._sizes[0]],
+            cells=self._cells(shared_state),
+            ranks=encoding.from_steps(combined[: self._sizes[2]], BITS).reshape(numbers, groups + 1),
+            edges=tuple(self._edges(column, shared_state) for column in self.numbers),
+            are_independent=self.version < OF_PATIENTS or not shared_state[self._sizes[0]],
         )

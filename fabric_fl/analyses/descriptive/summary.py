@@ -14,16 +14,16 @@ from itertools import combinations
 import numpy as np
 
 from fabric_fl.analyses import encoding
-from fabric_fl.analyses.computation import Model, too_few
-from fabric_fl.analyses.descriptive.summary_table import Counted, described
+from fabric_fl.analyses.computation import Model, too_few_records_error
+from fabric_fl.analyses.descriptive.summary_table import SummaryCounts, summary_report
 from fabric_fl.analyses.multiround import BITS, MultiRoundStudy, Reader
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.regression.column_selection import Design
 from fabric_fl.analyses.regression.design_matrix import Float64, chosen_columns
-from fabric_fl.analyses.regression.likelihood import parts
+from fabric_fl.analyses.regression.likelihood import chunk_slices
 from fabric_fl.analyses.regression.shared import VERSION
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.stats.min_cell_size import GroupCounts, People
+from fabric_fl.analyses.stats.min_cell_size import GroupCounts, PeopleCounter
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Mask
 
@@ -71,7 +71,7 @@ class Description(MultiRoundStudy):
         return 1 + self.design.groups + len(self.columns) + 2 * len(self._pairs)
 
     @property
-    def room(self) -> int:
+    def max_totals(self) -> int:
         """Return the maximum number of totals in a round."""
         count = len(self.design)
         return max(self.length, count * (count + 1) + 2 * count * count)
@@ -82,30 +82,33 @@ class Description(MultiRoundStudy):
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
         """Return an organisation's update: the shared state, followed by its counts or sums."""
-        alike = self.expected(before)
-        return self.joint(alike, self._sums(table, self.counted(alike)) if before is not None else self._count(table))
+        shared_state = self.expected_state(before)
+        return self.pack_update(
+            shared_state, self._sums(table, self.counted(shared_state)) if before is not None else self._count(table)
+        )
 
     def _count(self, table: Table) -> encoding.Integers:
-        people, known = People(table, self.terms.schema.least, self.chance), self._known(table)
+        people, known = PeopleCounter(table, self.terms.schema.least, self.chance), self._known(table)
         counts = [len(table), *self.design.count(table, people, any_sums=True)]
         names = [column.name for column in self.columns]
         counts += [
-            people.told(~given, f"{name} lacking", exactly_none=True) for name, given in zip(names, known, strict=True)
+            people.encoded_count(~given, f"{name} lacking", exactly_none=True)
+            for name, given in zip(names, known, strict=True)
         ]
         for first, second in self._pairs:
             for present, absent in ((first, second), (second, first)):
                 label = f"{names[present]} known, {names[absent]} lacking"
-                counts.append(people.told(known[present] & ~known[absent], label, exactly_none=True))
+                counts.append(people.encoded_count(known[present] & ~known[absent], label, exactly_none=True))
         return np.array(counts, object)
 
     def _known(self, table: Table) -> list[Mask]:
         return [table.given(column.name) for column in self.columns]
 
-    def counted(self, alike: Float64) -> Counted:
+    def counted(self, shared_state: Float64) -> SummaryCounts:
         """Decode the first round's counts, and decide which sums may be published."""
-        reader, least = Reader(alike.astype(np.int64)), self.terms.schema.least
+        reader, least = Reader(shared_state.astype(np.int64)), self.terms.schema.least
         records = int(reader.take(1)[0])
-        verdicts = self.design.judge(reader.take(self.design.groups), least)
+        verdicts = self.design.select(reader.take(self.design.groups), least)
         gaps = GroupCounts.of(reader.take(len(self.columns)))
         filled = (gaps.sizes > 0) & (gaps.sizes < 2 * least)
         fine = gaps.enough(least) | (gaps.sizes == 0)
@@ -119,16 +122,16 @@ class Description(MultiRoundStudy):
                 if not (filled[other] or (fine[other] if filled[one] else cell)):
                     together[first, second] = together[second, first] = False
         lacking = gaps.sizes.astype(np.float64)
-        return Counted(self.terms, self.columns, self.design, records, verdicts, lacking, filled, together)
+        return SummaryCounts(self.terms, self.columns, self.design, records, verdicts, lacking, filled, together)
 
-    def _sums(self, table: Table, counts: Counted) -> encoding.Integers:
+    def _sums(self, table: Table, counts: SummaryCounts) -> encoding.Integers:
         """Return the sums of the kept variables, for each pair over the records that have both values."""
         count, of = len(self.design), list(self._of)
         upper = np.triu_indices(count)
         known, values, squares, products = (np.zeros((count, count)) for _ in range(4))
-        table = self.design.joined(table, counts.verdicts.why)
+        table = self.design.merge_small_levels(table, counts.verdicts.why)
         means = self._means(table)
-        for rows in parts(len(table)):
+        for rows in chunk_slices(len(table)):
             x = self.design.terms.matrix(table, rows)
             given = np.column_stack([mask[rows] for mask in self._known(table)])[:, of]
             x = np.where(given, x, means)
@@ -149,7 +152,7 @@ class Description(MultiRoundStudy):
     def _means(self, table: Table) -> Float64:
         """Return the organisation's mean of each variable."""
         total, number = np.zeros(len(self.design)), np.zeros(len(self.design))
-        for rows in parts(len(table)):
+        for rows in chunk_slices(len(table)):
             given = np.column_stack([mask[rows] for mask in self._known(table)])[:, list(self._of)]
             total += np.where(given, self.design.terms.matrix(table, rows), 0.0).sum(axis=0)
             number += given.sum(axis=0)
@@ -158,10 +161,10 @@ class Description(MultiRoundStudy):
 
     def report(self, model: Model) -> Report:
         """Return the table of columns, with the correlation of each with each."""
-        alike, opened = self.parts_of(model)
-        if not alike.any():
+        shared_state, combined = self.unpack_model(model)
+        if not shared_state.any():
             return Report("The data are counted, and not added up yet (round 1).", (), (), ())
-        counts = self.counted(alike)
+        counts = self.counted(shared_state)
         if not counts.records:
-            raise too_few("no records are left")
-        return described(counts, encoding.from_steps(opened, BITS), self.flow(model, counts.records))
+            raise too_few_records_error("no records are left")
+        return summary_report(counts, encoding.from_steps(combined, BITS), self.flow(model, counts.records))

@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.analyses.multiround import Reader
-from fabric_fl.analyses.regression.column_selection import BASE, KEPT, PLACES, SAME, Design, Verdicts
+from fabric_fl.analyses.regression.column_selection import BASE, FEW_ORGANISATIONS, KEPT, SAME, Design, Verdicts
 from fabric_fl.analyses.regression.design_matrix import Float64, level_name, levels
 from fabric_fl.analyses.report import Report, measured
 from fabric_fl.data.participant_flow import Flow
@@ -20,13 +20,13 @@ from fabric_fl.data.values import Mask
 
 
 @dataclass(frozen=True)
-class Counted:
+class SummaryCounts:
     """The combined counts of a description's first round.
 
     Attributes:
         terms: The task's terms.
         columns: The columns of the table that are described.
-        design: Their encoding as numbers.
+        design: The encoding of these columns as numeric variables.
         records: The number of records.
         verdicts: Status of each variable; only kept ones are summed.
         lacking: For each column, the number of missing values, rounded to a multiple of three; 0 only if none is.
@@ -44,7 +44,7 @@ class Counted:
     together: Mask
 
 
-def described(counts: Counted, totals: Float64, flow: Flow) -> Report:
+def summary_report(counts: SummaryCounts, totals: Float64, flow: Flow) -> Report:
     """Return the table of summary statistics, from the first round's counts and the second round's totals."""
     records = list(_records(counts, totals))
     target = counts.terms.schema.column(counts.terms.schema.target)
@@ -67,7 +67,7 @@ def described(counts: Counted, totals: Float64, flow: Flow) -> Report:
     )
 
 
-def _records(counts: Counted, numbers: Float64) -> Iterator[dict[str, Any]]:
+def _records(counts: SummaryCounts, numbers: Float64) -> Iterator[dict[str, Any]]:
     """Yield the mean, standard deviation and correlations of each number, yes-no column and level."""
     count = len(counts.design)
     reader, upper = Reader(numbers), np.triu_indices(count)
@@ -105,7 +105,7 @@ def _records(counts: Counted, numbers: Float64) -> Iterator[dict[str, Any]]:
         yield record | {"why": None if record["mean"] is not None else _why_suppressed(counts, name)}
 
 
-def summed_rows(counts: Counted) -> list[dict[str, Any]]:
+def summed_rows(counts: SummaryCounts) -> list[dict[str, Any]]:
     """Return for each table row the position of its sums and of its count of missing values, for the browser.
 
     `place` is the index of its variable, with `sign` -1 if that variable indicates the other of two levels. The largest
@@ -124,7 +124,7 @@ def summed_rows(counts: Counted) -> list[dict[str, Any]]:
     return rows
 
 
-def _other_level_indices(counts: Counted, column: Column, level: int) -> list[int] | None:
+def _other_level_indices(counts: SummaryCounts, column: Column, level: int) -> list[int] | None:
     """Return the kept indicators of a category's other levels if this level is the largest, else None."""
     places = counts.design.alternatives.get(column.name, ())
     if not places or counts.verdicts.why[places[level]] != BASE:
@@ -132,13 +132,13 @@ def _other_level_indices(counts: Counted, column: Column, level: int) -> list[in
     return [place for place in places if counts.verdicts.why[place] == KEPT]
 
 
-def _why_suppressed(counts: Counted, name: str) -> str:
+def _why_suppressed(counts: SummaryCounts, name: str) -> str:
     """Return the reason why a row has no statistics."""
     verdicts, place = counts.verdicts, counts.design.places.get((name,))
     least = counts.terms.schema.least
     if place is not None and verdicts.why[place] == SAME:
         return f"nearly the same as {counts.design.terms.terms[int(verdicts.about[place])].name}"
-    if place is not None and verdicts.why[place] == PLACES:
+    if place is not None and verdicts.why[place] == FEW_ORGANISATIONS:
         return f"too few organisations have {least} of each"
     if place is None or verdicts.sizes[place] >= 2 * least:  # there are two levels, and the other one is small
         return f"all but fewer than {2 * least}"
@@ -152,7 +152,7 @@ def _levels(column: Column) -> tuple[int | None, ...]:
     return (1,) if isinstance(column, YesNo) else tuple(range(levels(column)))
 
 
-def _variable_and_sign(counts: Counted, column: Column, level: int | None) -> tuple[int | None, int]:
+def _variable_and_sign(counts: SummaryCounts, column: Column, level: int | None) -> tuple[int | None, int]:
     """Return the index of a row's variable if it is kept, and -1 if it indicates the other of two levels, else 1."""
     name = column.name if level is None else f"{column.name}: {level_name(column, level)}"
     place, sign = counts.design.places.get((name,)), 1
@@ -161,7 +161,7 @@ def _variable_and_sign(counts: Counted, column: Column, level: int | None) -> tu
     return (place, sign) if place is not None and counts.verdicts.why[place] == KEPT else (None, sign)
 
 
-def _base_share(counts: Counted, means: Float64, column: Column, level: int) -> float | None:
+def _base_share(counts: SummaryCounts, means: Float64, column: Column, level: int) -> float | None:
     """Return the proportion of a category's largest level, which has no indicator; None for any other level."""
     kept = _other_level_indices(counts, column, level)
     return None if kept is None else 1 - math.fsum(float(means[place, place]) for place in kept)
@@ -171,7 +171,7 @@ def _finite_or_none(value: float) -> float | None:
     return float(value) if math.isfinite(value) else None
 
 
-def _line(counts: Counted, record: Mapping[str, Any], target: str | None) -> tuple[str, ...]:
+def _line(counts: SummaryCounts, record: Mapping[str, Any], target: str | None) -> tuple[str, ...]:
     name, mean, deviation = record["term"], record["mean"], record["deviation"]
     column = next((column for column in counts.columns if column.name == name), None)
     if mean is None:
@@ -187,7 +187,7 @@ def _line(counts: Counted, record: Mapping[str, Any], target: str | None) -> tup
     return name, f"{record['known']:,}", *cells
 
 
-def _notes(counts: Counted) -> Iterator[str]:
+def _notes(counts: SummaryCounts) -> Iterator[str]:
     yield "--format csv has the correlation of each column with each; a pair counts where both are known."
     filled = [column.name for column, few in zip(counts.columns, counts.filled, strict=True) if few]
     if filled:
@@ -195,4 +195,4 @@ def _notes(counts: Counted) -> Iterator[str]:
             f"Fewer than {2 * counts.terms.schema.least} records lack a value in {', '.join(filled)}. "
             "They count with the mean of their organisation."
         )
-    yield from counts.design.includes(counts.verdicts)
+    yield from counts.design.merge_notes(counts.verdicts)

@@ -39,9 +39,9 @@ class Table1Totals:
         values: Each number with None, and each other column with each of its levels.
         is_of_patients: Whether patients were counted; earlier versions counted records.
         sizes: How many people each group has, rounded.
-        there: Whether a group has enough people with a value for it to be published, `[groups, values]`.
+        publishable: Whether a group has enough people with a value for it to be published, `[groups, values]`.
         moments: For each number and group, the count, Σx and Σx² of scaled values, `[numbers, groups, 3]`.
-        counts: How many of each group have each level, `[groups, values]`; 0 of numbers.
+        counts: How many of each group have each level, `[groups, values]`; 0 for numeric columns.
         cells: For each number and group, the rounded count in each cell, `[numbers, groups, cells]`.
         ranks: For each number, the sum of ranks in each group, then of all squared ranks, `[numbers, groups + 1]`.
         edges: For each number, where its cells begin and where the last one ends, in its unit.
@@ -54,7 +54,7 @@ class Table1Totals:
     values: tuple[tuple[Column, int | None], ...]
     is_of_patients: bool
     sizes: tuple[int, ...]
-    there: Mask
+    publishable: Mask
     moments: Float64
     counts: Float64
     cells: Float64
@@ -63,51 +63,55 @@ class Table1Totals:
     are_independent: bool
 
 
-def table1(found: Table1Totals, flow: Flow) -> Report:
+def table1(combined: Table1Totals, flow: Flow) -> Report:
     """Return the table of groups."""
-    names = [level_name(found.by, level) for level in range(levels(found.by))]
-    plan = found.terms.plan
-    trial = plan is not None and plan.trial and plan.about == found.by.name
-    is_tested, records, lines = found.are_independent and not trial, [], []
-    for column in found.columns:
-        for line, record in _rows(found, column, names, tested=is_tested):
+    names = [level_name(combined.by, level) for level in range(levels(combined.by))]
+    plan = combined.terms.plan
+    trial = plan is not None and plan.trial and plan.about == combined.by.name
+    is_tested, records, lines = combined.are_independent and not trial, [], []
+    for column in combined.columns:
+        for line, record in _rows(combined, column, names, tested=is_tested):
             lines.append(line)
             records += record
-    groups = [f"{found.by.name}: {name} (about {size:,})" for name, size in zip(names, found.sizes, strict=True)]
+    groups = [f"{combined.by.name}: {name} (about {size:,})" for name, size in zip(names, combined.sizes, strict=True)]
     return Report(
-        title=f"{'' if flow.is_recorded else 'About '}{flow.summary}, by {found.by.name}",
+        title=f"{'' if flow.is_recorded else 'About '}{flow.summary}, by {combined.by.name}",
         flow=flow,
         header=("", *groups, *(["p"] if is_tested else [])),
         lines=lines,
         records=records,
-        facts={"records": sum(found.sizes)},
-        notes=(*_notes(found, trial=trial), *_missing(found, flow), *flow.notes),
+        facts={"records": sum(combined.sizes)},
+        notes=(*_notes(combined, trial=trial), *_missing(combined, flow), *flow.notes),
     )
 
 
-def _notes(found: Table1Totals, *, trial: bool) -> Iterator[str]:
-    cells = "rounded counts" if found.is_of_patients else "64 cells"
+def _notes(combined: Table1Totals, *, trial: bool) -> Iterator[str]:
+    cells = "rounded counts" if combined.is_of_patients else "64 cells"
     yield f"Numbers: mean (standard deviation), and median (quartiles), which are read from {cells}. Others: how many."
-    if found.is_of_patients and found.terms.schema.group is not None:
-        which = "first period" if found.terms.schema.start else "mean of each number and the first value of the others"
+    if combined.is_of_patients and combined.terms.schema.group is not None:
+        which = (
+            "first period" if combined.terms.schema.start else "mean of each number and the first value of the others"
+        )
         yield f"A patient with several records counts once in a group, with the {which}."
     if trial:
-        yield f"There are no tests, because {found.by.name} was randomised (CONSORT)."
-    elif not found.are_independent:
+        yield f"There are no tests, because {combined.by.name} was randomised (CONSORT)."
+    elif not combined.are_independent:
         yield "There are no tests, because some patients are in more than one group."
     else:
         yield "Tests: Welch's, of ranks (Kruskal and Wallis), and of shares Pearson's or, for two by two, Fisher's."
 
 
-def _missing(found: Table1Totals, flow: Flow) -> Iterator[str]:
+def _missing(combined: Table1Totals, flow: Flow) -> Iterator[str]:
     """Yield how many people lack each value. That follows from the cells and the flow, so it reveals nothing more."""
-    if not flow.is_recorded or not found.is_of_patients or not found.are_independent:
+    if not flow.is_recorded or not combined.is_of_patients or not combined.are_independent:
         return
-    numbers, lacking, hidden = iter(found.moments[:, :, 0]), [], []
-    for column in found.columns:
-        places = [place for place, (other, _) in enumerate(found.values) if other is column]
-        people = flow.analysed - round((next(numbers) if isinstance(column, Number) else found.counts[:, places]).sum())
-        if people and found.there[:, places].all():
+    numbers, lacking, hidden = iter(combined.moments[:, :, 0]), [], []
+    for column in combined.columns:
+        places = [place for place, (other, _) in enumerate(combined.values) if other is column]
+        people = flow.analysed - round(
+            (next(numbers) if isinstance(column, Number) else combined.counts[:, places]).sum()
+        )
+        if people and combined.publishable[:, places].all():
             lacking.append(f"{column.name} {people:,}")
         elif people:
             hidden.append(column.name)
@@ -120,27 +124,27 @@ def _missing(found: Table1Totals, flow: Flow) -> Iterator[str]:
 
 
 def _rows(
-    found: Table1Totals, column: Column, names: list[str], *, tested: bool
+    combined: Table1Totals, column: Column, names: list[str], *, tested: bool
 ) -> Iterator[tuple[tuple[str, ...], list[dict[str, Any]]]]:
     """Yield the lines of a column, each with its records for programs."""
     if isinstance(column, Number):
-        yield from _of_number(found, column, names, tested=tested)
+        yield from _of_number(combined, column, names, tested=tested)
         return
-    places = [place for place, (other, _) in enumerate(found.values) if other is column]
-    counts, publishable = found.counts[:, places], found.there[:, places]
+    places = [place for place, (other, _) in enumerate(combined.values) if other is column]
+    counts, publishable = combined.counts[:, places], combined.publishable[:, places]
     known = publishable.any(axis=0)
     p = _independence_p(counts[:, known][publishable.any(axis=1)]) if known.any() and tested else None
     totals = counts.sum(axis=1)
     shown = places[1:] if isinstance(column, YesNo) else places
     for number, place in enumerate(shown):
-        level = level_name(column, int(found.values[place][1] or 0))
+        level = level_name(column, int(combined.values[place][1] or 0))
         inside = places.index(place)
         cells, records = [], []
         for group, name in enumerate(names):
             count = float(counts[group, inside]) if publishable[group, inside] else None
             share = None if count is None or not _has_all_levels(known) else count / totals[group]
             cells.append(
-                _suppressed_cell(found)
+                _suppressed_cell(combined)
                 if count is None
                 else f"{count:,.0f}" + ("" if share is None else f" ({share:.1%})")
             )
@@ -153,8 +157,8 @@ def _has_all_levels(known: np.ndarray[tuple[int], np.dtype[np.bool_]]) -> bool:
     return bool(known.all())
 
 
-def _suppressed_cell(found: Table1Totals) -> str:
-    return f"fewer than {2 * found.terms.schema.least} in a group"
+def _suppressed_cell(combined: Table1Totals) -> str:
+    return f"fewer than {2 * combined.terms.schema.least} in a group"
 
 
 def _record(term: str, group: str, **values: float | None) -> dict[str, Any]:
@@ -163,31 +167,31 @@ def _record(term: str, group: str, **values: float | None) -> dict[str, Any]:
 
 
 def _of_number(
-    found: Table1Totals, column: Number, names: list[str], *, tested: bool
+    combined: Table1Totals, column: Number, names: list[str], *, tested: bool
 ) -> Iterator[tuple[tuple[str, ...], list[dict[str, Any]]]]:
-    index = [each for each in found.columns if isinstance(each, Number)].index(column)
-    people, total, squares = found.moments[index].T
+    index = [each for each in combined.columns if isinstance(each, Number)].index(column)
+    people, total, squares = combined.moments[index].T
     has_values = people > 1
-    center, scale = map(float, found.terms.scaling[column.name])
+    center, scale = map(float, combined.terms.scaling[column.name])
     with np.errstate(all="ignore"):
         means = total / people
         deviations = np.sqrt(np.maximum(squares - total * means, 0) / (people - 1))
     p = _welch_p(people[has_values], means[has_values], deviations[has_values]) if tested else None
     rank_p = (
-        _kruskal_wallis_p(people[has_values], found.ranks[index, :-1][has_values], float(found.ranks[index, -1]))
+        _kruskal_wallis_p(people[has_values], combined.ranks[index, :-1][has_values], float(combined.ranks[index, -1]))
         if tested
         else None
     )
     mean_cells, median_cells, records = [], [], []
     for group, name in enumerate(names):
         if not has_values[group]:
-            mean_cells.append(_suppressed_cell(found))
+            mean_cells.append(_suppressed_cell(combined))
             median_cells.append("")
             records.append(_record(column.name, name))
             continue
         mean, deviation = float(means[group]) * scale + center, float(deviations[group]) * scale
-        quartiles = _quartiles(found.edges[index], found.cells[index, group])
-        if found.is_of_patients:
+        quartiles = _quartiles(combined.edges[index], combined.cells[index, group])
+        if combined.is_of_patients:
             quartiles = tuple(round(value, column.decimals) for value in quartiles)
         mean_cells.append(f"{measured(mean, deviation / 10)} ({measured(deviation, deviation / 10)})")
         low, middle, high = (measured(value, deviation / 10) for value in quartiles)

@@ -39,18 +39,18 @@ _MAX_RARE_NEWCOMERS = 2  # Warn if at most this many new patients share a level.
 
 
 @dataclass(frozen=True)
-class OwnPart:
+class SelectedRecords:
     """An organisation's records for one analysis, with the disclosure warnings about them.
 
     Attributes:
         study: The analysis, bound to the organisation's table.
         whole: The organisation's records, without those that the differencing guard excludes.
         records: The records that are analysed.
-        kept: The held-out records; None if the analysis holds none out.
+        held_out: The held-out records; None if the analysis holds none out.
         read: Keyed hashes of the values that the analysis reads from `records`.
-        alone: Number of patients with a unique combination of levels.
+        unique_patients: Number of patients with a unique combination of levels.
         corrected: Number of corrected values that cause records to be excluded.
-        told: Notices for the organisation to read before it joins, a sentence or two each.
+        notices: Notices for the organisation to read before it joins, a sentence or two each.
         has_begun: Whether an earlier version, which kept no hashes, has already sent totals for this analysis.
         patients: The records' population, and the other populations with which it is compared.
         flow: Numbers of analysed and excluded people, with reasons; None if the analysis does not count them.
@@ -59,11 +59,11 @@ class OwnPart:
     study: Study
     whole: Table = field(repr=False)
     records: Table = field(repr=False)
-    kept: Table | None = field(repr=False)
+    held_out: Table | None = field(repr=False)
     read: RecordHashes = field(repr=False)
-    alone: int = 0
+    unique_patients: int = 0
     corrected: int = 0
-    told: tuple[str, ...] = ()
+    notices: tuple[str, ...] = ()
     has_begun: bool = False
     patients: Patients = field(default_factory=Patients, repr=False)
     flow: OwnFlow | None = None
@@ -74,7 +74,9 @@ def name_of(task: TrainingTask) -> str:
     return "\n".join((task.id, task.architecture, task.data or ""))
 
 
-def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: DifferencingGuard | None = None) -> OwnPart:
+def select_records(
+    task: TrainingTask, table: OwnTable, private: Path, studies: DifferencingGuard | None = None
+) -> SelectedRecords:
     """Return the records that an organisation would contribute to an analysis, or those with which it began.
 
     Raises:
@@ -101,7 +103,7 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Differ
         notices += [changed] if changed else []
     elif has_begun is not None:
         if has_begun != _digest(study.usable(whole)):
-            raise changed_since()
+            raise table_changed_error()
     else:
         if table.reading is not None and table.reading.corrections == WAIT:
             available, waits = _defer_corrections(available, studies)
@@ -136,12 +138,12 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Differ
         notices += _newcomer_warnings(task, records, read, categorical, studies)
     held_out = None if held_out is None else study.usable(study.eligible(held_out))
     corrected = 0 if choice is None else choice.corrected
-    return OwnPart(
+    return SelectedRecords(
         study, whole, records, held_out, read, unique, corrected, tuple(notices), has_begun is not None, patients, flow
     )
 
 
-def changed_since() -> DataError:
+def table_changed_error() -> DataError:
     """Return the error for a table that differs from the one with which an analysis began."""
     return DataError(
         "these are not the records with which this organisation began the task",
@@ -188,7 +190,7 @@ def _original_records(
         return whole.take(~np.isin(whole.rows, records.rows[~same])), ""
     copy = studies.copy(name)
     if copy is None:
-        raise changed_since()
+        raise table_changed_error()
     return copy, (
         "Your table has changed since this analysis began. The analysis continues with the original records, of "
         "which the private folder keeps a copy until it ends. "
@@ -243,11 +245,11 @@ def _protection(choice: RecordChoice | None) -> str:
     return choice.why + " `--corrections wait` uses the earlier values instead." * bool(choice.corrected)
 
 
-def _count_unique_patients(read: RecordHashes, marks: Sequence[str]) -> int:
-    """Return the number of patients whose combination of levels in the columns `marks` is unique in the table."""
-    if not marks or not len(read):
+def _count_unique_patients(read: RecordHashes, categorical: Sequence[str]) -> int:
+    """Return the number of patients whose combination of levels in the columns `categorical` is unique in the table."""
+    if not categorical or not len(read):
         return 0
-    together = sum((read.columns[heading(name)] for name in marks), np.zeros(len(read), np.uint64))
+    together = sum((read.columns[heading(name)] for name in categorical), np.zeros(len(read), np.uint64))
     _, combinations = np.unique(together, return_inverse=True)
     _, patients = np.unique(read.patients, return_inverse=True)
     pairs = np.unique(np.column_stack([combinations, patients]), axis=0)
@@ -255,19 +257,23 @@ def _count_unique_patients(read: RecordHashes, marks: Sequence[str]) -> int:
     return len(np.unique(pairs[several[pairs[:, 0]] == 1, 1]))
 
 
-def _uniqueness_warning(alone: int, marks: Sequence[str], study: Study) -> str:
+def _uniqueness_warning(unique: int, categorical: Sequence[str], study: Study) -> str:
     numbers = [name for name in study.columns_read if isinstance(study.terms.schema.column(name), Number)]
     more = numbers[0] if numbers else f"answer to {study.target.name}"
-    if len(marks) == 1:
-        which = f"the only one with their value of {marks[0]}" if alone == 1 else f"unique in their value of {marks[0]}"
+    if len(categorical) == 1:
+        which = (
+            f"the only one with their value of {categorical[0]}"
+            if unique == 1
+            else f"unique in their value of {categorical[0]}"
+        )
     else:
-        which = f"unique in their combination of {listed(marks)}"
-    are = "1 of your patients is" if alone == 1 else f"{alone:,} of your patients are"
+        which = f"unique in their combination of {listed(categorical)}"
+    are = "1 of your patients is" if unique == 1 else f"{unique:,} of your patients are"
     return f"{are} {which}. A reader of the ledger can find that out, and perhaps their {more}."
 
 
 def _newcomer_warnings(
-    task: TrainingTask, records: Table, read: RecordHashes, marks: Sequence[str], studies: DifferencingGuard
+    task: TrainingTask, records: Table, read: RecordHashes, categorical: Sequence[str], studies: DifferencingGuard
 ) -> Iterator[str]:
     """Yield a warning about levels that only one or two new patients have, whom differencing could expose."""
     earlier = studies.newest(name_of(task))
@@ -279,7 +285,7 @@ def _newcomer_warnings(
         return
     rare = [
         f"{name}: {word}"
-        for name in marks
+        for name in categorical
         if heading(name) in earlier.read.columns
         for word, mask in _level_masks(records, name)
         if 0 < difference.count(new & mask) <= _MAX_RARE_NEWCOMERS

@@ -12,7 +12,7 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, decode
 from fabric_fl.analyses.regression.design_matrix import in_units
-from fabric_fl.analyses.stats.discrimination import Checked, checked
+from fabric_fl.analyses.stats.discrimination import ValidationResult, validate_scores
 from fabric_fl.data import DataSpec, ReadingOptions, TableError
 from fabric_fl.data.reader import read_new_records, with_earlier_options
 from fabric_fl.data.schema import Schema, YesNo
@@ -52,7 +52,7 @@ def check_model(
     data: Any,
     reading: ReadingOptions | None = None,
     usual: ReadingOptions | None = None,
-) -> tuple[Checked, tuple[str, ...]]:
+) -> tuple[ValidationResult, tuple[str, ...]]:
     """Compare a model's predictions for the records of a table with their observed outcomes.
 
     Args:
@@ -98,12 +98,12 @@ def check_model(
         notes.append(
             f"{left:,} of {len(table):,} records are excluded, because they lack a value or have one that does not fit."
         )
-    return checked(scores[is_complete], table.values[target.name][is_complete] > 0, time), tuple(notes)
+    return validate_scores(scores[is_complete], table.values[target.name][is_complete] > 0, time), tuple(notes)
 
 
 def check_file(
     task: TrainingTask, model: bytes, data: Path, reading: ReadingOptions | None = None
-) -> tuple[Checked, tuple[str, ...]]:
+) -> tuple[ValidationResult, tuple[str, ...]]:
     """Run `check_model` on a model's bytes and a file, which can be passed to a separate process.
 
     Args:

@@ -45,8 +45,8 @@ _EXTRA_FIELDS: Mapping[str, Mapping[str, Any]] = {
 
 _LINKED = replace(
     _STUDY,
-    adapter="fabric_fl.analyses.jobs.linked_trainer:CrossingTrainer",
-    describe="fabric_fl.analyses.jobs.linked_trainer:describe_crossing",
+    adapter="fabric_fl.analyses.jobs.linked_trainer:LinkedTrainer",
+    describe="fabric_fl.analyses.jobs.linked_trainer:describe_linked",
     fields={
         "columns": "the columns of `data` to use; by default all",
         "reference": "by column, the level with which the others are compared",
@@ -58,8 +58,8 @@ _LINKED = replace(
         "stop": None,
         "budget": 0,
     },
-    results="fabric_fl.analyses.jobs.linked_trainer:crossing_results",
-    role="fabric_fl.analyses.jobs.linked_role:CrossingRole",
+    results="fabric_fl.analyses.jobs.linked_trainer:linked_results",
+    role="fabric_fl.analyses.jobs.linked_role:LinkedRole",
     pieces="fabric_fl.analyses.linked.tasks:pieces_of",
     replay="",
 )

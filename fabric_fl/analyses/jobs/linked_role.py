@@ -16,11 +16,11 @@ from typing import cast
 import numpy as np
 
 from fabric_fl.aggregation import MaskedUpdateBlob, Tensors, UpdateHeader
-from fabric_fl.analyses.jobs.linked_trainer import CrossingTrainer
+from fabric_fl.analyses.jobs.linked_trainer import LinkedTrainer
 from fabric_fl.analyses.linked.errors import CrossingError, MessageError
 from fabric_fl.analyses.linked.mpc import Exchange, Received, UInt64, writers
-from fabric_fl.analyses.linked.party import SUMS, Brought, Outcome, Seat, Seating, Steps
-from fabric_fl.analyses.linked.tasks import joint_of
+from fabric_fl.analyses.linked.party import SUMS, HolderInput, Outcome, Party, PartyRound, Steps
+from fabric_fl.analyses.linked.tasks import design_of
 from fabric_fl.blobs import BlobUnavailableError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
@@ -45,7 +45,7 @@ _READ_S = 5.0
 _MAX_DISPUTES = 2
 
 
-class CrossingRole:
+class LinkedRole:
     """Acts for an organisation that is one of the four parties of a linked analysis.
 
     Attributes:
@@ -59,12 +59,12 @@ class CrossingRole:
     def __init__(self, participation: JobContext, masked: MaskedRole) -> None:
         self._part = participation
         self._masked = masked
-        self._read: tuple[Brought | None] | None = None
+        self._read: tuple[HolderInput | None] | None = None
         self._round = 0
         self._steps: Steps | None = None
         self._exchange: Exchange | None = None
         self._posted = 0
-        self._told = ""
+        self._last_progress = ""
         self._disputed = 0
         self._missing = 0
         self.fault: FabricFLError | None = None
@@ -83,7 +83,7 @@ class CrossingRole:
             return False
         if status.due("masks:Join"):
             self._part.trainer.check(self._part.training, self._part.models.read(status.head.j))
-            self._brought()  # Report an unsuitable table before the others wait for this party.
+            self._holder_input()  # Report an unsuitable table before the others wait for this party.
             self._masked.join(status)
             return True
         published = status.reveals.get(me)
@@ -94,18 +94,18 @@ class CrossingRole:
         if self.fault is not None or self._disputed == round_.number:
             return self._stop(status)
         try:
-            return self._go_on(round_)
+            return self._run_exchanges(round_)
         except CrossingError as error:
             self.fault = error
-            self._tell(f"{status.task.id} cannot continue: {error.message}")
+            self._notify(f"{status.task.id} cannot continue: {error.message}")
         except MessageError as error:
-            authors = [party_order(round_)[seat] for seat in error.seats]
+            authors = [party_order(round_)[party] for party in error.parties]
             self._dispute(round_, f"{error.message}: the fault is with " + all_of(authors))
         return self._stop(status)
 
     # ---------------------------------------------------------------- exchanges
 
-    def _go_on(self, round_: Round) -> bool:
+    def _run_exchanges(self, round_: Round) -> bool:
         """Run exchanges until one waits for another party; return whether anything was done."""
         if self._round != round_.number and not self._begin(round_):
             return False
@@ -138,19 +138,19 @@ class CrossingRole:
         if entry is not None and entry.opened == opened:  # The result was computed before a restart.
             self._publish(round_)
             return True
-        joint = joint_of(part.task.model.kind, part.task.model.architecture, part.task.data)
+        design = design_of(part.task.model.kind, part.task.model.architecture, part.task.data)
         names = tuple(party_order(round_))
         publics = {name: member.public for name, member in masking.members.items() if name != me}
-        seating = Seating(part.task.id, round_.number, opened, names, names.index(me))
-        self._steps = Seat(joint.plan, seating, masking.key, publics, self._brought()).run()
+        party_round = PartyRound(part.task.id, round_.number, opened, names, names.index(me))
+        self._steps = Party(design.plan, party_round, masking.key, publics, self._holder_input()).run()
         self._exchange = next(self._steps)
         return True
 
-    def _brought(self) -> Brought | None:
+    def _holder_input(self) -> HolderInput | None:
         """Return this organisation's input. Its table is read only once."""
         if self._read is None:
-            trainer = cast("CrossingTrainer", self._part.trainer)  # the adapter of this role's kinds
-            self._read = (trainer.brought(self._part.training, self._part.msp_id),)
+            trainer = cast("LinkedTrainer", self._part.trainer)  # the adapter of this role's kinds
+            self._read = (trainer.holder_input(self._part.training, self._part.msp_id),)
         return self._read[0]
 
     def _post(self, round_: Round, exchange: Exchange, answer: Exchanged) -> Exchanged:
@@ -175,8 +175,8 @@ class CrossingRole:
                 message.write_bytes(numbers.data)
                 part.store.adopt(message, digests[name], durable=False)  # it can be made again
         self._posted = exchange.number
-        if exchange.progress != self._told:
-            self._told = exchange.progress
+        if exchange.progress != self._last_progress:
+            self._last_progress = exchange.progress
             part.done(exchange.progress, round_.number)
         return answer if before is not None else part.ledger.exchange(round_.task, round_.number, exchange.number)
 
@@ -189,7 +189,7 @@ class CrossingRole:
             what = "does not belong in" if name in digests else "is missing in"
             raise MessageError(f"{name} {what} exchange {exchange.number}", name, writers(name))
         messages = {
-            name: self._fetch(digests[name], sizes[name], [names[seat] for seat in writers(name)])
+            name: self._fetch(digests[name], sizes[name], [names[party] for party in writers(name)])
             for name in exchange.wanted
         }
         assert self._steps is not None  # They produced this exchange.
@@ -228,11 +228,11 @@ class CrossingRole:
 
     # ---------------------------------------------------------------- disputes, and the end
 
-    def _dispute(self, round_: Round, told: str) -> None:
+    def _dispute(self, round_: Round, reason: str) -> None:
         """Mark the round as disputed, and notify the organisation of the parties that may be at fault."""
         self._disputed = round_.number
         self._exchange = self._steps = None
-        self._tell(f"{round_.task}: " + told)
+        self._notify(f"{round_.task}: " + reason)
 
     def _stop(self, status: TaskStatus) -> bool:
         """Vote to abort a disputed round, or to cancel a task that cannot continue; return whether a step was taken."""
@@ -296,7 +296,7 @@ class CrossingRole:
             logger.info("cannot find out why %s has ended: %s", task, error)
         return None
 
-    def _tell(self, text: str) -> None:
+    def _notify(self, text: str) -> None:
         self._part.notify(with_names(text, self._part.ledger))
 
 

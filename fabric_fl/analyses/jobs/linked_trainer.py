@@ -11,12 +11,12 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.jobs.disclosure_preview import changed_since, name_of
+from fabric_fl.analyses.jobs.disclosure_preview import name_of, table_changed_error
 from fabric_fl.analyses.jobs.model_kind import committed_numbers
-from fabric_fl.analyses.linked.columns import Joint, used
-from fabric_fl.analyses.linked.party import Brought
+from fabric_fl.analyses.linked.columns import LinkedDesign, count_linkable
+from fabric_fl.analyses.linked.party import HolderInput
 from fabric_fl.analyses.linked.report import BYTES, Layout, report_of
-from fabric_fl.analyses.linked.tasks import KIND, joint_of
+from fabric_fl.analyses.linked.tasks import KIND, design_of
 from fabric_fl.analyses.report import Report
 from fabric_fl.data import DataSpec, Table, TableError
 from fabric_fl.data.schema import canonical
@@ -33,7 +33,7 @@ from hlf.osutil.atomic_write import write_atomically
 logger = logging.getLogger(__name__)
 
 
-class CrossingTrainer:
+class LinkedTrainer:
     """Provides an organisation's columns to a linked analysis.
 
     Args:
@@ -48,40 +48,40 @@ class CrossingTrainer:
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Reject a model whose size does not match this regression."""
-        if model.tensors.size != BYTES * Layout.of(_joint(task)).size:
+        if model.tensors.size != BYTES * Layout.of(_design(task)).size:
             raise ModelError("the model does not have the totals of its regression", code="FL-MODEL-SHAPE")
 
     def num_examples(self, _task: TrainingTask) -> int:
         """Return 1, because all parties have the same weight."""
         return 1
 
-    def brought(self, task: TrainingTask, owner: str) -> Brought | None:
+    def holder_input(self, task: TrainingTask, owner: str) -> HolderInput | None:
         """Return this organisation's input; None if it contributes no columns.
 
         Raises:
             DataError: The table is missing, does not fit, or has changed (FL-DATA-CHANGED).
             CrossingError: A column has extreme values, or singles people out.
         """
-        joint = _joint(task)
-        part = joint.crossing.part(owner)
+        design = _design(task)
+        part = design.crossing.part(owner)
         if part is None:
             if self.table is not None:
                 logger.warning("%s provides no columns for %s, so the table is not read", owner, task.id)
             return None
         if self.table is None:
-            columns = ", ".join(name for name, known in joint.crossing.owners.items() if known == owner)
+            columns = ", ".join(name for name, known in design.crossing.owners.items() if known == owner)
             raise DataError(
                 f"{owner} provides {columns} for {task.id}, but no table was given",
                 code="FL-DATA-TYPE",
                 remedy="Name it: `--data FILE.csv`, or NumpyTrainer('FILE.csv') in a program.",
             )
-        dates = [word for word, kind in joint.crossing.words.items() if kind == "date"]
+        dates = [word for word, kind in design.crossing.words.items() if kind == "date"]
         try:
             whole, people = self.table.with_people(
-                joint.crossing.schema_of(joint.whole, owner),
+                design.crossing.schema_of(design.whole, owner),
                 part.people,
                 dates,
-                lambda table: self._taking_part(task, joint.usable(table)),
+                lambda table: self._taking_part(task, design.usable(table)),
             )
         except TableError as error:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
@@ -91,13 +91,13 @@ class CrossingTrainer:
                 code="FL-CROSS-MANY",
                 remedy="Name the right file, or have the creator raise `records` in this organisation's part.",
             )
-        brought = joint.brought(owner, whole, people)
-        without = len(whole) - used(brought.keys)
+        holder_input = design.holder_input(owner, whole, people)
+        without = len(whole) - count_linkable(holder_input.keys)
         if without:
             text = "%d of %d records are excluded: they have no key, or share it with another record"
             logger.warning(text, without, len(whole))
-        self._require_same(task, brought)
-        return brought
+        self._require_same(task, holder_input)
+        return holder_input
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Raise `ModelError`, because only the four parties together can compute the result."""
@@ -125,7 +125,7 @@ class CrossingTrainer:
             if (begun := self._studies.find(study)) is not None:
                 same = read.original_records(begun.read)
                 if same is None:
-                    raise changed_since()
+                    raise table_changed_error()
                 return records.take(same)
             patients = patients_of(terms, self.table, self._studies)
             patients.require_answers()
@@ -137,10 +137,10 @@ class CrossingTrainer:
             logger.warning("%s", choice.why)
         return records.take(choice.taken)
 
-    def _require_same(self, task: TrainingTask, brought: Brought) -> None:
+    def _require_same(self, task: TrainingTask, holder_input: HolderInput) -> None:
         """Reject records that differ from those with which the task began, regardless of their order."""
-        rows = np.ascontiguousarray(brought.columns.T.astype("<u8"))
-        records = sorted(repr((keys, row.tobytes())) for keys, row in zip(brought.keys, rows, strict=True))
+        rows = np.ascontiguousarray(holder_input.columns.T.astype("<u8"))
+        records = sorted(repr((keys, row.tobytes())) for keys, row in zip(holder_input.keys, rows, strict=True))
         digest = hashlib.sha256("\n".join(records).encode()).hexdigest()
         about = hashlib.sha256(f"{task.id}\n{task.data}".encode()).hexdigest()
         file = self._folder / f"{about}.json"
@@ -148,14 +148,14 @@ class CrossingTrainer:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             write_atomically(file, json.dumps({"records": digest}), durable=True)
         elif json.loads(file.read_text(encoding="utf-8"))["records"] != digest:
-            raise changed_since()
+            raise table_changed_error()
 
 
-def _joint(task: TrainingTask) -> Joint:
-    return joint_of(task.kind, task.architecture, task.data)
+def _design(task: TrainingTask) -> LinkedDesign:
+    return design_of(task.kind, task.architecture, task.data)
 
 
-def describe_crossing(request: ModelRequest) -> ModelDescription:
+def describe_linked(request: ModelRequest) -> ModelDescription:
     """Describe the regression that a task file asks for.
 
     Raises:
@@ -163,11 +163,11 @@ def describe_crossing(request: ModelRequest) -> ModelDescription:
     """
     if request.terms is None or request.terms.crossing is None:
         raise StudyError("the task file does not say which organisation holds each column", code="FL-TASK-CROSSING")
-    joint = Joint(request.kind.removeprefix(KIND), request.fields, request.terms)
-    initial = ModelBlob(Tensors.in_order([("sums", np.zeros(BYTES * Layout.of(joint).size, np.float32))]))
-    return ModelDescription(request.kind, canonical(joint.fields), "none", initial)
+    design = LinkedDesign(request.kind.removeprefix(KIND), request.fields, request.terms)
+    initial = ModelBlob(Tensors.in_order([("sums", np.zeros(BYTES * Layout.of(design).size, np.float32))]))
+    return ModelDescription(request.kind, canonical(design.fields), "none", initial)
 
 
-def crossing_results(task: TrainingTask, model: ModelBlob) -> Report:
+def linked_results(task: TrainingTask, model: ModelBlob) -> Report:
     """Return the results of a committed model."""
-    return report_of(_joint(task), committed_numbers(model))
+    return report_of(_design(task), committed_numbers(model))

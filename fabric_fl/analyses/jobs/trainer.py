@@ -12,7 +12,7 @@ from threadpoolctl import ThreadpoolController
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.analyses.boosting.trees import Trees
 from fabric_fl.analyses.computation import Study
-from fabric_fl.analyses.jobs.disclosure_preview import OwnPart, name_of, own_part
+from fabric_fl.analyses.jobs.disclosure_preview import SelectedRecords, name_of, select_records
 from fabric_fl.analyses.jobs.model_kind import numbers_of, study_of
 from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.data import Table
@@ -42,9 +42,9 @@ class SumsTrainer:
     def __init__(self, trainer: Trainer, private: Path) -> None:
         self.table: OwnTable | None = abilities(trainer).table
         self._private = private
-        self._read: tuple[TrainingTask, OwnPart] | None = None
+        self._read: tuple[TrainingTask, SelectedRecords] | None = None
         self._studies = DifferencingGuard(private)
-        self._told: set[str] = set()
+        self._logged_notices: set[str] = set()
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Reject arrays, a table that does not fit, and a table that has changed since the task began."""
@@ -58,7 +58,7 @@ class SumsTrainer:
 
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
         """Return the number of the organisation's table; see `DifferencingGuard.number`."""
-        part = self._own_part(task)
+        part = self._selected_records(task)
         studies = self._studies.about(part.patients)
         return studies.number(name_of(task), part.read, part.study.terms.schema.least, tables)
 
@@ -79,12 +79,12 @@ class SumsTrainer:
         if not isinstance(study, Trees):
             numbers = numbers_of(model)
             return {} if numbers is None else study.evaluate(numbers)
-        outputs, answers = self._held_out(task, model, study)
+        outputs, outcomes = self._held_out(task, model, study)
         if task.loss == "mean_squared_error":
-            measured = measure(task.loss, outputs[:, np.newaxis], answers[:, np.newaxis], task.metrics)
-            return {"loss": float(np.mean((outputs - answers) ** 2)), **measured}
-        against = np.where(answers > 0, -outputs, outputs)
-        measured = measure("binary_crossentropy_from_logits", outputs[:, np.newaxis], answers, ("auc", *task.metrics))
+            measured = measure(task.loss, outputs[:, np.newaxis], outcomes[:, np.newaxis], task.metrics)
+            return {"loss": float(np.mean((outputs - outcomes) ** 2)), **measured}
+        against = np.where(outcomes > 0, -outputs, outputs)
+        measured = measure("binary_crossentropy_from_logits", outputs[:, np.newaxis], outcomes, ("auc", *task.metrics))
         return {"loss": float(np.logaddexp(0.0, against).mean()), **measured}
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
@@ -92,10 +92,10 @@ class SumsTrainer:
         study = study_of(task)
         if not isinstance(study, Trees):
             raise DataError("this analysis uses all records", code="FL-DATA-HOLDOUT")
-        outputs, answers = self._held_out(task, model, study, complete=True)
+        outputs, outcomes = self._held_out(task, model, study, complete=True)
         if task.loss != "mean_squared_error":
             outputs = 0.5 * (1 + np.tanh(0.5 * outputs))
-        return outputs[:, np.newaxis], answers
+        return outputs[:, np.newaxis], outcomes
 
     def _held_out(
         self, task: TrainingTask, model: ModelBlob, study: Trees, *, complete: bool = False
@@ -113,10 +113,10 @@ class SumsTrainer:
 
     def _records(self, task: TrainingTask) -> tuple[Study, Table, Table | None]:
         """Return the study, the records that take part in it, and those that are held out."""
-        part = self._own_part(task)
-        return part.study, part.records, part.kept
+        part = self._selected_records(task)
+        return part.study, part.records, part.held_out
 
-    def _own_part(self, task: TrainingTask) -> OwnPart:
+    def _selected_records(self, task: TrainingTask) -> SelectedRecords:
         """Return the organisation's records for a task, and log each disclosure notice once."""
         if self._read is not None and self._read[0] == task:
             return self._read[1]
@@ -126,14 +126,14 @@ class SumsTrainer:
                 code="FL-DATA-TYPE",
                 remedy="Name the table: `--data FILE.csv`, or NumpyTrainer('FILE.csv') in a program.",
             )
-        part = own_part(task, self.table, self._private, self._studies)
+        part = select_records(task, self.table, self._private, self._studies)
         if self._studies.find(name_of(task)) is None:
-            self.table.rules.require_max_unique(part.alone, task.id or "this study")
+            self.table.rules.require_max_unique(part.unique_patients, task.id or "this study")
             part.patients.remember(self._private)
-        for sentence in part.told:
-            if sentence not in self._told:
+        for sentence in part.notices:
+            if sentence not in self._logged_notices:
                 logger.warning("%s", sentence)
-        self._told.update(part.told)
+        self._logged_notices.update(part.notices)
         self._read = (task, part)
         return part
 
@@ -145,7 +145,7 @@ class SumsTrainer:
                 self._record(task, compare=False)
 
     def _record(self, task: TrainingTask, *, compare: bool = True) -> bool:
-        part = self._own_part(task)
+        part = self._selected_records(task)
         assert self.table is not None
         copy = part.whole if self.table.rules.copies and not part.whole.is_packed else None
         studies, least = self._studies.about(part.patients), part.study.terms.schema.least

@@ -11,7 +11,7 @@ from fabric_fl._text import capitalised, count_of, listed
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.findings import ColumnFindings, Findings
 from fabric_fl.analyses.kinds.data_checks import no_outcome, several_rows
-from fabric_fl.analyses.kinds.headline import FEW, Measure, Wording
+from fabric_fl.analyses.kinds.headline import MIN_OUTCOMES, Measure, Wording
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, both_ways, names, no_cause, p_text
 from fabric_fl.analyses.presentation import Analysis, Context, Headline
 from fabric_fl.analyses.report import Report, measured
@@ -24,7 +24,7 @@ from fabric_fl.data.schema import Number
 from fabric_fl.data.table import Table
 
 
-class Comparing(Analysis):
+class ComparativeAnalysis(Analysis):
     """An analysis whose result is made from `Findings`.
 
     Attributes:
@@ -141,7 +141,7 @@ class Comparing(Analysis):
         if isinstance(report.flow, Flow):
             yield report.flow.limitation(self.outcome)
         yield self.ineligible and f"{capitalised(self.ineligible)}."
-        yield self._whose_groups(findings)
+        yield self._coverage_caution(findings)
         if self.is_timed:
             yield from self._of_time()
 
@@ -166,7 +166,7 @@ class Comparing(Analysis):
         differ = "The organisations' results differ" + ", or the association is not linear" * is_number
         return f"{differ} ({p_text(p)}). This is their mean; in some, the direction may be reversed."
 
-    def _whose_groups(self, findings: Findings) -> str:
+    def _coverage_caution(self, findings: Findings) -> str:
         """Return a sentence if risks or means are of fewer people than the rest of the result."""
         comparison, people = findings.comparison, findings.people or 0
         if comparison is None or comparison.people + findings.organisations >= people:  # Each may round by one.
@@ -178,7 +178,7 @@ class Comparing(Analysis):
         )
 
     def _has_few_people(self, findings: Findings) -> bool:
-        least, outcomes = FEW * findings.coefficients, self.measure.outcomes(findings)
+        least, outcomes = MIN_OUTCOMES * findings.coefficients, self.measure.outcomes(findings)
         intercepts = findings.organisations if self.adjusts_for_organisation and not self.is_timed else 1
         return findings.records < least * intercepts or (outcomes is not None and outcomes < least)
 

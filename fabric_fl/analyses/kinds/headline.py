@@ -8,15 +8,15 @@ from dataclasses import dataclass, replace
 from statistics import NormalDist
 
 from fabric_fl._text import capitalised, in_words
-from fabric_fl.analyses.findings import ALMOST_THE_SAME, ColumnFindings, Comparison, Effect, Estimate, Findings
-from fabric_fl.analyses.kinds.sentences import Scale, duration, excludes_zero, names, p_text, who, with_level
+from fabric_fl.analyses.findings import VIF_LIMIT, ColumnFindings, Comparison, Effect, Estimate, Findings
+from fabric_fl.analyses.kinds.sentences import Scale, duration, excludes_zero, group_phrase, names, p_text, with_level
 from fabric_fl.analyses.presentation import Headline
 from fabric_fl.analyses.stats.sequential_testing import SIGNIFICANT
 from fabric_fl.analyses.survival.kaplanmeier import NOT_KNOWN
 from fabric_fl.data.labels import as_words
 from fabric_fl.data.schema import Column, Number, Schema
 
-FEW = 10
+MIN_OUTCOMES = 10
 """The least number of outcomes for a comparison, and for each coefficient of a model that can be trusted."""
 
 
@@ -84,10 +84,10 @@ class Wording:
     def headline(self) -> Headline:
         """Return the sentence, and what directly follows it."""
         column = self.findings.column
-        if without_estimate := self._too_few() or self._same_outcome(column) or self._almost_the_same():
+        if without_estimate := self._too_few() or self._same_outcome(column) or self._collinear():
             return replace(without_estimate, shows_ratio=False)
         if self.predicts and self.measure.is_risk and self.findings.overall is not None:
-            return self._next_one(self.findings.overall)
+            return self._prediction_headline(self.findings.overall)
         if column is None:
             return self._columns()
         if column.p is None:
@@ -102,9 +102,9 @@ class Wording:
 
     def _too_few(self) -> Headline | None:
         outcomes, name = self.measure.outcomes(self.findings), self.measure.outcome
-        if outcomes is None or outcomes >= FEW:
+        if outcomes is None or outcomes >= MIN_OUTCOMES:
             return None
-        few = f"fewer than {2 * FEW} of {self.findings.records:,} {self._people}"
+        few = f"fewer than {2 * MIN_OUTCOMES} of {self.findings.records:,} {self._people}"
         if outcomes == self.findings.outcomes:
             return Headline(f"{capitalised(name)} occurred in {few}: too few to compare.")
         return Headline(f"In {few}, {name} did not occur: too few to compare.")
@@ -127,17 +127,17 @@ class Wording:
             "The data do not show how much the risk differs.",
         )
 
-    def _almost_the_same(self) -> Headline | None:
+    def _collinear(self) -> Headline | None:
         pair = self.findings.most_alike
-        if pair is None or self.findings.highest_vif < ALMOST_THE_SAME:
+        if pair is None or self.findings.highest_vif < VIF_LIMIT:
             return None
         return Headline(f"{capitalised(names(pair))} contain almost the same information.", "Which one should stay?")
 
-    def _next_one(self, overall: float) -> Headline:
+    def _prediction_headline(self, overall: float) -> Headline:
         findings, name = self.findings, self.measure.outcome
         prediction, p = findings.prediction, findings.joint_p
         sentence = f"Overall, the risk of {name} was {Scale.of_risks([overall]).value(overall)}."
-        is_enough = (self.measure.outcomes(findings) or 0) >= FEW * findings.coefficients
+        is_enough = (self.measure.outcomes(findings) or 0) >= MIN_OUTCOMES * findings.coefficients
         if prediction is None or p is None:
             return Headline(sentence)
         if p >= self.limit or not is_enough:
@@ -243,7 +243,10 @@ class _OneColumn:
 
     def _mean_time(self, comparison: Comparison, difference: Estimate) -> str:
         scale = Scale.of_means([difference], difference, self._measure.time_unit, ("shorter", "longer"))
-        subject, group = f"the mean time without {self._measure.outcome}", who(self.column, comparison.groups[-1])
+        subject, group = (
+            f"the mean time without {self._measure.outcome}",
+            group_phrase(self.column, comparison.groups[-1]),
+        )
         if not excludes_zero(difference):
             interval = f"95% interval: {scale.span(difference)} {group}"
             return f"Until then, the data do not show a difference in {subject} ({interval})."
@@ -306,7 +309,7 @@ class _OneColumn:
         is_clear, subject = excludes_zero(difference), measure.subject(comparison)
         scale = measure.scale(comparison, difference=difference, is_shown=is_significant and is_clear)
         both, span = scale.groups(self.column, comparison), scale.span(difference)
-        group, direction = who(self.column, comparison.groups[1]), self._direction
+        group, direction = group_phrase(self.column, comparison.groups[1]), self._direction
         agrees = direction is None or (direction < 0) == (difference.value < 0)
         if is_significant and is_clear:
             if not self.wording.is_causal:

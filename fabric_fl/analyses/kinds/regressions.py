@@ -12,7 +12,7 @@ from fabric_fl.analyses.calculator import Calculator, calculator_of
 from fabric_fl.analyses.computation import Model, Study
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.findings import Findings
-from fabric_fl.analyses.kinds.comparative import Comparing, design_question
+from fabric_fl.analyses.kinds.comparative import ComparativeAnalysis, design_question
 from fabric_fl.analyses.kinds.legacy_findings import findings_in
 from fabric_fl.analyses.kinds.legacy_survival import is_pooled, pooled_risks, pooled_warning
 from fabric_fl.analyses.kinds.sentences import duration, names
@@ -35,7 +35,7 @@ _OTHER_WORDS = {"up", "until", "to", "of", "in", "observed", "then"}
 """The name of a time of observation has one of the time words, and otherwise only these or the outcome's."""
 
 
-class Regression(Comparing):
+class Regression(ComparativeAnalysis):
     """The base class that describes a regression in words.
 
     Attributes:
@@ -113,8 +113,9 @@ class Regression(Comparing):
         if self.fields.get("penalty"):
             shrunk = f"shrunk towards {self.is_ratio:d} (ridge, {self.fields['penalty']:g})"
             yield f"{capitalised(self.effect)}s are {shrunk}, so they have no intervals or p-values."
-        if alike := [each.name for each in findings.columns if any(effect.same_outcome for effect in each.effects)]:
-            yield f"A log-F(1,1) prior was used, because everyone in a group of {names(alike)} had the same outcome."
+        if separated := [each.name for each in findings.columns if any(effect.same_outcome for effect in each.effects)]:
+            columns = names(separated)
+            yield f"A log-F(1,1) prior was used, because everyone in a group of {columns} had the same outcome."
         yield from self._standardised(findings)
         yield from self._tests(findings)
 

@@ -15,7 +15,7 @@ from fabric_fl.data.schema import Column, Number, YesNo
 
 COUNTED_TWICE = "A person who is in the records of two organisations is counted twice."
 _BASES = (100, 1_000, 10_000, 100_000)
-_MOST_DECIMALS = 8
+_MAX_DECIMALS = 8
 _INTERVENTIONS = "anaesthesia analgesia diet dressing gargle regimen surgery therapy treatment vaccine"
 """Names of columns whose level is written before the name, as in "spinal anaesthesia"."""
 
@@ -49,7 +49,7 @@ def with_level(column: Column, level: str) -> str:
     return f"with {name} {level}"
 
 
-def who(column: Column, group: Group) -> str:
+def group_phrase(column: Column, group: Group) -> str:
     """Return the phrase for the people in a group, such as "with therapy" or "with age 70 years"."""
     if not isinstance(column, Number) or group.number is None:
         return with_level(column, group.level)
@@ -74,7 +74,7 @@ def both_ways(name: str, ratio: Estimate) -> str:
     value, low, high = ratio.value, ratio.low, ratio.high
     if not (value and low and high):
         return ""
-    least = next((places for places in range(2, _MOST_DECIMALS) if high - low >= 3 * 10.0**-places), 2)
+    least = next((places for places in range(2, _MAX_DECIMALS) if high - low >= 3 * 10.0**-places), 2)
 
     def shown(number: float) -> str:
         return f"{number:,.{0 if number >= 100 else max(least, _decimals(number, 2))}f}"
@@ -131,7 +131,7 @@ class Scale:
         widths = [each.high - each.low for each in (difference, *means) if each and each.high and each.low is not None]
         width = next(filter(None, widths), max(abs(mean.value) for mean in means) / 10 or 1.0)
         decimals, end = _decimals(width / 4, 1), _nearer_end(difference)
-        while end and not round(end, decimals) and decimals < _MOST_DECIMALS:
+        while end and not round(end, decimals) and decimals < _MAX_DECIMALS:
             decimals += 1
         return cls(0, decimals, f" {unit}" if unit else "", *words)
 
@@ -167,7 +167,7 @@ class Scale:
     def groups(self, column: Column, comparison: Comparison, between: str = ", ") -> str:
         """Return each group's risk or mean. Of two levels, the reference comes last."""
         groups = comparison.groups[::-1] if len(comparison.groups) == 2 else comparison.groups
-        return between.join(f"{self.value(group.estimate.value)} {who(column, group)}" for group in groups)
+        return between.join(f"{self.value(group.estimate.value)} {group_phrase(column, group)}" for group in groups)
 
     def _rounded(self, number: float) -> float:
         return round(number * (self.base or 1), self.decimals)
@@ -182,4 +182,4 @@ def _nearer_end(difference: Estimate | None) -> float:
 
 def _decimals(number: float, digits: int) -> int:
     """Return how many decimals show so many significant digits of a positive number."""
-    return min(_MOST_DECIMALS, max(0, digits - 1 - math.floor(math.log10(number))))
+    return min(_MAX_DECIMALS, max(0, digits - 1 - math.floor(math.log10(number))))

@@ -10,7 +10,7 @@ from fabric_fl._text import capitalised
 from fabric_fl.analyses.computation import Study
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.findings import ColumnFindings, Findings
-from fabric_fl.analyses.kinds.comparative import Comparing
+from fabric_fl.analyses.kinds.comparative import ComparativeAnalysis
 from fabric_fl.analyses.kinds.legacy_survival import is_pooled, pooled_risks, pooled_warning
 from fabric_fl.analyses.legacy import survival as first
 from fabric_fl.analyses.presentation import Context, Headline, Picture
@@ -21,7 +21,7 @@ from fabric_fl.data.labels import as_words
 from fabric_fl.data.spec import DataSpec
 
 
-class Survival(Comparing):
+class Survival(ComparativeAnalysis):
     """Describes a survival analysis in words, and selects the class that computes each version."""
 
     is_risk = is_timed = True

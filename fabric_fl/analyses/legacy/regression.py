@@ -21,7 +21,7 @@ import numpy as np
 
 from fabric_fl._text import count_of
 from fabric_fl.analyses import encoding
-from fabric_fl.analyses.computation import STEP, Model, Study, require_records, too_few
+from fabric_fl.analyses.computation import STEP, Model, Study, require_records, too_few_records_error
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.design_matrix import (
     Factor,
@@ -29,9 +29,9 @@ from fabric_fl.analyses.regression.design_matrix import (
     Predictors,
     Term,
     complete,
-    how_many,
     in_large_groups,
     in_units,
+    initial_count,
     predictors,
 )
 from fabric_fl.analyses.regression.formula import cell, effect, exponential, prediction
@@ -41,22 +41,22 @@ from fabric_fl.analyses.regression.likelihood import (
     LOGISTIC,
     POISSON,
     Sums,
-    check_answer,
-    generalised,
+    check_outcome,
+    chunk_slices,
+    cox_sums,
+    glm_sums,
     normal_likelihood,
-    partial,
-    parts,
 )
 from fabric_fl.analyses.report import Report, equals_p, measured, p_value, ratio
 from fabric_fl.analyses.stats.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
-from fabric_fl.analyses.stats.sweep import DEPENDENT, FOLLOWS, NOTHING, sweep
+from fabric_fl.analyses.stats.sweep import DEPENDENT, FOLLOWS, MIN_PIVOT, sweep
 from fabric_fl.data.schema import Number
 from fabric_fl.data.table import Table
 
 KINDS = (LINEAR, LOGISTIC, POISSON, COX)
 ROUNDS = 25
 """The maximum number of rounds. A fit ends earlier at a step of a hundred-thousandth of a standard error."""
-SETTLED = 1e-5
+TOLERANCE = 1e-5
 
 _BITS = 40  # sums are sent in steps of 2^-40
 _SEPARATION_ERROR = 30.0  # A larger standard error of a scaled predictor indicates separation.
@@ -64,7 +64,7 @@ _FREEZE_ERROR = 300.0  # A diverging coefficient is frozen once its standard err
 _SCALARS = 5  # records, log-likelihood, its constant, sums of outcomes and of their squares
 _FIELDS = ("coefficient", "standard_error", "ratio", "low", "high", "p")
 
-EMPTY, ALIKE = "too few in it", "alike"
+EMPTY, SEPARATED = "too few in it", "alike"
 
 
 @dataclass(frozen=True)
@@ -118,7 +118,7 @@ class Regression(Study):
 
     def _prepare(self) -> None:
         schema = self.terms.schema
-        check_answer(self.kind, self.target, self.time, schema)
+        check_outcome(self.kind, self.target, self.time, schema)
         taken = (schema.target, *([self.time] if self.time else []))
         names = self._names or [column.name for column in schema.features if column.name not in taken]
         self.predictors: Predictors = predictors(
@@ -139,9 +139,9 @@ class Regression(Study):
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
         """Return an organisation's sums at the coefficients of the model before; None for the initial one."""
         beta = None if before is None else self.fit(before).beta
-        total, answers = self._sums(table, beta)
+        total, outcomes = self._sums(table, beta)
         columns = len(self.predictors)
-        information, score = total.information, total.slope
+        information, score = total.information, total.score
         if self.penalty:
             share = self.penalty / self.organisations
             chosen = np.array([bool(term.factors) for term in self.predictors.terms])
@@ -154,7 +154,7 @@ class Regression(Study):
         triangles = [information[np.triu_indices(len(information))], right_side, score]
         if self.robust:
             triangles.append(total.spread[np.triu_indices(columns)])
-        scalars = [len(table), total.log_likelihood, total.constant, answers.sum(), (answers * answers).sum()]
+        scalars = [len(table), total.log_likelihood, total.constant, outcomes.sum(), (outcomes * outcomes).sum()]
         return encoding.steps(np.concatenate([*triangles, scalars]), _BITS)
 
     @property
@@ -172,21 +172,21 @@ class Regression(Study):
     def _sums(self, table: Table, beta: Float64 | None) -> tuple[Sums, Float64]:
         """Return the likelihood sums over all records, and the outcomes."""
         values = table.values[self.target.name]
-        answers = in_units(self.target, values)
+        outcomes = in_units(self.target, values)
         if self.kind == LINEAR:
-            answers = (answers - self._center) / self._scale
+            outcomes = (outcomes - self._center) / self._scale
         time = np.zeros(len(table))
         if self.time is not None:
             time = in_units(self.terms.schema.column(self.time), table.values[self.time])
         if self.kind == COX:
             x, predicted = self._predicted(table, slice(None), beta, np.zeros(len(table)))
-            return partial(x, time, values > 0, predicted) if len(table) else self._nothing, answers
+            return cox_sums(x, time, values > 0, predicted) if len(table) else self._nothing, outcomes
         offset = np.log(time) if self.time is not None else time
         total = self._nothing
-        for rows in parts(len(table)):
+        for rows in chunk_slices(len(table)):
             x, predicted = self._predicted(table, rows, beta, offset[rows])
-            total += generalised(self.kind, x, answers[rows], predicted, offset[rows], first=beta is None)
-        return total, answers
+            total += glm_sums(self.kind, x, outcomes[rows], predicted, offset[rows], first=beta is None)
+        return total, outcomes
 
     @property
     def _nothing(self) -> Sums:
@@ -224,7 +224,7 @@ class Regression(Study):
         count, likelihood, constant, total, squares = reader.take(_SCALARS).tolist()
         records = round(count)
         if not records:
-            raise too_few("no records are left")
+            raise too_few_records_error("no records are left")
         information = full_information[:columns, :columns]
         inverse, beta, residual, kept = sweep(information, right_side, squares)
         why = {index: FOLLOWS if information[index, index] > 0 else EMPTY for index in np.flatnonzero(~kept).tolist()}
@@ -237,7 +237,7 @@ class Regression(Study):
             beta = beta - inverse @ score[:columns] + moves
         step = math.sqrt(max(0.0, float(score[:columns] @ free @ score[:columns])))
         if self.kind != LINEAR:
-            why |= dict.fromkeys(np.flatnonzero(errors > _SEPARATION_ERROR).tolist(), ALIKE)
+            why |= dict.fromkeys(np.flatnonzero(errors > _SEPARATION_ERROR).tolist(), SEPARATED)
         rank = int(np.count_nonzero(kept))
         covariance = inverse
         if spread is not None:
@@ -326,7 +326,7 @@ class Regression(Study):
             if factor.kind == "number":
                 return factor.center if in_units else 0.0
             total = 0 if counts is None else sum(counts[factor.column.name])
-            return how_many(counts, factor) / total if counts is not None and total else 0.0
+            return initial_count(counts, factor) / total if counts is not None and total else 0.0
 
         return np.array([math.prod(map(value, term.factors)) for term in self.predictors.terms])
 
@@ -371,13 +371,13 @@ class _Reader:
         return matrix + np.triu(matrix, 1).T
 
 
-def _link_test_p(whole: Float64, slope: Float64, inverse: Float64) -> float:
+def _link_test_p(whole: Float64, score: Float64, inverse: Float64) -> float:
     """Return the p-value of the last column's score, given all others."""
     others = inverse @ whole[:-1, -1]
     variance = float(whole[-1, -1] - whole[:-1, -1] @ others)
-    if variance <= max(NOTHING, DEPENDENT * float(whole[-1, -1])):
+    if variance <= max(MIN_PIVOT, DEPENDENT * float(whole[-1, -1])):
         return math.nan
-    return chi_squared_p(float(slope[-1] - slope[:-1] @ others) ** 2 / variance, 1)
+    return chi_squared_p(float(score[-1] - score[:-1] @ others) ** 2 / variance, 1)
 
 
 def _times_log(count: float, share: float) -> float:
@@ -391,7 +391,7 @@ def _records(study: Regression, fit: Fit) -> Iterator[dict[str, Any]]:
     critical_value = quantile(freedom)
     for index, term in enumerate(study.predictors.terms):
         record: dict[str, Any] = {"term": term.name, "per": float(term.per)}
-        about = {"label": term.told}
+        about = {"label": term.label}
         if index in fit.why:
             yield record | dict.fromkeys(_FIELDS) | about | {"why": _reason(study, fit, index, term)}
             continue
@@ -416,13 +416,13 @@ def _records(study: Regression, fit: Fit) -> Iterator[dict[str, Any]]:
 
 def _reason(study: Regression, fit: Fit, index: int, term: Term) -> str:
     """Return why a predictor has no coefficient, with a remedy in the case of separation."""
-    if fit.why[index] != ALIKE:
+    if fit.why[index] != SEPARATED:
         return fit.why[index]
     terms = study.predictors.terms
     splitting = [
         terms[place].name
         for place, why in fit.why.items()
-        if why == ALIKE and any(factor.kind == "number" for factor in terms[place].factors)
+        if why == SEPARATED and any(factor.kind == "number" for factor in terms[place].factors)
     ]
     if term.name in splitting:
         return "tells the answers apart without exception: leave it out, or take penalty: 1"
@@ -435,7 +435,7 @@ def _reason(study: Regression, fit: Fit, index: int, term: Term) -> str:
         and other.factors[0].column == term.factors[0].column
         and other.factors[0].kind == "level"
     ]
-    if fit.why.get(0) == ALIKE and not terms[0].factors and all(place in fit.why for place in others) and others:
+    if fit.why.get(0) == SEPARATED and not terms[0].factors and all(place in fit.why for place in others) and others:
         return f"all in {term.factors[0].against} answer alike: take another reference, or penalty: 1"
     return "all in it answer alike: leave it out, or take penalty: 1"
 
@@ -463,7 +463,7 @@ def _title(study: Regression, fit: Fit) -> str:
         text += f", {round(fit.total):,} in all"
     else:
         text += f", {round(fit.total):,} yes"
-    if study.kind != LINEAR and fit.step > SETTLED * 1.05:  # the ledger rounds to millionths
+    if study.kind != LINEAR and fit.step > TOLERANCE * 1.05:  # the ledger rounds to millionths
         text += f"; NOT SETTLED: the last round still moved it by {fit.step:.2g} standard errors"
     return text
 

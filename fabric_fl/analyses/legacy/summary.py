@@ -10,11 +10,11 @@ import numpy as np
 
 from fabric_fl._text import count_of
 from fabric_fl.analyses import encoding
-from fabric_fl.analyses.computation import Model, Study, too_few
+from fabric_fl.analyses.computation import Model, Study, too_few_records_error
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.design_matrix import Factor, Float64, chosen_columns, in_large_groups, levels
-from fabric_fl.analyses.regression.likelihood import parts
+from fabric_fl.analyses.regression.likelihood import chunk_slices
 from fabric_fl.analyses.report import Report, measured
 from fabric_fl.data.schema import Number
 from fabric_fl.data.table import Table
@@ -71,7 +71,7 @@ class Summary(Study):
         count = len(self.factors)
         upper = np.triu_indices(count)
         known, values, squares, products = (np.zeros((count, count)) for _ in range(4))
-        for rows in parts(len(table)):
+        for rows in chunk_slices(len(table)):
             x = np.column_stack([factor.values(table, rows) for factor in self.factors])
             given = np.column_stack([table.given(factor.column.name)[rows] for factor in self.factors]).astype(
                 np.float64
@@ -86,7 +86,7 @@ class Summary(Study):
     def _numbers(self, model: Model) -> Float64:
         numbers = encoding.from_steps(encoding.totals(model, self.organisations, self.width), _BITS)
         if not numbers[0]:
-            raise too_few("no records are left")
+            raise too_few_records_error("no records are left")
         return numbers
 
     def report(self, model: Model) -> Report:

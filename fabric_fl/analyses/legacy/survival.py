@@ -10,7 +10,7 @@ import numpy as np
 
 from fabric_fl._text import count_of
 from fabric_fl.analyses import encoding
-from fabric_fl.analyses.computation import Model, Study, too_few
+from fabric_fl.analyses.computation import Model, Study, too_few_records_error
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.design_matrix import complete, in_large_groups, in_units
@@ -19,12 +19,12 @@ from fabric_fl.analyses.stats.distributions import chi_squared_p
 from fabric_fl.analyses.survival.kaplanmeier import (
     Counts,
     Curve,
-    cells_told,
+    cells_note,
     group_of,
+    kaplan_meier,
     log_rank,
     names_of,
     round_times,
-    shares,
     time_and_groups,
 )
 from fabric_fl.data.table import Table
@@ -88,14 +88,14 @@ class Survival(Study):
         """
         totals = encoding.totals(model, self.organisations, self.width).reshape(len(self.groups), self.steps, 2)
         if not totals.any():
-            raise too_few("no records are left")
+            raise too_few_records_error("no records are left")
         return np.asarray(totals, np.int64)
 
     def report(self, model: Model) -> Report:
         """Return the survival table: survival and the number at risk, at selected times."""
-        return self.told(self.counts(model))
+        return self.report_of(self.counts(model))
 
-    def told(self, counts: Counts) -> Report:
+    def report_of(self, counts: Counts) -> Report:
         """Return the survival table for these counts, `[group, step, (event, censored)]`."""
         curves = self.curves_of(counts)
         total, events = int(counts.sum()), int(counts[:, :, 0].sum())
@@ -109,7 +109,7 @@ class Survival(Study):
             cells = [f"{curve.survival[curve.at(time)]:.3f} ({_at_risk(curve, time):,})" for time in times]
             lines.append((curve.group or "all", *cells, median))
         facts: dict[str, float] = {"records": total, "events": events}
-        notes = [cells_told(name)]
+        notes = [cells_note(name)]
         if len(curves) > 1:
             chi_squared, freedom = log_rank(counts)
             p = chi_squared_p(chi_squared, freedom)
@@ -131,7 +131,7 @@ def _curve(group: str, counts: Counts, step: float) -> Curve:
     events, ends = counts[:, 0], counts.sum(axis=1)
     at_risk = ends.sum() - np.concatenate([[0], np.cumsum(ends)[:-1]])
     time = np.arange(len(events), dtype=np.float64) * step
-    return Curve(group, time, at_risk, events, *shares(events, at_risk))
+    return Curve(group, time, at_risk, events, *kaplan_meier(events, at_risk))
 
 
 def _times(curves: list[Curve]) -> list[float]:

@@ -12,9 +12,9 @@ import numpy as np
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.linked.errors import CrossingError
-from fabric_fl.analyses.linked.party import Brought, Plan
-from fabric_fl.analyses.linked.record_linkage import Key, alike
-from fabric_fl.analyses.linked.regressions import apart, singles_out
+from fabric_fl.analyses.linked.party import HolderInput, Plan
+from fabric_fl.analyses.linked.record_linkage import Key, normalise
+from fabric_fl.analyses.linked.regressions import cannot_fit_error, singles_out
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.design_matrix import Float64, Predictors, complete, in_units, predictors
 from fabric_fl.data.schema import Number, YesNo
@@ -27,7 +27,7 @@ _BITS = {LINEAR: 16, LOGISTIC: 13}
 _MAX_SUM_OF_SQUARES = 2.0**61
 
 
-class Joint:
+class LinkedDesign:
     """The predictors and outcome of one linked regression, across all holders.
 
     Args:
@@ -98,7 +98,7 @@ class Joint:
         target = [self.target.name] if self.target.name in table.values else []
         return table.take(complete(table, own, target))
 
-    def brought(self, owner: str, table: Table, people: Mapping[str, Sequence[str]]) -> Brought:
+    def holder_input(self, owner: str, table: Table, people: Mapping[str, Sequence[str]]) -> HolderInput:
         """Return an organisation's input: linkage keys and fixed-point columns.
 
         Args:
@@ -111,9 +111,9 @@ class Joint:
         """
         numbers = self._numbers(owner, self._levelled(table))
         if (numbers.astype(np.float64) ** 2).sum(axis=1).max(initial=0.0) >= _MAX_SUM_OF_SQUARES:
-            raise apart("a column has extreme values")
+            raise cannot_fit_error("a column has extreme values")
         self._require_groups(owner, numbers)
-        return Brought(self._keys(people, len(table)), numbers.view(np.uint64))
+        return HolderInput(self._keys(people, len(table)), numbers.view(np.uint64))
 
     def _numbers(self, owner: str, table: Table) -> np.ndarray[Any, np.dtype[np.int64]]:
         places = [place for place, term in enumerate(self.predictors.terms) if place and self._owner(term) == owner]
@@ -122,15 +122,15 @@ class Joint:
         bits = [self.bits[place - 1] for place in places]
         if self.owners[-1] == owner:
             values = table.values[self.target.name]
-            answers = values.astype(np.float64)
+            outcomes = values.astype(np.float64)
             if isinstance(self.target, Number):
                 center, scale = map(float, self.terms.scaling[self.target.name])
-                answers = (in_units(self.target, values) - center) / scale
-            columns.append(answers)
+                outcomes = (in_units(self.target, values) - center) / scale
+            columns.append(outcomes)
             bits.append(self.bits[-1])
         scaled = [np.rint(column * 2.0**power) for column, power in zip(columns, bits, strict=True)]
         if any(np.abs(column).max(initial=0.0) >= 2.0**31 for column in scaled):
-            raise apart("a column has extreme values")
+            raise cannot_fit_error("a column has extreme values")
         return np.asarray(np.stack(scaled), np.int64)
 
     def _require_groups(self, owner: str, numbers: np.ndarray[Any, np.dtype[np.int64]]) -> None:
@@ -175,7 +175,7 @@ class Joint:
         """Return each record's linkage key under each rule: its normalised identifying fields."""
         words = self.crossing.words
         known = {
-            word: list(texts) if words[word] == "date" else [alike(words[word], word, text) for text in texts]
+            word: list(texts) if words[word] == "date" else [normalise(words[word], word, text) for text in texts]
             for word, texts in people.items()
         }
         keys: list[list[Key]] = [[] for _ in range(records)]
@@ -189,7 +189,7 @@ class Joint:
         return keys
 
 
-def used(keys: Sequence[Sequence[Key]]) -> int:
+def count_linkable(keys: Sequence[Sequence[Key]]) -> int:
     """Return the number of records with at least one linkage key that is unique in the table."""
     times = Counter((rule, key) for record in keys for rule, key in enumerate(record) if key)
     return sum(any(times[rule, key] == 1 for rule, key in enumerate(record)) for record in keys)

@@ -20,12 +20,12 @@ class MessageError(FabricFLError):
 
     Attributes:
         name: Name of the message.
-        seats: The parties that may be at fault.
+        parties: The parties that may be at fault.
     """
 
     code = "FL-EXCHANGE-MESSAGE"
     remedy = "The round is run again with new keys. Ask these organisations which program they use."
 
-    def __init__(self, message: str, name: str, seats: tuple[int, ...]) -> None:
+    def __init__(self, message: str, name: str, parties: tuple[int, ...]) -> None:
         super().__init__(message)
-        self.name, self.seats = name, seats
+        self.name, self.parties = name, parties

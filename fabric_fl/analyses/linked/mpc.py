@@ -1,6 +1,6 @@
 """Four-party secure computation (MPC) with replicated secret sharing: each party holds three of four shares.
 
-The code calls a party a seat, and a share a part. All arithmetic is on unsigned 64-bit integers modulo 2^64, as in
+The code calls a share a part. All arithmetic is on unsigned 64-bit integers modulo 2^64, as in
 numpy. docs/crossing-protocol.md explains why each message reveals nothing to its reader.
 
 References:
@@ -27,8 +27,8 @@ Parts = list[UInt64 | None]
 """The four additive shares of a table, each `[rows, people]`; None for the share that this party lacks."""
 Shape = tuple[int, ...]
 
-SEATS = (0, 1, 2, 3)
-PAIRS = tuple(combinations(SEATS, 2))
+PARTIES = (0, 1, 2, 3)
+PAIRS = tuple(combinations(PARTIES, 2))
 
 
 def hashed(domain: str, *fields: str | int | bytes) -> bytes:
@@ -46,9 +46,9 @@ def stream(key: bytes, label: str, shape: Shape) -> UInt64:
     return numbers.astype(np.uint64, copy=False)
 
 
-def others(*seats: int) -> tuple[int, ...]:
+def others(*parties: int) -> tuple[int, ...]:
     """Return the indices of the other parties, ascending."""
-    return tuple(seat for seat in SEATS if seat not in seats)
+    return tuple(party for party in PARTIES if party not in parties)
 
 
 @dataclass(frozen=True)
@@ -117,25 +117,25 @@ class Exchange:
         if reader is not None and shape is not None:
             self._readers[name] = shape, reader
 
-    def masked(self, label: str, seat: int, name: str, shape: Shape) -> UInt64:
-        """Return the keystream that masks a message from `seat`, which lacks the key."""
-        return stream(self.keys[seat], f"{label}/{self.number}/{name}", shape)
+    def masked(self, label: str, party: int, name: str, shape: Shape) -> UInt64:
+        """Return the keystream that masks a message from `party`, which lacks the key."""
+        return stream(self.keys[party], f"{label}/{self.number}/{name}", shape)
 
-    def bring(self, name: str, owner: int, shape: Shape, numbers: UInt64 | None) -> Parts:
+    def share_input(self, name: str, owner: int, shape: Shape, numbers: UInt64 | None) -> Parts:
         """Secret-share a table that only its owner knows.
 
         Returns:
             The table's shares. The share with the owner's index is available after `take`.
         """
         full, parts = f"{name}.{owner}", Parts(4 * [None])
-        for seat in others(owner, self.me):
-            parts[seat] = self.masked("in", seat, full, shape)
+        for party in others(owner, self.me):
+            parts[party] = self.masked("in", party, full, shape)
         if numbers is None:
             self.expect(full, shape, lambda message: _put(parts, owner, message))
             return parts
         rest = numbers.copy()
-        for seat in others(owner):
-            rest -= known(parts, seat)
+        for party in others(owner):
+            rest -= held_share(parts, party)
         self.write(full, rest)
         return parts
 
@@ -195,12 +195,12 @@ class Exchange:
                 self.expect(full, shape, None if self.me == hidden else reader(pair, full))
                 continue
             piece = terms(*pair)
-            for seat in pair:
-                one, other, last = sorted(written for lacking, written in names.items() if seat in lacking)
+            for party in pair:
+                one, other, last = sorted(written for lacking, written in names.items() if party in lacking)
                 if full == last:
-                    piece = piece - self.masked("open", seat, one, shape) - self.masked("open", seat, other, shape)
+                    piece = piece - self.masked("open", party, one, shape) - self.masked("open", party, other, shape)
                 else:
-                    piece = piece + self.masked("open", seat, full, shape)
+                    piece = piece + self.masked("open", party, full, shape)
             if self.me != hidden:
                 total += piece
             lock = locked(pair, full)
@@ -208,11 +208,11 @@ class Exchange:
         return total
 
 
-def opened_product(x: Parts, y: Parts) -> Callable[[int, int], UInt64]:
+def product_terms(x: Parts, y: Parts) -> Callable[[int, int], UInt64]:
     """Return the terms of Σ x·yᵀ over the people, `[rows of x, rows of y]`; see `Exchange.open`."""
 
     def terms(i: int, j: int) -> UInt64:
-        a, b, c, d = known(x, i), known(x, j), known(y, i), known(y, j)
+        a, b, c, d = held_share(x, i), held_share(x, j), held_share(y, i), held_share(y, j)
         if (i, j) == (0, 3):
             return a @ d.T + b @ (c + d).T
         return a @ (c + d).T + b @ c.T if j == i + 1 else a @ d.T + b @ c.T
@@ -220,14 +220,14 @@ def opened_product(x: Parts, y: Parts) -> Callable[[int, int], UInt64]:
     return terms
 
 
-def opened_alone(x: Parts, y: Parts, weights: UInt64) -> Callable[[int, int], UInt64]:
+def elementwise_terms(x: Parts, y: Parts, weights: UInt64) -> Callable[[int, int], UInt64]:
     """Return the terms of the elementwise Σ x·y over each subset of people that a 0-1 row of `weights` selects.
 
     The terms have the shape `[subsets, rows]`; see `Exchange.open`.
     """
 
     def terms(i: int, j: int) -> UInt64:
-        a, b, c, d = known(x, i), known(x, j), known(y, i), known(y, j)
+        a, b, c, d = held_share(x, i), held_share(x, j), held_share(y, i), held_share(y, j)
         products = a * d + b * c
         if j == i + 1:
             products += a * c
@@ -241,12 +241,12 @@ def opened_alone(x: Parts, y: Parts, weights: UInt64) -> Callable[[int, int], UI
 def constant(people: int, me: int) -> Parts:
     """Return the shares of the public constant 1 for each person, `[1, people]`."""
     zeros = np.zeros((1, people), np.uint64)
-    return [None if part == me else zeros + np.uint64(part == 0) for part in SEATS]
+    return [None if part == me else zeros + np.uint64(part == 0) for part in PARTIES]
 
 
-def nothing(shape: Shape, me: int) -> Parts:
+def zero_shares(shape: Shape, me: int) -> Parts:
     """Return the shares of a table of zeros."""
-    return [None if part == me else np.zeros(shape, np.uint64) for part in SEATS]
+    return [None if part == me else np.zeros(shape, np.uint64) for part in PARTIES]
 
 
 def mapped(change: Callable[..., UInt64], *tables: Parts) -> Parts:
@@ -259,17 +259,17 @@ def writers(name: str) -> tuple[int, ...]:
     return tuple(map(int, name.partition(".")[2]))
 
 
-def known(parts: Parts, seat: int) -> UInt64:
+def held_share(parts: Parts, party: int) -> UInt64:
     """Return the share with this index, which this party must hold."""
-    part = parts[seat]
+    part = parts[party]
     if part is None:
-        raise ValueError(f"this party lacks part {seat}")
+        raise ValueError(f"this party lacks part {party}")
     return part
 
 
-def _put(parts: Parts, seat: int, numbers: UInt64) -> None:
-    parts[seat] = numbers
+def _put(parts: Parts, party: int, numbers: UInt64) -> None:
+    parts[party] = numbers
 
 
-def _add(parts: Parts, seat: int, numbers: UInt64) -> None:
-    parts[seat] = known(parts, seat) + numbers
+def _add(parts: Parts, party: int, numbers: UInt64) -> None:
+    parts[party] = held_share(parts, party) + numbers

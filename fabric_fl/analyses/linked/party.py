@@ -18,25 +18,25 @@ from fabric_fl.analyses.linked import record_linkage
 from fabric_fl.analyses.linked.errors import CrossingError
 from fabric_fl.analyses.linked.mpc import (
     PAIRS,
-    SEATS,
+    PARTIES,
     Exchange,
     Parts,
     Received,
     UInt64,
     constant,
+    elementwise_terms,
     hashed,
-    known,
+    held_share,
     mapped,
-    nothing,
-    opened_alone,
-    opened_product,
     others,
+    product_terms,
     stream,
+    zero_shares,
 )
 from fabric_fl.analyses.linked.record_linkage import Key, Places
 from fabric_fl.analyses.linked.regressions import (
     Products,
-    apart,
+    cannot_fit_error,
     columns_with,
     logistic,
     people_for,
@@ -87,7 +87,7 @@ class Plan:
 
 
 @dataclass(frozen=True)
-class Seating:
+class PartyRound:
     """A round, and the order of its four parties.
 
     Attributes:
@@ -104,7 +104,7 @@ class Seating:
 
 
 @dataclass(frozen=True)
-class Brought:
+class HolderInput:
     """A holder's private input to a linked regression.
 
     Attributes:
@@ -115,7 +115,7 @@ class Brought:
     keys: Sequence[Sequence[Key]] = field(repr=False)
     columns: UInt64 = field(repr=False)
 
-    def ordered(self, own: bytes, opened: str) -> Brought:
+    def ordered(self, own: bytes, opened: str) -> HolderInput:
         """Return the records in a secret pseudorandom order that does not depend on their order in the file."""
         rows = np.ascontiguousarray(self.columns.T.astype("<u8"))
         ranks = [
@@ -123,7 +123,7 @@ class Brought:
             for keys, row in zip(self.keys, rows, strict=True)
         ]
         order = sorted(range(len(ranks)), key=ranks.__getitem__)
-        return Brought([self.keys[place] for place in order], np.ascontiguousarray(self.columns[:, order]))
+        return HolderInput([self.keys[place] for place in order], np.ascontiguousarray(self.columns[:, order]))
 
 
 @dataclass(frozen=True)
@@ -139,28 +139,35 @@ class Outcome:
     beta: Float64 | None
 
 
-class Seat:
+class Party:
     """One of the four parties in a round of a linked regression.
 
     Args:
         plan: Public description of the task's columns.
-        seating: The round and its parties.
+        party_round: The round and its parties.
         key: This party's masking key for the task.
         publics: The others' public keys, by MSP id.
-        brought: This party's input; None if it holds no columns.
+        holder_input: This party's input; None if it holds no columns.
     """
 
     def __init__(
-        self, plan: Plan, seating: Seating, key: MaskingKey, publics: Mapping[str, str], brought: Brought | None
+        self,
+        plan: Plan,
+        party_round: PartyRound,
+        key: MaskingKey,
+        publics: Mapping[str, str],
+        holder_input: HolderInput | None,
     ) -> None:
-        self._plan, self._seating, self._key, self._publics = plan, seating, key, publics
-        self._me = seating.me
-        self._brought = None if brought is None else brought.ordered(key.private, seating.opened)
+        self._plan, self._party_round, self._key, self._publics = plan, party_round, key, publics
+        self._me = party_round.me
+        self._input = None if holder_input is None else holder_input.ordered(key.private, party_round.opened)
         self._numbers = count(1)
         self._keys: dict[int, bytes] = {}
-        self._first = seating.names.index(plan.owners[-1])
-        self._following = tuple(seat for seat in SEATS if seating.names[seat] in plan.owners and seat != self._first)
-        self._columns = {seat: plan.of(seating.names[seat]) for seat in (self._first, *self._following)}
+        self._first = party_round.names.index(plan.owners[-1])
+        self._following = tuple(
+            party for party in PARTIES if party_round.names[party] in plan.owners and party != self._first
+        )
+        self._columns = {party: plan.of(party_round.names[party]) for party in (self._first, *self._following)}
         self._records: dict[int, int] = {}
         self._people = 0
         self._pieces: dict[str, UInt64] = {}
@@ -177,12 +184,12 @@ class Seat:
         lists = yield from self._hash_names()
         orders, pairs = yield from self._compare(lists)
         digests, own = yield from self._join(orders, pairs)
-        yield from self._look_at_columns(digests, own)
+        yield from self._check_indicators(digests, own)
         columns = self._together(own)
         width = len(self._plan.owners) + 1
         exchange = self._exchange(f"{self._people:,} people in common")
-        sums = exchange.open("sums", (width, width), opened_product(columns, columns))
-        yield from self._opened(exchange, "sums")
+        sums = exchange.open("sums", (width, width), product_terms(columns, columns))
+        yield from self._reveal(exchange, "sums")
         if not self._plan.is_logistic:
             return Outcome(self._pieces, None)
         beta = yield from self._fit(Products(signed(sums), (0, *self._plan.bits)), columns)
@@ -191,7 +198,7 @@ class Seat:
     def _exchange(self, progress: str = "") -> Exchange:
         return Exchange(next(self._numbers), self._me, self._keys, progress=progress)
 
-    def _opened(self, exchange: Exchange, name: str) -> Generator[Exchange, Received, None]:
+    def _reveal(self, exchange: Exchange, name: str) -> Generator[Exchange, Received, None]:
         """Run an exchange that reveals a sum, and keep this party's messages for the result."""
         exchange.take((yield exchange))
         known = {full: piece for full, piece in self._pieces.items() if full.partition(".")[0] != name}
@@ -200,19 +207,19 @@ class Seat:
     # ---------------------------------------------------------------- record linkage
 
     def _make_keys(self) -> Generator[Exchange, Received, None]:
-        seating, me = self._seating, self._me
+        party_round, me = self._party_round, self._me
         exchange = self._exchange("exchanging keys")
         secrets = self._key.secrets(
-            PAIR, seating.task, seating.number, seating.names[me], self._publics, seating.opened
+            PAIR, party_round.task, party_round.number, party_round.names[me], self._publics, party_round.opened
         )
 
         def pad(key: int, other: int) -> UInt64:
-            return stream(secrets[seating.names[other]], f"key/{key}", (4,))
+            return stream(secrets[party_round.names[other]], f"key/{key}", (4,))
 
-        for key in SEATS:
+        for key in PARTIES:
             maker, *readers = others(key)
             if me == maker:
-                new_key = hashed("fl/cross/key/v1", self._key.private, seating.opened, seating.number, key)
+                new_key = hashed("fl/cross/key/v1", self._key.private, party_round.opened, party_round.number, key)
                 self._keys[key] = new_key
             for reader in readers:
                 name = f"key{key}{reader}.{maker}"
@@ -234,7 +241,7 @@ class Seat:
         """Exchange the hashed linkage keys, and return the lists that this party compares, by message name."""
         exchange, rules = self._exchange("comparing names"), self._plan.rules
         lists: dict[str, UInt64] = {}
-        for key in SEATS:
+        for key in PARTIES:
             name = "held{}.{}{}{}".format(key, *others(key))
             if key == self._me:
                 exchange.expect(name)
@@ -245,10 +252,10 @@ class Seat:
         ]:
             name = f"names{reader}.{holder}"
             judges = others(reader, holder)
-            if self._me == holder and self._brought is not None:
+            if self._me == holder and self._input is not None:
                 secret = hashed("fl/cross/names/v1", *(self._keys[judge] for judge in judges))
-                keys = record_linkage.lone(self._brought.keys)
-                table = record_linkage.names(keys, secret, self._key.private, self._seating.opened, name)
+                keys = record_linkage.unique_keys(self._input.keys)
+                table = record_linkage.names(keys, secret, self._key.private, self._party_round.opened, name)
                 exchange.write(name, table + exchange.masked("lock", reader, name, table.shape))
             elif self._me in judges:
 
@@ -260,12 +267,12 @@ class Seat:
                 exchange.expect(name)
         received = yield exchange
         sizes = {name: received.sizes[name] for name in exchange.names}
-        for seat in (self._first, *self._following):
-            self._records[seat] = record_linkage.records_in(sizes, seat, rules)
-            most = self._plan.records[self._seating.names[seat]]
-            if self._records[seat] > most:
+        for party in (self._first, *self._following):
+            self._records[party] = record_linkage.records_in(sizes, party, rules)
+            most = self._plan.records[self._party_round.names[party]]
+            if self._records[party] > most:
                 raise CrossingError(
-                    f"{self._seating.names[seat]} has {self._records[seat]:,} records; {most:,} are allowed",
+                    f"{self._party_round.names[party]} has {self._records[party]:,} records; {most:,} are allowed",
                     code="FL-CROSS-MANY",
                     remedy="Nothing was compared. Ask why, or raise `records` in its part of the schema.",
                 )
@@ -278,9 +285,9 @@ class Seat:
         """Return the holders' permutations that this party knows, and the permuted positions of all matches."""
         exchange = self._exchange("comparing names")
         orders = {
-            seat: record_linkage.places(self._keys[seat], self._records[seat])
-            for seat in (self._first, *self._following)
-            if seat != self._me
+            party: record_linkage.places(self._keys[party], self._records[party])
+            for party in (self._first, *self._following)
+            if party != self._me
         }
         pairs: dict[int, UInt64] = {}
         for other in self._following:
@@ -303,8 +310,8 @@ class Seat:
 
     def _require_enough(self) -> None:
         """Reject an overlap so small that a holder could solve for individuals, or too large to compute."""
-        names, people = self._seating.names, self._people
-        most = max(self._columns, key=lambda seat: (len(self._columns[seat]), -seat))
+        names, people = self._party_round.names, self._people
+        most = max(self._columns, key=lambda party: (len(self._columns[party]), -party))
         columns = len(self._columns[most])
         if people < people_for(columns):
             passing = columns_with(people)
@@ -337,25 +344,27 @@ class Seat:
         all_records: dict[int, Parts] = {}
         for holder, columns in self._columns.items():
             shape = len(columns), self._people
-            mine = self._brought.columns if self._me == holder and self._brought is not None else None
-            all_records[holder] = exchange.bring("columns", holder, (len(columns), self._records[holder]), mine)
-            own[holder] = nothing(shape, self._me)
-            for seat in others(holder):
-                authors = others(holder, seat)
+            mine = self._input.columns if self._me == holder and self._input is not None else None
+            all_records[holder] = exchange.share_input("columns", holder, (len(columns), self._records[holder]), mine)
+            own[holder] = zero_shares(shape, self._me)
+            for party in others(holder):
+                authors = others(holder, party)
 
-                def taken(holder: int = holder, seat: int = seat) -> UInt64:
-                    return known(all_records[holder], seat)[:, orders[holder][places[holder]]]
+                def taken(holder: int = holder, party: int = party) -> UInt64:
+                    return held_share(all_records[holder], party)[:, orders[holder][places[holder]]]
 
                 exchange.share(f"columns{holder}", (authors[0], authors[1]), shape, taken, own[holder])
         received = yield exchange
         exchange.take(received)
         for holder, parts in own.items():
             if self._me != holder:  # The holder does not know which of its people were linked.
-                brought = known(all_records[holder], holder)[:, orders[holder][places[holder]]]
-                parts[holder] = known(parts, holder) + brought
+                brought = held_share(all_records[holder], holder)[:, orders[holder][places[holder]]]
+                parts[holder] = held_share(parts, holder) + brought
         return [received.digests[name] for name in sorted(exchange.names)], own
 
-    def _look_at_columns(self, digests: Sequence[str], own: Mapping[int, Parts]) -> Generator[Exchange, Received, None]:
+    def _check_indicators(
+        self, digests: Sequence[str], own: Mapping[int, Parts]
+    ) -> Generator[Exchange, Received, None]:
         """Reject indicators that hold values other than 0 and 1, or that single out a few people."""
         exchange = self._exchange(f"{self._people:,} people in common")
         numbers = stream(hashed("fl/cross/halves/v1", *digests), "halves", (self._people,))
@@ -367,14 +376,14 @@ class Seat:
             z = mapped(lambda first, part, chosen=chosen: np.concatenate([first, part[chosen]]), ones, own[holder])
             less = mapped(lambda part, first: part - first, z, ones)
             width = len(chosen) + 1
-            counts = exchange.open(f"counts{holder}", (width, width), opened_product(z, z), holder)
-            wrong = exchange.open(f"halves{holder}", (_HALVES, width), opened_alone(z, less, halves), holder)
+            counts = exchange.open(f"counts{holder}", (width, width), product_terms(z, z), holder)
+            wrong = exchange.open(f"halves{holder}", (_HALVES, width), elementwise_terms(z, less, halves), holder)
             opened[holder] = counts, wrong
         exchange.take((yield exchange))
         for holder, (counts, wrong) in opened.items():
             if holder != self._me and (wrong.any() or singles_out(signed(counts), self._plan.least)):
                 raise CrossingError(
-                    f"a yes-no column or level of {self._seating.names[holder]} singles people out",
+                    f"a yes-no column or level of {self._party_round.names[holder]} singles people out",
                     code="FL-CROSS-GROUPS",
                     remedy="Its holder should combine small levels, or leave that column out. "
                     "Then create the task again.",
@@ -382,14 +391,16 @@ class Seat:
 
     def _together(self, own: Mapping[int, Parts]) -> Parts:
         """Return the table of all columns: the constant first, the target last."""
-        rows = {column: (seat, row) for seat, columns in self._columns.items() for row, column in enumerate(columns)}
+        rows = {column: (party, row) for party, columns in self._columns.items() for row, column in enumerate(columns)}
         places = [rows[column] for column in range(len(rows))]
         ones = constant(self._people, self._me)
         return [
             None
             if part == self._me
-            else np.concatenate([known(ones, part), *(known(own[seat], part)[[row]] for seat, row in places)])
-            for part in SEATS
+            else np.concatenate(
+                [held_share(ones, part), *(held_share(own[party], part)[[row]] for party, row in places)]
+            )
+            for part in PARTIES
         ]
 
     # ---------------------------------------------------------------- the logistic regression
@@ -411,8 +422,8 @@ class Seat:
             width = len(wanted.beta)
             if not wanted.weighed:
                 exchange = self._exchange(progress)
-                total = exchange.open("slope", (width, 1), opened_product(inputs, curve))
-                yield from self._opened(exchange, "slope")
+                total = exchange.open("slope", (width, 1), product_terms(inputs, curve))
+                yield from self._reveal(exchange, "slope")
                 opened = signed(total)[:, 0]
                 continue
             exchange = self._exchange(progress)
@@ -421,22 +432,22 @@ class Seat:
                 authors = others(i, j)
 
                 def crossed(i: int = i, j: int = j, curve: Parts = curve) -> UInt64:
-                    return known(inputs, i) * known(curve, j) + known(inputs, j) * known(curve, i)
+                    return held_share(inputs, i) * held_share(curve, j) + held_share(inputs, j) * held_share(curve, i)
 
                 exchange.share("wx", (authors[0], authors[1]), (width, self._people), crossed, weighed)
             exchange.take((yield exchange))
             exchange = self._exchange(progress)
-            total = exchange.open("weight", (width, width), opened_product(weighed, inputs))
-            yield from self._opened(exchange, "weight")
+            total = exchange.open("weight", (width, width), product_terms(weighed, inputs))
+            yield from self._reveal(exchange, "weight")
             opened = signed(total)
 
     def _curve(
-        self, beta: Float64, products: Products, inputs: Parts, told: str, *, weighed: bool
+        self, beta: Float64, products: Products, inputs: Parts, progress: str, *, weighed: bool
     ) -> Generator[Exchange, Received, Parts]:
         """Return the shares of each person's predicted probability minus ½, or of its derivative if `weighed`."""
         name, bits = ("w", products.points[1]) if weighed else ("mu", products.points[0])
         while True:
-            exchange = self._exchange(told)
+            exchange = self._exchange(progress)
             reaches: dict[int, int] = {}
             if not weighed:
                 self._reach(exchange, beta, products.bits[:-1], reaches)
@@ -446,18 +457,18 @@ class Seat:
             exchange.take((yield exchange))
             reach = sum(reaches.values())
             if reach > _REACH:
-                raise apart("a prediction is beyond all bounds")
+                raise cannot_fit_error("a prediction is beyond all bounds")
             if _ROOM + reach <= self._period:
                 break
             self._period = _ROOM + reach + reach // 4
-        exchange = self._exchange(told)
-        curve = nothing((1, self._people), self._me)
+        exchange = self._exchange(progress)
+        curve = zero_shares((1, self._people), self._me)
         for i in (0, 1):
             for j in (2, 3):
                 authors = others(i, j)
 
                 def sums(i: int = i, j: int = j) -> UInt64:
-                    products = (known(block, i) * known(block, j) for block in halves)
+                    products = (held_share(block, i) * held_share(block, j) for block in halves)
                     people: list[UInt64] = [each.sum(axis=0, dtype=np.uint64) for each in products]
                     return np.concatenate(people)[np.newaxis]
 
@@ -472,11 +483,11 @@ class Seat:
         for block, start in enumerate(range(0, self._people, _BLOCK)):
             people = slice(start, min(start + _BLOCK, self._people))
             shape = rows, people.stop - people.start
-            parts = nothing(shape, self._me)
+            parts = zero_shares(shape, self._me)
             for authors, (one, other) in (((2, 3), (0, 1)), ((0, 1), (2, 3))):
 
                 def table(one: int = one, other: int = other, people: slice = people) -> UInt64:
-                    half = (known(angle, one) + known(angle, other))[people]
+                    half = (held_share(angle, one) + held_share(angle, other))[people]
                     return waves(half, self._period, bits, slope=weighed, turned=one == 2)
 
                 exchange.share(f"{name}{block}", authors, shape, table, parts)
@@ -485,20 +496,20 @@ class Seat:
 
     def _reach(self, exchange: Exchange, beta: Float64, bits: Sequence[int], reaches: dict[int, int]) -> None:
         """Exchange each holder's bound on its part of the linear predictor, and store the bounds in `reaches`."""
-        for seat, columns in self._columns.items():
-            name = f"reach.{seat}"
-            if seat != self._me or self._brought is None:
+        for party, columns in self._columns.items():
+            name = f"reach.{party}"
+            if party != self._me or self._input is None:
 
-                def read(message: UInt64, seat: int = seat) -> None:
-                    reaches[seat] = int(message[0])
+                def read(message: UInt64, party: int = party) -> None:
+                    reaches[party] = int(message[0])
 
                 exchange.expect(name, (1,), read)
                 continue
-            predicted = np.full(self._brought.columns.shape[1], beta[0] if seat == self._first else 0.0)
+            predicted = np.full(self._input.columns.shape[1], beta[0] if party == self._first else 0.0)
             for row, column in enumerate(columns):
                 if column + 1 < len(beta):  # The target has no coefficient.
-                    values = signed(self._brought.columns[row]).astype(np.float64) / 2.0 ** bits[column + 1]
+                    values = signed(self._input.columns[row]).astype(np.float64) / 2.0 ** bits[column + 1]
                     predicted = predicted + beta[column + 1] * values
             largest = float(np.abs(predicted).max(initial=0.0))
-            reaches[seat] = min(2 * math.ceil(largest / 2), 1 << 32)
-            exchange.write(name, np.array([reaches[seat]], np.uint64))
+            reaches[party] = min(2 * math.ceil(largest / 2), 1 << 32)
+            exchange.write(name, np.array([reaches[party]], np.uint64))

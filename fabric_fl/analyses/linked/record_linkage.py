@@ -38,7 +38,7 @@ _VOWELS = re.compile("([aou])e")
 _WIDTH = 2  # 64-bit words per hash
 
 
-def alike(kind: str, word: str, text: str) -> str:
+def normalise(kind: str, word: str, text: str) -> str:
     """Return an identifying field normalised for hashing.
 
     Args:
@@ -55,7 +55,7 @@ def alike(kind: str, word: str, text: str) -> str:
     return _VOWELS.sub(r"\1", "".join(filter(str.isalnum, letters)))
 
 
-def lone(keys: Sequence[Sequence[Key]]) -> list[list[Key]]:
+def unique_keys(keys: Sequence[Sequence[Key]]) -> list[list[Key]]:
     """Return each record's linkage keys, with those that occur more than once replaced by ()."""
     counts = [Counter(record[rule] for record in keys) for rule in range(len(keys[0]) if keys else 0)]
     return [[key if count[key] == 1 else () for key, count in zip(record, counts, strict=True)] for record in keys]
@@ -65,7 +65,7 @@ def names(keys: Sequence[Sequence[Key]], secret: bytes, own: bytes, opened: str,
     """Return the hashes of a holder's keys, record after record, `[records, rules, 2]`.
 
     Args:
-        keys: Linkage keys of each record, as `lone` returns them.
+        keys: Linkage keys of each record, as `unique_keys` returns them.
         secret: Hash key that only the two compared holders share.
         own: The holder's private masking key.
         opened: Id of the transaction that opened the round.
@@ -83,9 +83,9 @@ def names(keys: Sequence[Sequence[Key]], secret: bytes, own: bytes, opened: str,
     return np.frombuffer(hashes, "<u8").astype(np.uint64).reshape(len(keys), -1, _WIDTH)
 
 
-def records_in(sizes: Mapping[str, int], seat: int, rules: int) -> int:
+def records_in(sizes: Mapping[str, int], party: int, rules: int) -> int:
     """Return how many records a holder has brought, from the bytes of each message in the exchange of the hashes."""
-    name = next(name for name in sizes if name.startswith("names") and name.endswith(f".{seat}"))
+    name = next(name for name in sizes if name.startswith("names") and name.endswith(f".{party}"))
     return sizes[name] // (8 * _WIDTH * rules)
 
 

@@ -22,8 +22,8 @@ from fabric_fl.analyses.stats.sweep import sweep
 
 Int64 = npt.NDArray[np.int64]
 
-LEAST_PEOPLE = 1000
-FOR_EACH_SUM = 50
+MIN_PEOPLE = 1000
+PEOPLE_PER_SUM = 50
 """The linked people required per sum of a holder's columns: with as many sums as people, it could solve for them."""
 STEPS = 30
 _BFGS_TOLERANCE, _NEWTON_TOLERANCE = 0.005, 0.05  # standard errors
@@ -37,7 +37,7 @@ def sums_of(columns: int) -> int:
 
 def people_for(columns: int) -> int:
     """Return the minimum number of linked people if one holder contributes this many columns."""
-    return max(LEAST_PEOPLE, FOR_EACH_SUM * sums_of(columns))
+    return max(MIN_PEOPLE, PEOPLE_PER_SUM * sums_of(columns))
 
 
 def columns_with(people: int) -> int:
@@ -98,7 +98,7 @@ class Products:
         return min(18, (62 - -(-(squares + people) // 2)) // 2), min(18, (63 - squares) // 2)
 
 
-class Wanted(NamedTuple):
+class SumRequest(NamedTuple):
     """The next sum that a logistic regression needs revealed.
 
     Attributes:
@@ -112,7 +112,7 @@ class Wanted(NamedTuple):
     step: int
 
 
-Path = Generator[Wanted, Int64, Float64]
+Path = Generator[SumRequest, Int64, Float64]
 
 
 def logistic(products: Products) -> Path:
@@ -127,7 +127,7 @@ def logistic(products: Products) -> Path:
     real, people = products.real, products.people
     yes = int(products.numbers[0, -1])
     if not 0 < yes < people:
-        raise apart("all answer alike")
+        raise cannot_fit_error("all answer alike")
     mean = float(yes) / float(people)
     spread = mean * (1.0 - mean)
     inverse, fit, _, _ = sweep(real[:-1, :-1], real[:-1, -1], float(yes))
@@ -138,8 +138,8 @@ def logistic(products: Products) -> Path:
     accepted: Float64 | None = None
     previous_score, step, fresh = beta, beta, True
     for number in range(1, STEPS + 1):
-        slope = yield Wanted(beta, weighed=False, step=number)
-        g = slope_at(products, slope)
+        slope = yield SumRequest(beta, weighed=False, step=number)
+        g = score_at(products, slope)
         if accepted is not None:
             moved = beta - accepted
             if _dot(moved, g) < -0.5 * _dot(moved, previous_score):  # The step overshot.
@@ -158,16 +158,16 @@ def logistic(products: Products) -> Path:
         accepted, previous_score = beta, g
         step = _times(inverse, g)
         if math.sqrt(max(0.0, _dot(g, step))) < _BFGS_TOLERANCE:
-            weight = yield Wanted(beta, weighed=True, step=number)
-            inverse, step, _, _ = sweep(weighed_at(products, weight), g, 0.0)
+            weight = yield SumRequest(beta, weighed=True, step=number)
+            inverse, step, _, _ = sweep(information_at(products, weight), g, 0.0)
             fresh = False
             if math.sqrt(max(0.0, _dot(g, step))) < _NEWTON_TOLERANCE:
                 return beta
         beta = accepted + step
-    raise apart(f"the regression did not converge in {STEPS} steps")
+    raise cannot_fit_error(f"the regression did not converge in {STEPS} steps")
 
 
-def slope_at(products: Products, opened: Int64) -> Float64:
+def score_at(products: Products, opened: Int64) -> Float64:
     """Return the score, Σ x·(y - μ), from the revealed Σ x·(μ - ½)."""
     real, (bits, _) = products.real, products.points
     scale = _powers(products.bits[:-1], (2 * bits,))[:, 0]
@@ -175,13 +175,13 @@ def slope_at(products: Products, opened: Int64) -> Float64:
     return np.asarray((real[:-1, -1] - half) - opened.astype(np.float64) / scale)
 
 
-def weighed_at(products: Products, opened: Int64) -> Float64:
+def information_at(products: Products, opened: Int64) -> Float64:
     """Return the information matrix, Σ w·x·xᵀ, from its revealed fixed-point sums."""
     bits = products.bits[:-1]
     return np.asarray(opened.astype(np.float64) / (_powers(bits, bits) * 4.0 ** products.points[1]))
 
 
-def apart(why: str) -> CrossingError:
+def cannot_fit_error(why: str) -> CrossingError:
     """Return the error for data that cannot be fitted, because of separation or extreme values."""
     return CrossingError(why, code="FL-CROSS-APART", remedy=_SEPARATION_REMEDY)
 

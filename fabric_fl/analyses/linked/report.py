@@ -11,8 +11,8 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl._text import count_of
-from fabric_fl.analyses.linked.columns import LOGISTIC, Joint
-from fabric_fl.analyses.linked.regressions import Int64, Products, slope_at, weighed_at
+from fabric_fl.analyses.linked.columns import LOGISTIC, LinkedDesign
+from fabric_fl.analyses.linked.regressions import Int64, Products, information_at, score_at
 from fabric_fl.analyses.regression.design_matrix import Factor, Float64
 from fabric_fl.analyses.regression.formula import cell, exponential
 from fabric_fl.analyses.report import Report, equals_p, measured, p_value, ratio
@@ -35,11 +35,11 @@ class Layout:
     shapes: Mapping[str, tuple[int, ...]]
 
     @classmethod
-    def of(cls, joint: Joint) -> Layout:
+    def of(cls, design: LinkedDesign) -> Layout:
         """Return the layout for a regression."""
-        columns = len(joint.owners)  # the constant instead of the target
+        columns = len(design.owners)  # the constant instead of the target
         products = {"sums": (columns + 1, columns + 1)}
-        if joint.kind != LOGISTIC:
+        if design.kind != LOGISTIC:
             return cls(products)
         return cls({"slope": (columns,), **products, "weight": (columns, columns), "beta": (columns,)})
 
@@ -83,14 +83,14 @@ class Fit:
     squares: float = math.nan
 
 
-def fitted(joint: Joint, model: npt.NDArray[Any]) -> Fit:
+def fit_of(design: LinkedDesign, model: npt.NDArray[Any]) -> Fit:
     """Return the fitted regression that a committed model holds."""
-    totals = Layout.of(joint).read(model)
-    products = Products(totals["sums"], (0, *joint.bits))
+    totals = Layout.of(design).read(model)
+    products = Products(totals["sums"], (0, *design.bits))
     real = products.real
     total = float(real[0, -1])
-    if joint.kind == LOGISTIC:
-        g, weighed = slope_at(products, totals["slope"]), weighed_at(products, totals["weight"])
+    if design.kind == LOGISTIC:
+        g, weighed = score_at(products, totals["slope"]), information_at(products, totals["weight"])
         covariance, step, _, kept = sweep(weighed, g, 0.0)
         return Fit(products.people, total, totals["beta"].view(np.float64) + step, covariance, kept)
     inverse, beta, residual, kept = sweep(real[:-1, :-1], real[:-1, -1], float(real[-1, -1]))
@@ -99,47 +99,47 @@ def fitted(joint: Joint, model: npt.NDArray[Any]) -> Fit:
     return Fit(products.people, total, beta, inverse * (residual / freedom), kept, residual, about_mean)
 
 
-def report_of(joint: Joint, model: npt.NDArray[Any]) -> Report:
+def report_of(design: LinkedDesign, model: npt.NDArray[Any]) -> Report:
     """Return the results table of a committed model."""
-    fit = fitted(joint, model)
-    known = {part.owner: part.name or part.owner for part in joint.crossing.parts}
-    records = list(_records(joint, fit, known))
-    is_linear = joint.kind != LOGISTIC
-    unit = joint.target.unit if isinstance(joint.target, Number) else None
+    fit = fit_of(design, model)
+    known = {part.owner: part.name or part.owner for part in design.crossing.parts}
+    records = list(_records(design, fit, known))
+    is_linear = design.kind != LOGISTIC
+    unit = design.target.unit if isinstance(design.target, Number) else None
     effect = f"difference, {unit}" if is_linear and unit else "difference" if is_linear else "odds ratio"
     facts = dict(_facts(fit, is_linear=is_linear))
     return Report(
-        title=_title(joint, fit),
+        title=_title(design, fit),
         header=("", effect, "95 % interval", "p", "from"),
         lines=[_line(record, is_linear=is_linear) for record in records if is_linear or record["term"] != "intercept"],
         records=records,
         facts=facts,
         notes=tuple(_notes(facts, fit)),
-        formula=_formula(joint, fit, known),
+        formula=_formula(design, fit, known),
         picture="differences" if is_linear else "ratios",
     )
 
 
-def in_the_schemas_units(joint: Joint, fit: Fit) -> tuple[Float64, Float64]:
+def in_the_schemas_units(design: LinkedDesign, fit: Fit) -> tuple[Float64, Float64]:
     """Return coefficients and their covariance in the schema's units."""
-    matrix = joint.predictors.in_units()
-    if joint.kind == LOGISTIC:
+    matrix = design.predictors.in_units()
+    if design.kind == LOGISTIC:
         return matrix @ fit.beta, matrix @ fit.covariance @ matrix.T
-    center, scale = map(float, joint.terms.scaling[joint.target.name])
+    center, scale = map(float, design.terms.scaling[design.target.name])
     matrix = matrix * scale
     beta = matrix @ fit.beta
     beta[0] += center
     return beta, matrix @ fit.covariance @ matrix.T
 
 
-def _records(joint: Joint, fit: Fit, names: Mapping[str, str]) -> Iterator[dict[str, Any]]:
-    beta, covariance = in_the_schemas_units(joint, fit)
-    is_linear = joint.kind != LOGISTIC
+def _records(design: LinkedDesign, fit: Fit, names: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+    beta, covariance = in_the_schemas_units(design, fit)
+    is_linear = design.kind != LOGISTIC
     freedom = float(max(1, fit.people - int(fit.kept.sum()))) if is_linear else None
     critical_value = quantile(freedom)
-    for index, term in enumerate(joint.predictors.terms):
-        owner = joint.owners[index - 1] if index else ""
-        about = {"label": term.told, "from": names.get(owner, owner)}
+    for index, term in enumerate(design.predictors.terms):
+        owner = design.owners[index - 1] if index else ""
+        about = {"label": term.label, "from": names.get(owner, owner)}
         record: dict[str, Any] = {"term": term.name, "per": float(term.per)}
         if not fit.kept[index]:
             empty = dict.fromkeys(("coefficient", "standard_error", "ratio", "low", "high", "p"))
@@ -171,13 +171,15 @@ def _line(record: Mapping[str, Any], *, is_linear: bool) -> tuple[str, ...]:
     return record["label"], value, f"{low} to {high}", p_value(record["p"]), record["from"]
 
 
-def _title(joint: Joint, fit: Fit) -> str:
-    text = f"{joint.target.name}: {fit.people:,} people that {count_of(len(joint.crossing.parts), 'organisation')} know"
-    if joint.kind == LOGISTIC:
+def _title(design: LinkedDesign, fit: Fit) -> str:
+    text = (
+        f"{design.target.name}: {fit.people:,} people that {count_of(len(design.crossing.parts), 'organisation')} know"
+    )
+    if design.kind == LOGISTIC:
         return f"{text}, {round(fit.total):,} yes"
-    center, scale = map(float, joint.terms.scaling[joint.target.name])
+    center, scale = map(float, design.terms.scaling[design.target.name])
     spread = math.sqrt(fit.squares / max(1, fit.people - 1)) * scale
-    unit = f" {joint.target.unit}" if isinstance(joint.target, Number) and joint.target.unit else ""
+    unit = f" {design.target.unit}" if isinstance(design.target, Number) and design.target.unit else ""
     return f"{text}, mean {measured(fit.total / fit.people * scale + center, spread / 10)}{unit}"
 
 
@@ -202,29 +204,29 @@ def _notes(facts: Mapping[str, float], fit: Fit) -> Iterator[str]:
     yield "No single organisation saw another's columns. Nothing proves that an organisation's columns are correct."
 
 
-def _formula(joint: Joint, fit: Fit, names: Mapping[str, str]) -> str:
+def _formula(design: LinkedDesign, fit: Fit, names: Mapping[str, str]) -> str:
     """Return a spreadsheet formula for each holder's part of the linear predictor, and how to combine the parts."""
-    beta, _ = in_the_schemas_units(joint, fit)
+    beta, _ = in_the_schemas_units(design, fit)
     lines = []
-    for part in joint.crossing.parts:
+    for part in design.crossing.parts:
         points = [
-            "*".join([f"{float(beta[index]):+.12g}", *(_cell(joint, factor) for factor in term.factors)])
-            for index, term in enumerate(joint.predictors.terms)
-            if index and fit.kept[index] and joint.owners[index - 1] == part.owner
+            "*".join([f"{float(beta[index]):+.12g}", *(_cell(design, factor) for factor in term.factors)])
+            for index, term in enumerate(design.predictors.terms)
+            if index and fit.kept[index] and design.owners[index - 1] == part.owner
         ]
-        if part.owner == joint.owners[-1]:
+        if part.owner == design.owners[-1]:
             points.insert(0, f"{float(beta[0]):+.12g}")
         lines.append(f"{names.get(part.owner, part.owner)}: ={''.join(points).removeprefix('+') or '0'}")
-    add = "the sum of all points" if joint.kind != LOGISTIC else "1/(1+EXP(-points)), with the sum of all points"
-    return "\n".join([*lines, f"{joint.target.name}: {add}"])
+    add = "the sum of all points" if design.kind != LOGISTIC else "1/(1+EXP(-points)), with the sum of all points"
+    return "\n".join([*lines, f"{design.target.name}: {add}"])
 
 
-def _cell(joint: Joint, factor: Factor) -> str:
+def _cell(design: LinkedDesign, factor: Factor) -> str:
     """Return a factor as a spreadsheet computes it beside the holder's table, where numbers are not cut yet."""
     column = factor.column
-    if factor.kind != "level" or column.name not in joint.crossing.cuts:
+    if factor.kind != "level" or column.name not in design.crossing.cuts:
         return cell(factor)
-    cuts, place = joint.crossing.cuts[column.name], cell(Factor(replace(column, flagged=False), "number"))
+    cuts, place = design.crossing.cuts[column.name], cell(Factor(replace(column, flagged=False), "number"))
     given = [f'({place}<>"")'] if column.flagged else []  # an empty cell counts as 0 there
     low = [f"({place}>={cuts[factor.level - 1]})"] if factor.level else []
     high = [f"({place}<{cuts[factor.level]})"] if factor.level < len(cuts) else []

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.linked.columns import Joint
-from fabric_fl.analyses.linked.mpc import SEATS
+from fabric_fl.analyses.linked.columns import LinkedDesign
+from fabric_fl.analyses.linked.mpc import PARTIES
 from fabric_fl.analyses.linked.record_linkage import records_in
 from fabric_fl.analyses.linked.report import Layout
 from fabric_fl.data.spec import DataSpec
@@ -21,39 +21,39 @@ KIND = "crossed-"
 
 
 @lru_cache(maxsize=8)
-def joint_of(kind: str, architecture: str, data: str | None) -> Joint:
+def design_of(kind: str, architecture: str, data: str | None) -> LinkedDesign:
     """Return the regression that a task's record describes.
 
     Raises:
         StudyError: It describes none.
     """
     try:
-        return Joint(kind.removeprefix(KIND), json.loads(architecture), DataSpec.from_text(data or ""))
+        return LinkedDesign(kind.removeprefix(KIND), json.loads(architecture), DataSpec.from_text(data or ""))
     except (TypeError, ValueError, RecursionError) as error:
         raise StudyError(f"the task's model describes no regression: {error}") from error
 
 
 def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
     """Return how many numbers each organisation's update has, by name; nothing for any other task."""
-    if task.crossing is None or len(round_.selected) != len(SEATS):
+    if task.crossing is None or len(round_.selected) != len(PARTIES):
         return {}
-    joint = joint_of(task.model.kind, task.model.architecture, task.data)
-    shapes = {name: math.prod(shape) for name, shape in Layout.of(joint).shapes.items()}
-    return {who: dict(pieces_at(seat, shapes)) for seat, who in enumerate(party_order(round_))}
+    design = design_of(task.model.kind, task.model.architecture, task.data)
+    shapes = {name: math.prod(shape) for name, shape in Layout.of(design).shapes.items()}
+    return {who: dict(pieces_at(party, shapes)) for party, who in enumerate(party_order(round_))}
 
 
 def records_brought(task: Task, round_: Round, sizes: Mapping[str, int]) -> dict[str, int]:
     """Return by its name how many complete records each holder has, from the sizes of the exchange `HASHES`."""
-    crossing, owners = joint_of(task.model.kind, task.model.architecture, task.data).crossing, party_order(round_)
+    crossing, owners = design_of(task.model.kind, task.model.architecture, task.data).crossing, party_order(round_)
     return {
         part.name or part.owner: records_in(sizes, owners.index(part.owner), len(crossing.by))
         for part in crossing.parts
     }
 
 
-def pieces_at(seat: int, sizes: Mapping[str, int]) -> list[tuple[str, int]]:
+def pieces_at(party: int, sizes: Mapping[str, int]) -> list[tuple[str, int]]:
     """Return the name and length of each array that a party publishes, in order."""
-    pairs = [f"{min(seat, other)}{max(seat, other)}" for other in SEATS if other != seat]
+    pairs = [f"{min(party, other)}{max(party, other)}" for other in PARTIES if other != party]
     names = sorted(f"{name}.{pair}" for name in sizes for pair in pairs if name != "beta")
     beta = [("beta", sizes["beta"])] if "beta" in sizes else []
     return [*((name, sizes[name.partition(".")[0]]) for name in names), *beta]

@@ -15,7 +15,15 @@ from typing import Any
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.kinds.data_checks import levels_without_outcome
 from fabric_fl.analyses.kinds.regressions import SAME_LENGTH_QUESTION
-from fabric_fl.analyses.questions.columns import OUTCOMES, TREATMENTS, Columns, LeftOut, guessed, has_word, parsed
+from fabric_fl.analyses.questions.columns import (
+    OUTCOMES,
+    TREATMENTS,
+    Columns,
+    LeftOut,
+    guess_column,
+    has_word,
+    parse_schema,
+)
 from fabric_fl.analyses.questions.form import ALONG, COMPARING, KINDS, NEXT, OFTEN, SOON, WHO, QuestionForm, wording
 from fabric_fl.analyses.questions.population import History, patients
 from fabric_fl.analyses.questions.power import detectable, too_many_columns
@@ -34,7 +42,7 @@ from fabric_fl.data.schemafile import UNANSWERED
 from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.tasks.taskgroup import CURVES
 
-MOST_COLUMNS = 100
+MAX_COLUMNS = 100
 """The maximum number of columns in a question, so that people can still read it."""
 _MAX_DEFAULT_COVARIATES = 8  # With up to this many other columns, a comparison adjusts for all of them by default.
 _MAX_COUNT_QUARTILE = 10  # A column whose upper quartile is at most this is taken as a count.
@@ -47,7 +55,7 @@ _TRIAL = (Option("yes", "Yes, this was a trial"), Option("no", "No"), Option("un
 
 
 @dataclass(frozen=True)
-class Offered:
+class CandidateColumn:
     """A column that the question can use.
 
     Attributes:
@@ -66,7 +74,7 @@ class Offered:
 
 
 @dataclass(frozen=True)
-class Understood:
+class InterpretedQuestion:
     """A draft question: the interpreted table, the open points, and once these are settled the schema and plan.
 
     Attributes:
@@ -88,7 +96,7 @@ class Understood:
 
     said: QuestionForm
     look: TablePreview
-    columns: tuple[Offered, ...]
+    columns: tuple[CandidateColumn, ...]
     left_out: tuple[LeftOut, ...]
     fits: tuple[str, ...]
     times: tuple[str, ...]
@@ -120,8 +128,8 @@ class Understood:
     @property
     def question(self) -> str:
         """The question in words."""
-        said, called = self.said, self.called
-        return self.wording(said.kind).format(about=called.get(said.about), target=called[said.target])
+        form, called = self.said, self.called
+        return self.wording(form.kind).format(about=called.get(form.about), target=called[form.target])
 
     def wording(self, kind: str) -> str:
         """Return a kind of question about this outcome, with the blanks `{about}` and `{target}`."""
@@ -130,21 +138,21 @@ class Understood:
 
 
 def understand(
-    path: Path, said: QuestionForm, history: History | None = None, *, keeps_reading: bool = True
-) -> Understood:
+    path: Path, form: QuestionForm, history: History | None = None, *, keeps_reading: bool = True
+) -> InterpretedQuestion:
     """Return the draft question for a table and the analyst's answers so far, with guesses for the rest.
 
     Args:
         path: The table.
-        said: The analyst's answers so far.
+        form: The analyst's answers so far.
         history: What is known of earlier questions; None if the analyst is not asked who the patients are.
-        keeps_reading: Whether the caller keeps `Understood.reading` and can ask the analyst. If not, the table must be
-            readable with only the schema, and columns with values that do not fit are excluded.
+        keeps_reading: Whether the caller keeps the result's `reading` and can ask the analyst. If not, the table must
+            be readable with only the schema, and columns with values that do not fit are excluded.
 
     Raises:
         TableError: It is not a table, or nothing can be asked about it.
     """
-    return _QuestionBuilder(path, Columns(path, said, keeps_reading=keeps_reading), history).run()
+    return _QuestionBuilder(path, Columns(path, form, keeps_reading=keeps_reading), history).run()
 
 
 class _QuestionBuilder:
@@ -157,21 +165,21 @@ class _QuestionBuilder:
         self._said = columns.said
         self._others = [name for name in columns.fields if name not in (self._said.target, self._said.time)]
 
-    def run(self) -> Understood:
+    def run(self) -> InterpretedQuestion:
         columns = self._columns
         full_preview, table = self._look([*columns.fields])
         unfit = {need.column for need in full_preview.needs if not need.field.startswith("answer.")}
-        said = self._said = self._guessed(set() if columns.keeps_reading else unfit)
-        used = said.used or ()
+        form = self._said = self._guessed(set() if columns.keeps_reading else unfit)
+        used = form.used or ()
         look, table = self._look(used) if 1 < len(used) < len(columns.fields) else (full_preview, table)
         lines = {line.name: line for line in (*full_preview.lines, *look.lines)}
-        fixed = {said.target, said.about, said.time}
+        fixed = {form.target, form.about, form.time}
         table_needs = look.needs if len(used) > 1 else ()
-        understood = Understood(
-            said,
+        understood = InterpretedQuestion(
+            form,
             look,
             tuple(
-                Offered(lines[name], columns.labels[name], name in used, name in fixed, columns.units(name))
+                CandidateColumn(lines[name], columns.labels[name], name in used, name in fixed, columns.units(name))
                 for name in columns.fields
             ),
             tuple(columns.left_out()),
@@ -190,23 +198,25 @@ class _QuestionBuilder:
 
     def _guessed(self, unfit: set[str]) -> QuestionForm:
         """Return the analyst's answers, completed with the likeliest kind of question and the columns that it uses."""
-        said, others = self._said, self._others
+        form, others = self._said, self._others
         groups = [name for name in others if self._columns.fields[name]["kind"] != NUMBER]
         treatments = [name for name in groups if has_word(name, TREATMENTS)]
-        is_likely = {SOON: bool(said.time), OFTEN: bool(treatments)}
+        is_likely = {SOON: bool(form.time), OFTEN: bool(treatments)}
         likely = (kind for kind in KINDS if self._fits(kind) and is_likely.get(kind, True))
-        kind, about = said.kind if said.kind in KINDS else next(likely), ""
+        kind, about = form.kind if form.kind in KINDS else next(likely), ""
         if kind in COMPARING and others:
             two = [name for name in others if self._columns.has_two_values(name)]
-            about = said.about if said.about in others else guessed(treatments or two or others, TREATMENTS, OUTCOMES)
+            about = (
+                form.about if form.about in others else guess_column(treatments or two or others, TREATMENTS, OUTCOMES)
+            )
         used = [name for name in others if name not in unfit and not has_word(name, _REMARKS)]
-        if said.used is not None:
-            used = [name for name in others if name in said.used]
-        elif len(used) > (_MAX_DEFAULT_COVARIATES + 1 if about else MOST_COLUMNS) and self._columns.keeps_reading:
+        if form.used is not None:
+            used = [name for name in others if name in form.used]
+        elif len(used) > (_MAX_DEFAULT_COVARIATES + 1 if about else MAX_COLUMNS) and self._columns.keeps_reading:
             used = []
-        needed = {*used, said.target, about, said.time if kind == SOON else ""}
+        needed = {*used, form.target, about, form.time if kind == SOON else ""}
         return replace(
-            said, kind=kind, about=about, used=tuple(name for name in self._columns.fields if name in needed)
+            form, kind=kind, about=about, used=tuple(name for name in self._columns.fields if name in needed)
         )
 
     def _fits(self, kind: str) -> bool:
@@ -216,32 +226,32 @@ class _QuestionBuilder:
         is_coded = outcome == CATEGORY and self._columns.has_two_values(self._said.target) and self._said.kind == WHO
         return kind == WHO or outcome != CATEGORY or is_coded
 
-    def _needs(self, understood: Understood, table: Table | None) -> Iterator[OpenQuestion]:
+    def _needs(self, understood: InterpretedQuestion, table: Table | None) -> Iterator[OpenQuestion]:
         """Yield the points to decide about the question itself. `table` is None while the table has open points."""
-        said, used = self._said, self._said.used or ()
-        if said.kind not in understood.fits:
-            needed = _OUTCOME_NEEDED.get(said.kind, "an outcome that is yes or no, or a number")
+        form, used = self._said, self._said.used or ()
+        if form.kind not in understood.fits:
+            needed = _OUTCOME_NEEDED.get(form.kind, "an outcome that is yes or no, or a number")
             yield OpenQuestion("", f"This question needs {needed}.", "Choose another outcome, or ask something else.")
             return
-        if said.kind == SOON:
+        if form.kind == SOON:
             yield from self._about_time(table)
-        if len(used) > MOST_COLUMNS:
+        if len(used) > MAX_COLUMNS:
             yield OpenQuestion(
-                "", f"{len(used):,} columns are chosen.", f"Choose at most {MOST_COLUMNS}, or a smaller table."
+                "", f"{len(used):,} columns are chosen.", f"Choose at most {MAX_COLUMNS}, or a smaller table."
             )
-        elif len(used) < 2 or (said.kind in COMPARING and not said.about):
+        elif len(used) < 2 or (form.kind in COMPARING and not form.about):
             yield OpenQuestion("", "The question needs one more column.", "Choose it under “Your columns”.")
-        elif table is not None and self._columns.fields[said.target]["kind"] == YES_NO:
-            answers, least = table.values[said.target][table.given(said.target)], table.schema.least
+        elif table is not None and self._columns.fields[form.target]["kind"] == YES_NO:
+            answers, least = table.values[form.target][table.given(form.target)], table.schema.least
             if min(yes := int(answers.sum()), len(answers) - yes) < least:
-                text = f"{yes:,} of {len(answers):,} records have yes in “{said.target}”."
+                text = f"{yes:,} of {len(answers):,} records have yes in “{form.target}”."
                 yield OpenQuestion(
                     "", text, f"A question needs {least} with yes and {least} with no. Is the table complete?"
                 )
-        if said.about:
-            text = f"Was {understood.called[said.about]} randomised?"
+        if form.about:
+            text = f"Was {understood.called[form.about]} randomised?"
             why = "Only a randomised trial lets the result name a cause."
-            yield OpenQuestion("trial", text, why, _TRIAL, chosen=said.trial, stays=True)
+            yield OpenQuestion("trial", text, why, _TRIAL, chosen=form.trial, stays=True)
 
     def _about_time(self, table: Table | None) -> Iterator[OpenQuestion]:
         time = self._said.time
@@ -256,43 +266,43 @@ class _QuestionBuilder:
             why = "This question needs one row for each patient, with what was known on the first day."
             yield OpenQuestion("", "Each row is a period of a patient, with a start and a stop.", why)
 
-    def _planned(self, understood: Understood, table: Table) -> Understood:
+    def _planned(self, understood: InterpretedQuestion, table: Table) -> InterpretedQuestion:
         """Return the question with what it can detect; if nothing is open, also with its schema, model and plan."""
-        said, labels = self._said, self._columns.labels
+        form, labels = self._said, self._columns.labels
         kind = self._model()
-        columns = [name for name in said.used or () if name not in (said.target, said.time)]
-        if said.kind != WHO and kind != "trees":
+        columns = [name for name in form.used or () if name not in (form.target, form.time)]
+        if form.kind != WHO and kind != "trees":
             understood = replace(understood, advice=too_many_columns(table, len(columns)))
-        if said.kind in (*COMPARING, ALONG):
-            others = [name for name in columns if name != said.about]
-            size = detectable(kind, table, said.about, others, labels.get(said.about, ""))
+        if form.kind in (*COMPARING, ALONG):
+            others = [name for name in columns if name != form.about]
+            size = detectable(kind, table, form.about, others, labels.get(form.about, ""))
             understood = replace(understood, detectable=size)
         text, reading = self._columns.shared(table), understood.look.reading.renamed(labels)
-        schema = parsed(text)
-        model: dict[str, Any] = {"kind": kind} | ({"time": labels[said.time]} if said.kind == SOON else {})
+        schema = parse_schema(text)
+        model: dict[str, Any] = {"kind": kind} | ({"time": labels[form.time]} if form.kind == SOON else {})
         model |= {} if kind in ("summary", "trees") else {"columns": [labels[name] for name in columns]}
         plan = Plan(
             understood.question,
-            about=labels.get(said.about, ""),
-            trial=bool(said.about) and said.trial == "yes",
-            curves=_curves(schema, labels[said.time], labels[said.about]) if said.kind == SOON else {},
-            predicts=said.kind == NEXT,
-            replaces=said.replaces,
-            looks=said.looks,
+            about=labels.get(form.about, ""),
+            trial=bool(form.about) and form.trial == "yes",
+            curves=_curves(schema, labels[form.time], labels[form.about]) if form.kind == SOON else {},
+            predicts=form.kind == NEXT,
+            replaces=form.replaces,
+            looks=form.looks,
         )
         needs = [*understood.needs]
-        if self._columns.keeps_reading and (control := _control(table, said)):
+        if self._columns.keeps_reading and (control := _control(table, form)):
             needs.append(control)
-            model |= {"reference": {labels[said.about]: control.chosen}} if control.chosen else {}
-        if self._columns.keeps_reading and (said.trial or not said.about):
+            model |= {"reference": {labels[form.about]: control.chosen}} if control.chosen else {}
+        if self._columns.keeps_reading and (form.trial or not form.about):
             labelled = replace(table, schema=schema, values={labels[name]: each for name, each in table.values.items()})
-            plan, about_design = _with_design_answers(model, labelled, plan, said)
+            plan, about_design = _with_design_answers(model, labelled, plan, form)
             needs += about_design
-        if self._columns.keeps_reading and said.kind == SOON:
-            needs.append(horizon := _horizon(table, said))
+        if self._columns.keeps_reading and form.kind == SOON:
+            needs.append(horizon := _horizon(table, form))
             plan = replace(plan, at=None if horizon.chosen in ("", _AUTOMATIC) else float(horizon.chosen))
         if self._history is not None:
-            selection = patients(self._path, schema, reading, said, self._history)
+            selection = patients(self._path, schema, reading, form, self._history)
             needs, reading, plan = (
                 [*needs, *selection.needs],
                 selection.reading,
@@ -305,32 +315,32 @@ class _QuestionBuilder:
 
     def _model(self) -> str:
         """Return the kind of model that answers the question."""
-        said, target = self._said, self._columns.fields[self._said.target]
-        if kind := {SOON: "cox", WHO: "summary", NEXT: "trees" * said.trees}.get(said.kind):
+        form, target = self._said, self._columns.fields[self._said.target]
+        if kind := {SOON: "cox", WHO: "summary", NEXT: "trees" * form.trees}.get(form.kind):
             return kind
         if target["kind"] != NUMBER:
             return "logistic"
         counts = not target["decimals"] and "unit" not in target and target["low"] >= 0
-        quarters = self._columns.draft.quarters.get(said.target, ())
+        quarters = self._columns.draft.quarters.get(form.target, ())
         return "poisson" if counts and quarters and float(quarters[-1]) <= _MAX_COUNT_QUARTILE else "linear"
 
 
 def _with_design_answers(
-    model: Mapping[str, Any], table: Table, plan: Plan, said: QuestionForm
+    model: Mapping[str, Any], table: Table, plan: Plan, form: QuestionForm
 ) -> tuple[Plan, list[OpenQuestion]]:
     """Return a plan with the answers about the study's design, and what the analysis asks about it and the table."""
     options = {name: value for name, value in model.items() if name != "kind"}
     analysis = analysis_of(model["kind"], options, DataSpec(table.schema, plan=plan))
     if analysis is None:
         return plan, []
-    has_unused_time = bool(said.time) and model["kind"] == "logistic"
+    has_unused_time = bool(form.time) and model["kind"] == "logistic"
     needs, design = [], dict[str, bool]()
     for question in dict.fromkeys((*analysis.questions(), *[SAME_LENGTH_QUESTION] * has_unused_time)):
-        chosen = said.design.get(question.text, "")
+        chosen = form.design.get(question.text, "")
         replies = [Option(answer, answer.title(), meaning) for answer, meaning in question.choices.items()]
         needs.append(OpenQuestion(f"design.{question.text}", question.text, options=replies, chosen=chosen, stays=True))
         design |= {question.key: chosen == "yes"} if chosen else {}
-    questions, answers = [*analysis.table_questions(table)], said.reading.answers
+    questions, answers = [*analysis.table_questions(table)], form.reading.answers
     needs += (OpenQuestion.of(each) for each in questions if each.key not in answers)
     denied = (each.key.rpartition(":") for each in questions if answers.get(each.key) == "no")
     impossible = {name: tuple(levels_without_outcome(table, name)) for name, _, kind in denied if kind == POSSIBLE}
@@ -342,21 +352,21 @@ def _with_design_answers(
     return plan, needs
 
 
-def _control(table: Table, said: QuestionForm) -> OpenQuestion | None:
+def _control(table: Table, form: QuestionForm) -> OpenQuestion | None:
     """Return the question with which group the others are compared; None unless a category is asked about."""
-    column = table.schema.column(said.about) if said.about else None
+    column = table.schema.column(form.about) if form.about else None
     if not isinstance(column, Category):
         return None
-    chosen = said.control if said.control in column.answers else ""
+    chosen = form.control if form.control in column.answers else ""
     why = "The result says whether the others do better or worse than this one."
     options = [Option(level, level, "probably" * has_word(level, _CONTROLS)) for level in column.answers]
     return OpenQuestion("control", "Which is the control group?", why, options, chosen=chosen, stays=True)
 
 
-def _horizon(table: Table, said: QuestionForm) -> OpenQuestion:
+def _horizon(table: Table, form: QuestionForm) -> OpenQuestion:
     """Return the question when the groups are compared, with times for which a third of the people were followed."""
-    column = table.schema.column(said.time)
-    times = column.numbers(table.values[said.time][table.given(said.time)])
+    column = table.schema.column(form.time)
+    times = column.numbers(table.values[form.time][table.given(form.time)])
     seconds = SECONDS.get(str(getattr(column, "unit", "")))
     options = [Option(_AUTOMATIC, "As late as the follow-up allows")]
     for count, unit in _HORIZONS if seconds else ():
@@ -364,10 +374,10 @@ def _horizon(table: Table, said: QuestionForm) -> OpenQuestion:
         if 3 * (followed := int((times >= at).sum())) >= len(times):
             text = f"{count} {unit if count > 1 else unit[:-1]}"
             options.append(Option(f"{at:g}", text, f"{followed:,} followed that long"))
-    chosen, why = said.at or _AUTOMATIC, "This is fixed now, before anyone knows the result."
+    chosen, why = form.at or _AUTOMATIC, "This is fixed now, before anyone knows the result."
     if chosen not in (option.value for option in options):
         chosen, why = "", "The time that was chosen before is not among those that this table allows. Choose again."
-    elif said.replaces:
+    elif form.replaces:
         why = "If you change this after the earlier result is known, chance can look like a difference."
     return OpenQuestion(
         "at", "After how long should the result compare the groups?", why, options, chosen=chosen, stays=True
@@ -385,7 +395,7 @@ def _curves(schema: Schema, time: str, by: str) -> dict[str, Any]:
 
 
 def task_file(
-    understood: Understood,
+    understood: InterpretedQuestion,
     trainers: Sequence[str],
     is_taken: Callable[[str], bool],
     *,
@@ -403,8 +413,8 @@ def task_file(
         message: A message to the other organisations.
         population: The patients, if the analyst was not asked about them.
     """
-    said, labels = understood.said, {column.line.name: column.label for column in understood.columns}
-    words = f"{labels.get(said.about, said.kind)} {labels[said.target]}"
+    form, labels = understood.said, {column.line.name: column.label for column in understood.columns}
+    words = f"{labels.get(form.about, form.kind)} {labels[form.target]}"
     name = re.sub(r"[^a-z0-9]+", "-", words.lower()).strip("-")[:40].strip("-") or "question"
     number = 1
     while is_taken(name if number == 1 else f"{name}-{number}"):

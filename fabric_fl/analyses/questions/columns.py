@@ -69,7 +69,7 @@ class Columns:
 
     Args:
         path: The table.
-        said: The analyst's answers so far.
+        form: The analyst's answers so far.
         keeps_reading: Whether the caller keeps the reading options. The table's own codes, such as 2 for yes, then stay
             out of the schema, because they may mean the opposite in another organisation.
 
@@ -84,11 +84,11 @@ class Columns:
         TableError: It is not a table, or nothing can be asked about it.
     """
 
-    def __init__(self, path: Path, said: QuestionForm, *, keeps_reading: bool) -> None:
+    def __init__(self, path: Path, form: QuestionForm, *, keeps_reading: bool) -> None:
         self._path = path
         self.keeps_reading = keeps_reading
         self.needs: list[OpenQuestion] = []
-        self.said, self.draft = self._drafted(said)
+        self.said, self.draft = self._drafted(form)
         if kinds := self._earlier_kinds():
             self.said, self.draft = self._drafted(replace(self.said, kinds=kinds | dict(self.said.kinds)))
         self.dates = [header for header, why in self.draft.left_out.items() if why == DATES]
@@ -123,18 +123,18 @@ class Columns:
 
     def left_out(self) -> Iterator[LeftOut]:
         """Yield the other columns of the table."""
-        said = self.said
+        form = self.said
         for header, why in self.draft.left_out.items():
             if why != DATES:
                 yield LeftOut(header, why, "identifies" if why == PERSONAL else "text")
                 continue
-            counted = {"the follow-up time": (said.since, said.until), "the age": (said.born, said.aged)}
+            counted = {"the follow-up time": (form.since, form.until), "the age": (form.born, form.aged)}
             gives = " and ".join(what for what, ends in counted.items() if header in ends)
             yield LeftOut(header, f"dates, used only for {gives}" if gives else "dates", DATE)
 
     def schema(self, names: Collection[str]) -> Schema:
         """Return the schema with these columns."""
-        return parsed(self._text([self.fields[name] for name in self.fields if name in names], self.said.target))
+        return parse_schema(self._text([self.fields[name] for name in self.fields if name in names], self.said.target))
 
     def reading(self, names: Collection[str]) -> ReadingOptions:
         """Return how these columns are read."""
@@ -158,27 +158,27 @@ class Columns:
         missing = [word for word in self.draft.missing if word in NOTHING]  # Other words are specific to this table.
         return replace(self.draft, columns=columns, target=target, left_out={}, missing=missing).to_yaml()
 
-    def _drafted(self, said: QuestionForm) -> tuple[QuestionForm, SchemaDraft]:
+    def _drafted(self, form: QuestionForm) -> tuple[QuestionForm, SchemaDraft]:
         """Return the draft with the outcome that was chosen or is guessed."""
-        reading = replace(said.reading, yes={}, no={}) if self.keeps_reading else said.reading
+        reading = replace(form.reading, yes={}, no={}) if self.keeps_reading else form.reading
         try:
-            draft = draft_schema(self._path, said.target or None, reading, said.kinds)
+            draft = draft_schema(self._path, form.target or None, reading, form.kinds)
         except TableError:
-            if not said.target or not self.keeps_reading:
+            if not form.target or not self.keeps_reading:
                 raise
-            kinds = {name: kind for name, kind in said.kinds.items() if name != said.target}
+            kinds = {name: kind for name, kind in form.kinds.items() if name != form.target}
             # The outcome cannot be of the kind that was chosen, or it is that of another table.
-            return self._drafted(replace(said, kinds=kinds, target=said.target if kinds != said.kinds else ""))
+            return self._drafted(replace(form, kinds=kinds, target=form.target if kinds != form.kinds else ""))
         if not draft.columns:
             why = "; ".join(f"{header}: {why}" for header, why in list(draft.left_out.items())[:5])
             remedy = "Choose a table with one row for each record, and with names above the columns."
             raise TableError(f"nothing can be asked about this table: {why}", code="FL-DATA-TARGET", remedy=remedy)
-        if not said.target:
+        if not form.target:
             codes = [column["name"] for column in draft.columns if len(column.get("levels", ())) == 2]
             two = [*codes, *(column["name"] for column in draft.columns if column["kind"] == YES_NO)]
-            target = guessed(two or [column["name"] for column in draft.columns], OUTCOMES, TREATMENTS)
-            draft = draft_schema(self._path, target, reading, said.kinds)
-        return replace(said, target=draft.target), draft
+            target = guess_column(two or [column["name"] for column in draft.columns], OUTCOMES, TREATMENTS)
+            draft = draft_schema(self._path, target, reading, form.kinds)
+        return replace(form, target=draft.target), draft
 
     def _earlier_kinds(self) -> dict[str, str]:
         """Return the kinds that columns had in the question that is corrected, if the draft gives them others."""
@@ -270,7 +270,7 @@ class Columns:
         """Return whether the first of two dates is the later one in most records."""
         counts, target = [], self.said.target
         for first, last in ((since, until), (until, since)):
-            schema = parsed(self._text([_span(TIME, first, last), self.fields[target]], target))
+            schema = parse_schema(self._text([_span(TIME, first, last), self.fields[target]], target))
             try:
                 table = examine(self._path, schema, replace(self.reading([target]), yes={}, no={}, levels={})).table
             except TableError:
@@ -294,7 +294,7 @@ class Columns:
         return labels
 
 
-def parsed(text: str) -> Schema:
+def parse_schema(text: str) -> Schema:
     """Return the schema in a text."""
     return schema_of(loads(text, "the table", SchemaError))
 
@@ -304,7 +304,7 @@ def has_word(name: str, words: str) -> bool:
     return not {*words.split()}.isdisjoint(heading(split_legend(name)[0]).split())
 
 
-def guessed(names: Sequence[str], likely: str, unlikely: str) -> str:
+def guess_column(names: Sequence[str], likely: str, unlikely: str) -> str:
     """Return the first name with a likely word; else the last one without an unlikely word."""
     rest = [name for name in names if not has_word(name, unlikely)] or names
     return next((name for name in names if has_word(name, likely)), rest[-1])

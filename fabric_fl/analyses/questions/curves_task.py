@@ -10,7 +10,7 @@ from fabric_fl.data import DataSpec
 from fabric_fl.learning.models.description import ModelRequest
 from fabric_fl.learning.registry import KINDS
 from fabric_fl.ledger import FLLedger
-from fabric_fl.tabular.benefit.creation import created_once
+from fabric_fl.tabular.benefit.creation import ensure_task
 from fabric_fl.tabular.benefit.task import SHARED
 from fabric_fl.tasks.taskfields import with_defaults
 from fabric_fl.tasks.taskgroup import COUNTS, CURVES, curves_id, name_of
@@ -39,7 +39,7 @@ def curves_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
     if status.head.status == RUNNING or status.state == CANCELLED or not status.head.j:
         return None
     spec, initial = _spec(task, terms)
-    return created_once(ledger, store, spec, initial, _AGREED)
+    return ensure_task(ledger, store, spec, initial, _AGREED)
 
 
 def _spec(task: Task, terms: DataSpec) -> tuple[dict[str, Any], bytes]:

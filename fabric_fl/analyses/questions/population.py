@@ -45,14 +45,14 @@ class Patients:
     reading: ReadingOptions
 
 
-def patients(path: Path, schema: Schema, reading: ReadingOptions, said: QuestionForm, history: History) -> Patients:
+def patients(path: Path, schema: Schema, reading: ReadingOptions, form: QuestionForm, history: History) -> Patients:
     """Return a question's population as far as the analyst has chosen it. Earlier tables only give a hint."""
     known = {each.id: each for each in history.populations}
     needs, chosen, is_proposed = [], NEW, False
     if known:
         proposal = propose(OwnTable(path, reading=reading), schema, history.private, history.populations)
         is_proposed = proposal.population is not None
-        chosen = said.population if said.population in (*known, NEW) else ""
+        chosen = form.population if form.population in (*known, NEW) else ""
         options = [Option(value, text) for value, text in proposal.question.choices.items()]
         needs.append(
             OpenQuestion("population", proposal.question.text, proposal.reason, options, chosen=chosen, stays=True)
@@ -60,8 +60,8 @@ def patients(path: Path, schema: Schema, reading: ReadingOptions, said: Question
     population = known.get(chosen)
     if chosen == NEW:
         why = "The other organisations choose their records by this name, such as “Adults with heart failure”."
-        needs.append(OpenQuestion("patients", "Who are these patients?", why, chosen=said.patients, stays=True))
-        population = Population.named(said.patients, known) if said.patients else None
+        needs.append(OpenQuestion("patients", "Who are these patients?", why, chosen=form.patients, stays=True))
+        population = Population.named(form.patients, known) if form.patients else None
         if not is_proposed:
             others = {f"{SAME_PATIENTS}:{other}": "no" for other in known}
             reading = replace(reading, answers={**others, **reading.answers})

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from fabric_fl.analyses.stats.power import Float64, smallest
+from fabric_fl.analyses.stats.power import Float64, minimum_detectable_effect
 from fabric_fl.data import Table
 from fabric_fl.data.labels import as_words
 from fabric_fl.data.schema import Category, Column, Number, YesNo
@@ -38,7 +38,7 @@ def detectable(model: str, table: Table, about: str, adjusted: Sequence[str], la
     )
     if not len(table):
         return ""
-    answers = _values(table, target)
+    outcomes = _values(table, target)
     exposure, between = np.arange(len(table)) % 2 * 1.0, "between two groups of equal size"
     if column is not None:
         exposure, between = _values(table, column), f"by {as_words(label)}"
@@ -49,10 +49,10 @@ def detectable(model: str, table: Table, about: str, adjusted: Sequence[str], la
             f"for each {per:g} {column.unit or ''}".rstrip() + f" more of {as_words(label)}",
         )
     others = np.column_stack([np.zeros((len(table), 0)), *(_values(table, schema.column(name)) for name in numbers)])
-    size = smallest(model, answers, np.asarray(exposure, np.float64), others, table.by_group())
+    size = minimum_detectable_effect(model, outcomes, np.asarray(exposure, np.float64), others, table.by_group())
     if not math.isfinite(size):  # the column follows from the others
         return ""
-    together, locally = (_difference(model, size / math.sqrt(sites), answers, target) for sites in (SITES, 1))
+    together, locally = (_difference(model, size / math.sqrt(sites), outcomes, target) for sites in (SITES, 1))
     return (
         f"With {in_words(SITES)} organisations like yours: a difference of {together} or more {between}. "
         f"With yours only: {locally}."
@@ -78,9 +78,9 @@ def _values(table: Table, column: Column) -> Float64:
     return column.numbers(table.values[column.name])
 
 
-def _difference(model: str, size: float, answers: Float64, target: Column) -> str:
+def _difference(model: str, size: float, outcomes: Float64, target: Column) -> str:
     """Return the difference between two groups whose coefficients are `size` apart, around the overall mean."""
-    mean, ratio = float(answers.mean()), math.exp(min(size, 20.0) / 2)
+    mean, ratio = float(outcomes.mean()), math.exp(min(size, 20.0) / 2)
     if isinstance(target, Number):
         return f"{size if model == 'linear' else mean * (ratio - 1 / ratio):.2g} {target.unit or ''}".rstrip()
     if model == "cox":

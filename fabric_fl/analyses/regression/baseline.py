@@ -21,9 +21,9 @@ def characteristics(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, st
 
     Only predictors that the fit has kept are summarised, because they have enough people; see `min_cell_size.py`.
     """
-    records = round(fit.course.records)
+    records = round(fit.state.records)
     if study.kind in (LOGISTIC, COX):
-        yield f"{study.target.name}: yes", _count_and_percent(round(fit.course.answers), records)
+        yield f"{study.target.name}: yes", _count_and_percent(round(fit.state.outcome_sum), records)
     terms = study.design.terms.terms
     for column in study.design.terms.columns:
         indices = [
@@ -47,14 +47,14 @@ class _ColumnSummary:
 
     def __init__(self, study: SharedRegression, fit: Fit, column: Column, places: Sequence[int]) -> None:
         first = int(study.common)
-        course, self._column, self._places = fit.course, column, places
-        self._why = {place: int(course.why[first + place]) for place in places}
-        self._mean = {place: float(course.mean[first + place]) for place in places}
-        self._deviation = {place: float(course.deviation[first + place]) for place in places}
-        self._unknown = float(course.unknown[study.of_table.index(column.name)])  # randomly rounded to base 3
+        state, self._column, self._places = fit.state, column, places
+        self._why = {place: int(state.why[first + place]) for place in places}
+        self._mean = {place: float(state.mean[first + place]) for place in places}
+        self._deviation = {place: float(state.deviation[first + place]) for place in places}
+        self._unknown = float(state.unknown[study.table_columns.index(column.name)])  # randomly rounded to base 3
         for place in places:
             if study.design.terms.terms[place].factors[0].kind == "missing" and self._why[place] == KEPT:
-                self._unknown = self._mean[place] * course.records
+                self._unknown = self._mean[place] * state.records
 
     def rows(self, terms: Sequence[Term], records: int) -> Iterator[tuple[str, str]]:
         if isinstance(self._column, Number):

@@ -11,11 +11,11 @@ import numpy as np
 
 from fabric_fl._text import count_of
 from fabric_fl.analyses.computation import Model
-from fabric_fl.analyses.findings import ALIKE, ALMOST_THE_SAME, Findings
+from fabric_fl.analyses.findings import VIF_LIMIT, VIF_WARNING, Findings
 from fabric_fl.analyses.regression.baseline import characteristics
 from fabric_fl.analyses.regression.contrasts import Row
 from fabric_fl.analyses.regression.design_matrix import Factor, Float64, Predictors, Term, level_name
-from fabric_fl.analyses.regression.diagnostics import auc_of, between_p, link_p, time_tests
+from fabric_fl.analyses.regression.diagnostics import auc_of, heterogeneity_p, link_p, proportional_hazards_tests
 from fabric_fl.analyses.regression.fit import Fit, fit_of
 from fabric_fl.analyses.regression.formula import cell, effect, exponential, prediction
 from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON
@@ -32,15 +32,15 @@ _ALPHA = 0.05
 _MIN_RECORDS_PER_PREDICTOR = 10  # per organisation; with fewer, separate intercepts inflate the ratios
 
 
-def ratios(study: SharedRegression, model: Model) -> Report:
+def coefficient_report(study: SharedRegression, model: Model) -> Report:
     """Return the coefficient table of a committed model, or a report that says why there is none."""
-    course, _ = study.read(model)
-    if not course.settled:
-        return Report(title=study.unsettled(course), header=(), lines=(), records=())
+    state, _ = study.read(model)
+    if not state.has_converged:
+        return Report(title=study.why_no_table(state), header=(), lines=(), records=())
     fit = fit_of(study, model)
     records = list(_records(study, fit))
     facts = dict(_facts(study, fit))
-    flow = study.flow(model, round(course.records))
+    flow = study.flow(model, round(state.records))
     findings = findings_of(study, fit, facts)
     if fit.known:
         facts |= {} if findings.comparison is None else findings.comparison.facts
@@ -71,10 +71,10 @@ def ratios(study: SharedRegression, model: Model) -> Report:
         picture="" if study.penalty else "differences" if study.kind == LINEAR else "ratios",
         findings=findings,
     )
-    if not fit.known or findings.most_alike is None or findings.highest_vif < ALIKE or study.penalty:
+    if not fit.known or findings.most_alike is None or findings.highest_vif < VIF_WARNING or study.penalty:
         return report
     names, vif = " and ".join(findings.most_alike), f"VIF {findings.highest_vif:,.0f}"
-    if findings.highest_vif < ALMOST_THE_SAME:
+    if findings.highest_vif < VIF_LIMIT:
         return replace(
             report, notes=(*report.notes, f"{names} are closely related ({vif}), which widens their intervals.")
         )
@@ -85,7 +85,7 @@ def ratios(study: SharedRegression, model: Model) -> Report:
 def _why_withheld(findings: Findings, row: Row) -> str | None:
     """Return why a row's numbers are hidden in the table, or None. Programs still get the numbers."""
     column = findings.column
-    if findings.highest_vif >= ALMOST_THE_SAME and findings.joint_p is not None:
+    if findings.highest_vif >= VIF_LIMIT and findings.joint_p is not None:
         return "two columns contain almost the same information"
     if column is None or column.hazards_p is None or column.hazards_p >= _ALPHA:
         return None
@@ -95,7 +95,7 @@ def _why_withheld(findings: Findings, row: Row) -> str | None:
 
 def _has_diagnostics(fit: Fit) -> bool:
     """Return whether the last round included the test of heterogeneity between organisations."""
-    return bool(len(fit.examined.able))
+    return bool(len(fit.diagnostics.organisations))
 
 
 def _heterogeneity_cell(record: Mapping[str, Any]) -> str:
@@ -106,16 +106,16 @@ def _has_people(study: SharedRegression, fit: Fit, row: Row) -> bool:
     """Return False for a "not known" row if no record lacks the value, else True."""
     place = study.design.places.get(row.term.key)
     is_missing = len(row.term.factors) == 1 and row.term.factors[0].kind == "missing"
-    return not is_missing or place is None or bool(study.verdicts(fit.course).sizes[place])
+    return not is_missing or place is None or bool(study.verdicts(fit.state).sizes[place])
 
 
 def _records(study: SharedRegression, fit: Fit) -> Iterator[dict[str, Any]]:
     """Yield each row's estimate, interval and p-value, per `Term.per` units, or the reason why it has none."""
-    freedom = study.freedom(fit.course, fit.rank) if study.kind == LINEAR else None
+    freedom = study.freedom(fit.state, fit.rank) if study.kind == LINEAR else None
     critical_value = quantile(freedom)
     has_ratios = study.kind != LINEAR
     for index, row in enumerate(fit.rows):
-        name, label = row.term.name, row.term.told
+        name, label = row.term.name, row.term.label
         if row.where:
             name, label = f"{name} where {row.where}", f"{label}, where {row.where}"
         if row.at_mean:
@@ -151,18 +151,18 @@ def _crude_and_heterogeneity(study: SharedRegression, fit: Fit, index: int, row:
         ends = [value, value - reach * error, value + reach * error]
         if study.kind != LINEAR:
             ends = [exponential(end) for end in ends]
-        p = t_p(value / error, study.freedom(fit.course, fit.rank)) if study.kind == LINEAR else normal_p(value / error)
+        p = t_p(value / error, study.freedom(fit.state, fit.rank)) if study.kind == LINEAR else normal_p(value / error)
         crude = dict(zip(crude, (*ends, p), strict=True))
-    return crude | {"organisations_p": None if study.penalty else between_p(fit, index)}
+    return crude | {"organisations_p": None if study.penalty else heterogeneity_p(fit, index)}
 
 
 def _separation_counts(study: SharedRegression, fit: Fit, row: Row) -> str | None:
     """Return the outcome counts of a row's predictor as text if it separates the outcomes, else None."""
     form = np.append(np.zeros(int(study.common)), row.form)
-    separated = np.flatnonzero((form != 0) & (fit.course.apart > 0))
+    separated = np.flatnonzero((form != 0) & (fit.state.separated > 0))
     if not len(separated):
         return None
-    yes, no = (round(float(part[separated[0]])) for part in (fit.course.yes, fit.course.no))
+    yes, no = (round(float(part[separated[0]])) for part in (fit.state.yes, fit.state.no))
     name = study.design.terms.terms[separated[0] - study.common].name
     return f"{'' if name == row.term.name else f'{name}: '}{yes or 'none'} yes, {no or 'none'} no"
 
@@ -198,12 +198,12 @@ def baseline(study: SharedRegression, fit: Fit) -> Float64:
             return -factor.center / factor.scale
         return float(factor.kind == "level" and level_name(factor.column, factor.level) == against[factor.column.name])
 
-    return np.array([math.prod(map(value, term.factors)) for term in study.predictors(fit.course).terms])
+    return np.array([math.prod(map(value, term.factors)) for term in study.predictors(fit.state).terms])
 
 
 def _intercept(study: SharedRegression, fit: Fit) -> dict[str, Any]:
     """Return the table row of the intercept: the linear predictor of the reference record (`baseline`)."""
-    intercept = float(np.sum(baseline(study, fit) * fit.slopes)) + (0.0 if study.common else fit.level)
+    intercept = float(np.sum(baseline(study, fit) * fit.slopes)) + (0.0 if study.common else fit.intercept)
     if study.kind == LINEAR and isinstance(study.target, Number):
         center, scale = map(float, study.terms.scaling[study.target.name])
         intercept = intercept * scale + center
@@ -214,7 +214,7 @@ def _intercept(study: SharedRegression, fit: Fit) -> dict[str, Any]:
 
 def _covariance(study: SharedRegression, fit: Fit) -> tuple[tuple[float, ...], ...]:
     """Return the covariance matrix of the rows that have an estimate, per `Term.per` units; empty if unavailable."""
-    if fit.covariance is None or study.penalty or fit.course.held.any():
+    if fit.covariance is None or study.penalty or fit.state.has_prior.any():
         return ()
     estimated = [index for index in range(len(fit.rows)) if index not in fit.why]
     per = np.array([fit.rows[index].term.per for index in estimated])
@@ -236,7 +236,7 @@ def _category_tests(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, in
         if len(rows) > 1:
             values = fit.values[rows]
             statistic = float(values @ np.linalg.solve(fit.covariance[np.ix_(rows, rows)], values))
-            freedom = study.freedom(fit.course, fit.rank) if study.kind == LINEAR else None
+            freedom = study.freedom(fit.state, fit.rank) if study.kind == LINEAR else None
             p = (
                 chi_squared_p(statistic, len(rows))
                 if freedom is None
@@ -246,36 +246,36 @@ def _category_tests(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, in
 
 
 def _title(study: SharedRegression, fit: Fit, flow: Flow) -> str:
-    name, course = study.target.name, fit.course
+    name, state = study.target.name, fit.state
     records, text = flow.records, f"{name}: {flow.summary}"
     if study.kind == LINEAR and isinstance(study.target, Number):
         center, scale = map(float, study.terms.scaling[name])
-        squares = max(0.0, course.squares - course.answers**2 / course.records)
+        squares = max(0.0, state.squares - state.outcome_sum**2 / state.records)
         spread = math.sqrt(squares / max(1, records - 1)) * scale
         unit = f" {study.target.unit}" if study.target.unit else ""
-        return f"{text}, mean {measured(course.answers / course.records * scale + center, spread / 10)}{unit}"
-    return f"{text}, {round(course.answers):,} {'in all' if study.kind == POISSON else 'yes'}"
+        return f"{text}, mean {measured(state.outcome_sum / state.records * scale + center, spread / 10)}{unit}"
+    return f"{text}, {round(state.outcome_sum):,} {'in all' if study.kind == POISSON else 'yes'}"
 
 
 def _facts(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
     """Yield the statistics of the whole model that are valid for this fit, by name."""
-    course, rank, freedom = fit.course, fit.rank, study.freedom(fit.course, fit.rank)
-    yield "records", round(course.records)
+    state, rank, freedom = fit.state, fit.rank, study.freedom(fit.state, fit.rank)
+    yield "records", round(state.records)
     if study.kind == LINEAR:
         yield from _linear_fit_statistics(study, fit)
     else:
-        yield "step", course.moved
+        yield "step", state.step_length
     if study.kind == POISSON:
         yield "dispersion", fit.checks.pearson / freedom
     yield from _diagnostic_statistics(study, fit)
-    if study.penalty or study.is_robust(course) or course.held.any():
+    if study.penalty or study.is_robust(state) or state.has_prior.any():
         return
-    likelihood, null = fit.log_likelihood, course.null
+    likelihood, null = fit.log_likelihood, state.null
     parameters = rank + (study.levels if study.kind != COX else 0) + (study.kind == LINEAR)  # and the residual variance
     yield "log_likelihood", likelihood
     yield "aic", 2 * parameters - 2 * likelihood
     if study.kind != COX:  # The sample size for a Cox model's BIC is disputed.
-        yield "bic", parameters * math.log(course.records) - 2 * likelihood
+        yield "bic", parameters * math.log(state.records) - 2 * likelihood
     yield "degrees_of_freedom", rank
     if study.kind == LINEAR:
         if rank and fit.checks.pearson > 0:
@@ -287,27 +287,27 @@ def _facts(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
     yield "likelihood_ratio_p", chi_squared_p(2 * (likelihood - null), rank)
     if study.kind == LOGISTIC and null:
         yield "mcfadden_r_squared", 1 - likelihood / null
-        explained = math.expm1(2 * (null - likelihood) / course.records)
-        yield "nagelkerke_r_squared", explained / math.expm1(2 * null / course.records)
+        explained = math.expm1(2 * (null - likelihood) / state.records)
+        yield "nagelkerke_r_squared", explained / math.expm1(2 * null / state.records)
     if (link := link_p(fit)) is not None:
         yield "link_p", link
 
 
 def _linear_fit_statistics(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
     """Yield R² within organisations, its adjusted form and the residual standard error."""
-    squares, residual_squares, freedom = -2 * fit.course.null, fit.checks.pearson, study.freedom(fit.course, fit.rank)
+    squares, residual_squares, freedom = -2 * fit.state.null, fit.checks.pearson, study.freedom(fit.state, fit.rank)
     if squares > 0:
         yield "r_squared", 1 - residual_squares / squares
         yield (
             "adjusted_r_squared",
-            1 - (residual_squares / freedom) / (squares / max(1.0, fit.course.records - study.levels)),
+            1 - (residual_squares / freedom) / (squares / max(1.0, fit.state.records - study.levels)),
         )
     yield "residual_error", math.sqrt(residual_squares / freedom) * float(study.terms.scaling[study.target.name][1])
 
 
 def _diagnostic_statistics(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
     """Yield the p-values of the proportional hazards tests, and the AUC with its interval."""
-    for name, value, freedom in time_tests(study, fit):
+    for name, value, freedom in proportional_hazards_tests(study, fit):
         yield f"time_p {name}".rstrip(), chi_squared_p(value, freedom)
     auc = auc_of(fit)
     if auc is not None and auc.low is not None and auc.high is not None:
@@ -315,10 +315,10 @@ def _diagnostic_statistics(study: SharedRegression, fit: Fit) -> Iterator[tuple[
 
 
 def _notes(study: SharedRegression, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
-    course = fit.course
+    state = fit.state
     if "f" in facts:
         together = (
-            f"F({fit.rank}, {study.freedom(fit.course, fit.rank):.0f}) = {facts['f']:.2f}, {equals_p(facts['f_p'])}"
+            f"F({fit.rank}, {study.freedom(fit.state, fit.rank):.0f}) = {facts['f']:.2f}, {equals_p(facts['f_p'])}"
         )
         yield f"All columns together: {together}. R² within organisations = {facts['r_squared']:.3f}."
     elif "likelihood_ratio" in facts:
@@ -340,7 +340,7 @@ def _notes(study: SharedRegression, fit: Fit, facts: dict[str, float]) -> Iterat
     if (
         study.kind != COX
         and not study.common
-        and course.records < _MIN_RECORDS_PER_PREDICTOR * columns * study.organisations
+        and state.records < _MIN_RECORDS_PER_PREDICTOR * columns * study.organisations
     ):
         yield (
             f"Few records for {count_of(columns, 'column')}: {'differences' if study.kind == LINEAR else 'ratios'} may "
@@ -348,23 +348,23 @@ def _notes(study: SharedRegression, fit: Fit, facts: dict[str, float]) -> Iterat
         )
     if study.kind == POISSON and facts["dispersion"] > 1.5:
         yield f"The counts vary {facts['dispersion']:.1f} times as much as Poisson's model expects."
-    if study.is_robust(course):
+    if study.is_robust(state):
         yield "Standard errors are robust: they hold also where the model's spread is wrong."
     if study.penalty:
         yield (
             f"Drawn to {0 if study.kind == LINEAR else 1} by penalty {study.penalty:g}: for predictions, not for "
             "conclusions."
         )
-    for index in np.flatnonzero(course.apart).tolist():
+    for index in np.flatnonzero(state.separated).tolist():
         name = study.design.terms.terms[index - study.common].name
         yield (
             f"{name}: all who have it answer alike, or all others do. A weak prior, log-F(1,1), holds the ratios of "
             "yes-no columns."
         )
-    yield from study.design.includes(study.verdicts(fit.course))
-    for name, number in zip(study.of_table, course.unknown.tolist(), strict=True):
+    yield from study.design.merge_notes(study.verdicts(fit.state))
+    for name, number in zip(study.table_columns, state.unknown.tolist(), strict=True):
         if number >= 2 * least:
-            share = f"about {100 * number / course.records:.0f} of 100"
+            share = f"about {100 * number / state.records:.0f} of 100"
             others = "differences" if study.kind == LINEAR else "ratios"
             yield f"{name} is not known for {share}. Other {others} may be wrong by this."
 
@@ -373,7 +373,7 @@ def _diagnostic_notes(study: SharedRegression, fit: Fit, facts: dict[str, float]
     """Yield sentences about heterogeneity between organisations, proportional hazards and the AUC."""
     estimated = [index for index in range(len(fit.rows)) if index not in fit.why]
     for index in estimated:
-        p = between_p(fit, index)
+        p = heterogeneity_p(fit, index)
         if p is not None and p < _ALPHA / len(estimated) and not study.penalty:
             term = fit.rows[index].term
             curved = ", or the association is not linear" * any(factor.kind == "number" for factor in term.factors)
@@ -398,9 +398,9 @@ def _diagnostic_notes(study: SharedRegression, fit: Fit, facts: dict[str, float]
 
 def _formula(study: SharedRegression, fit: Fit) -> str:
     """Return the prediction as a spreadsheet formula, for a table with the schema's column names."""
-    terms, slopes = study.predictors(fit.course).terms, fit.slopes
+    terms, slopes = study.predictors(fit.state).terms, fit.slopes
     if not study.common:
-        terms, slopes = (Term(()), *terms), np.append(fit.level, slopes)
+        terms, slopes = (Term(()), *terms), np.append(fit.intercept, slopes)
     beta = Predictors(terms).in_units() @ slopes
     if study.kind == LINEAR:
         center, scale = map(float, study.terms.scaling[study.target.name])

@@ -18,18 +18,18 @@ import numpy.typing as npt
 from fabric_fl.analyses.encoding import Integers
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.regression.design_matrix import Factor, Predictors, Term, levels, predictors
-from fabric_fl.analyses.stats.min_cell_size import GroupCounts, People
+from fabric_fl.analyses.stats.min_cell_size import GroupCounts, PeopleCounter
 from fabric_fl.data.distinct import distinct
 from fabric_fl.data.schema import Category
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Mask
 
-KEPT, BASE, FEW, PLACES, SAME, PARTS = range(6)
+KEPT, BASE, FEW, FEW_ORGANISATIONS, SAME, FACTOR_DROPPED = range(6)
 """The status of a predictor.
 
-KEPT: in the model. BASE: its category's largest level. FEW: too few people. PLACES: enough people at too few
-organisations. SAME: nearly equal to an earlier predictor. PARTS: an interaction with a factor that is not kept.
+KEPT: in the model. BASE: its category's largest level. FEW: too few people. FEW_ORGANISATIONS: enough people at too few
+organisations. SAME: nearly equal to an earlier predictor. FACTOR_DROPPED: an interaction with a factor that is dropped.
 """
 
 _MAX_PREDICTORS = 400
@@ -41,8 +41,8 @@ class Verdicts:
 
     Attributes:
         why: Status of each predictor, such as `KEPT` or `FEW`, `[columns]`.
-        about: For `FEW` and `PLACES`, the number of organisations with enough people; for `SAME`, the index of the
-            nearly equal predictor.
+        about: For `FEW` and `FEW_ORGANISATIONS`, the number of organisations with enough people; for `SAME`, the index
+            of the nearly equal predictor.
         sizes: People in each predictor's group, rounded to base 3; for a number, those without its most common value.
     """
 
@@ -66,7 +66,7 @@ class Design:
         without: Columns that cannot be predictors, such as the target.
 
     Attributes:
-        told: The terms that the results table shows, one per row.
+        shown: The terms that the results table shows, one per row.
         terms: The candidate predictors.
 
     Raises:
@@ -76,10 +76,10 @@ class Design:
     def __init__(
         self, terms: DataSpec, names: Sequence[str], reference: Mapping[str, str], without: Sequence[str]
     ) -> None:
-        self.told = predictors(terms, names, reference, intercept=False, without=without)
+        self.shown = predictors(terms, names, reference, intercept=False, without=without)
         singles: dict[str, tuple[Factor, ...]] = {}
         by_key: dict[tuple[str, ...], Term] = {}
-        for term in self.told.terms:
+        for term in self.shown.terms:
             if len(term.factors) == 1:
                 column = term.factors[0].column.name
                 singles.setdefault(column, tuple(_candidate_factors(term.factors[0])))
@@ -104,7 +104,7 @@ class Design:
         return {term.key: index for index, term in enumerate(self.terms.terms)}
 
     @cached_property
-    def marks(self) -> tuple[int, ...]:
+    def indicators(self) -> tuple[int, ...]:
         """Return the indices of the indicator (0 or 1) predictors."""
         return tuple(
             index
@@ -124,7 +124,7 @@ class Design:
     @cached_property
     def pairs(self) -> tuple[tuple[int, int], ...]:
         """Return the pairs of indicators that could be nearly equal: those from different table columns."""
-        singles = [index for index in self.marks if len(self.terms.terms[index].factors) == 1]
+        singles = [index for index in self.indicators if len(self.terms.terms[index].factors) == 1]
         column = {index: self.terms.terms[index].factors[0].column.name for index in singles}
         return tuple(pair for pair in combinations(singles, 2) if column[pair[0]] != column[pair[1]])
 
@@ -140,12 +140,12 @@ class Design:
 
     def products_with(self, name: str) -> tuple[str, ...]:
         """Return the columns that interact with this one, if it is a category or a yes-no column."""
-        products = (term.factors for term in self.told.terms if len(term.factors) == 2)
+        products = (term.factors for term in self.shown.terms if len(term.factors) == 2)
         pairs = (pair for factors in products for pair in (factors, factors[::-1]))
         others = (other.column.name for own, other in pairs if own.column.name == name and levels(own.column))
         return tuple(dict.fromkeys(others))
 
-    def count(self, table: Table, people: People, *, any_sums: bool) -> list[int]:
+    def count(self, table: Table, people: PeopleCounter, *, any_sums: bool) -> list[int]:
         """Return an organisation's encoded count for every group; see `GroupCounts`.
 
         Args:
@@ -159,22 +159,25 @@ class Design:
         indicators: dict[int, Mask] = {}
         for index, (term, cells) in enumerate(zip(self.terms.terms, self._cells, strict=True)):
             values = Predictors((term,)).matrix(table)[:, 0]
-            if index in self.marks:
+            if index in self.indicators:
                 indicators[index] = values > 0
             if (values == values[0]).all():
                 counts += [0] * cells
             else:
-                counts += [people.told(members, label) for label, members in _groups(term, table, values)]
+                counts += [people.encoded_count(members, label) for label, members in _groups(term, table, values)]
         for first, second in self.pairs:
             differ = indicators[first] != indicators[second]
             label = "|".join(sorted(self.terms.terms[index].name for index in (first, second)))
             if differ.all() or not differ.any():
                 counts += [0, 0]
             else:
-                counts += [people.told(differ, f"{label} differ"), people.told(~differ, f"{label} agree")]
+                counts += [
+                    people.encoded_count(differ, f"{label} differ"),
+                    people.encoded_count(~differ, f"{label} agree"),
+                ]
         return counts
 
-    def joined(self, table: Table, why: npt.NDArray[np.int64]) -> Table:
+    def merge_small_levels(self, table: Table, why: npt.NDArray[np.int64]) -> Table:
         """Return the records with each small level recoded as the level that the schema's `join` names.
 
         A small level without such a rule counts as the largest level, which has no predictor.
@@ -204,7 +207,7 @@ class Design:
                 if why[places[level]] not in (KEPT, BASE) and why[places[joined]] in (KEPT, BASE):
                     yield column, level, joined
 
-    def includes(self, verdicts: Verdicts) -> Iterator[str]:
+    def merge_notes(self, verdicts: Verdicts) -> Iterator[str]:
         """Yield a sentence for each level into which small levels were merged."""
         joins = {(column.name, level): other for column, level, other in self.joins(verdicts.why)}
         merged: dict[int, list[str]] = {}
@@ -221,7 +224,7 @@ class Design:
         for place, groups in merged.items():
             yield f"{self.terms.terms[place].name} includes {' and '.join(groups)}."
 
-    def judge(self, totals: Integers, least: int) -> Verdicts:
+    def select(self, totals: Integers, least: int) -> Verdicts:
         """Return the status of each predictor, given the combined group counts and the minimum cell size."""
         counts = GroupCounts.of(totals)
         enough = counts.enough(least)
@@ -233,7 +236,7 @@ class Design:
             sizes[index] = counts.sizes[here][-1]
             if not enough[here].all():
                 few = (counts.sizes[here] < 2 * least).any()
-                why[index], about[index] = FEW if few else PLACES, counts.many[here].min()
+                why[index], about[index] = FEW if few else FEW_ORGANISATIONS, counts.many[here].min()
         for places in self.alternatives.values():
             kept = [index for index in places if why[index] == KEPT]
             if kept:
@@ -245,7 +248,7 @@ class Design:
             if len(term.factors) == 2:
                 parts = {int(why[self.places[(factor.name,)]]) for factor in term.factors}
                 if parts != {KEPT}:
-                    why[index] = BASE if parts <= {KEPT, BASE} else PARTS
+                    why[index] = BASE if parts <= {KEPT, BASE} else FACTOR_DROPPED
         return Verdicts(why, about, sizes)
 
 

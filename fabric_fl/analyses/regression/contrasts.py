@@ -13,7 +13,15 @@ from itertools import product
 
 import numpy as np
 
-from fabric_fl.analyses.regression.column_selection import BASE, KEPT, PARTS, PLACES, SAME, Design, Verdicts
+from fabric_fl.analyses.regression.column_selection import (
+    BASE,
+    FACTOR_DROPPED,
+    FEW_ORGANISATIONS,
+    KEPT,
+    SAME,
+    Design,
+    Verdicts,
+)
 from fabric_fl.analyses.regression.design_matrix import Factor, Float64, Term, level_name, levels
 from fabric_fl.data.schema import Column, Number
 
@@ -67,19 +75,19 @@ class Contrasts:
             within: A column that defines subgroups. Columns that interact with it get one row per subgroup.
         """
         interacting = () if within is None else self._design.products_with(within)
-        for term in self._design.told.terms:
+        for term in self._design.shown.terms:
             if len(term.factors) == 1 and term.factors[0].column.name in interacting:
                 column = next(column for column in self._design.terms.columns if column.name == within)
                 yield from (self._row(term, (column, level)) for level in range(levels(column)))
             else:
                 yield self._row(term)
 
-    def _row(self, told: Term, where: Subgroup | None = None) -> Row:
+    def _row(self, shown: Term, where: Subgroup | None = None) -> Row:
         factors, parts = [], []
-        for factor in told.factors:
+        for factor in shown.factors:
             compared = self._compared(factor)
             if isinstance(compared, str):
-                return self._nothing(told, compared)
+                return self._nothing(shown, compared)
             factors.append(compared[0])
             parts.append(compared[1])
         term = Term(tuple(factors))
@@ -169,12 +177,12 @@ class Contrasts:
         if why == SAME:
             same = f"nearly the same as {self._design.terms.terms[about].name}"
             return f"{same}; {f'counted with {joined}' if joined else 'left out'}"
-        if why == PARTS:
+        if why == FACTOR_DROPPED:
             return "one of its columns is left out"
         unadjusted = "left out, so the other ratios are not adjusted for it"
         if joined:
             unadjusted = f"counted with {joined}"
-        if why == PLACES:
+        if why == FEW_ORGANISATIONS:
             places = {0: "no organisation has", 1: "only one organisation has"}
             return f"{places.get(about, f'{about} organisations have')} {least} of each; {unadjusted}"
         if all(factor.kind == "number" for factor in term.factors):

@@ -27,7 +27,7 @@ from fabric_fl.data.values import Mask, missing_in
 Float64 = npt.NDArray[np.float64]
 
 TIMES = " \N{MULTIPLICATION SIGN} "
-MOST = 200
+MAX_PREDICTORS = 200
 """The maximum number of predictors. An update holds their cross products, about half the square of this number."""
 
 
@@ -103,7 +103,7 @@ class Term:
         return ":".join(factor.name for factor in self.factors) or "intercept"
 
     @property
-    def told(self) -> str:
+    def label(self) -> str:
         """Return the term's label in the results table, with its unit or reference level."""
         text = TIMES.join(factor.name for factor in self.factors) or "intercept"
         amount = TIMES.join(factor.amount for factor in self.factors if factor.amount)
@@ -233,8 +233,10 @@ def predictors(
         raise StudyError("the columns name a product twice")
     if not any(term.factors for term in predictors):
         raise StudyError("there is no column to learn from")
-    if len(predictors) > MOST:
-        raise StudyError(f"the columns expand to {len(predictors)} terms, and a regression has {MOST} at most")
+    if len(predictors) > MAX_PREDICTORS:
+        raise StudyError(
+            f"the columns expand to {len(predictors)} terms, and a regression has {MAX_PREDICTORS} at most"
+        )
     return Predictors(tuple(predictors))
 
 
@@ -322,7 +324,7 @@ def chosen_columns(schema: Schema, names: Sequence[str] | None) -> tuple[Column,
     return tuple(known[name] for name in names)
 
 
-def how_many(counts: Counts, factor: Factor) -> int:
+def initial_count(counts: Counts, factor: Factor) -> int:
     """Return the initial count of a factor's level, or of its missing values."""
     column_counts = counts[factor.column.name]
     return (

@@ -19,11 +19,11 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from fabric_fl.analyses.boosting.merge_bins import joined
+from fabric_fl.analyses.boosting.merge_bins import merge_small_bins
 from fabric_fl.analyses.multiround import Reader
 from fabric_fl.analyses.regression.design_matrix import Float64, Predictors
-from fabric_fl.analyses.regression.likelihood import COX, LINEAR, over_time
-from fabric_fl.analyses.regression.local_sums import Records, added_up, checked, expected
+from fabric_fl.analyses.regression.likelihood import COX, LINEAR, schoenfeld_sums
+from fabric_fl.analyses.regression.local_sums import Records, final_checks, fitted_values, local_likelihood_sums
 from fabric_fl.analyses.stats.sweep import sweep
 
 RANGES = 50
@@ -31,13 +31,13 @@ RANGES = 50
 
 
 @dataclass(frozen=True)
-class Examined:
+class DiagnosticSums:
     """The diagnostic totals of one organisation, or of all combined.
 
     Attributes:
         spread: Per table row, the robust variance of the crude estimate.
-        apart: Per table row, Cochran's Q: the squared standardised distances of local from common estimates.
-        able: Per table row, the number of organisations that have a local estimate.
+        cochran_q: Per table row, Cochran's Q: the squared standardised distances of local from common estimates.
+        organisations: Per table row, the number of organisations that have a local estimate.
         time: In a Cox model, Σ t·(x - x̄) over events, where x̄ is the mean of the risk set.
         first: Σ t·V, where V is the covariance matrix of the risk set.
         second: Σ t²·V.
@@ -45,15 +45,15 @@ class Examined:
     """
 
     spread: Float64
-    apart: Float64
-    able: Float64
+    cochran_q: Float64
+    organisations: Float64
     time: Float64
     first: Float64
     second: Float64
     ranges: Float64
 
     @classmethod
-    def nothing(cls, family: str, rows: int, columns: int, *, has_ranges: bool = False) -> Examined:
+    def zeros(cls, family: str, rows: int, columns: int, *, has_ranges: bool = False) -> DiagnosticSums:
         """Return totals of zero for this number of table rows and predictors."""
         of_time, risks = columns * (family == COX), RANGES * has_ranges
         square = np.zeros((of_time, of_time))
@@ -63,27 +63,27 @@ class Examined:
     def numbers(self) -> Float64:
         """Return the totals as a flat vector."""
         upper = np.triu_indices(len(self.time))
-        parts = [self.spread, self.apart, self.able, self.time, self.first[upper], self.second[upper]]
+        parts = [self.spread, self.cochran_q, self.organisations, self.time, self.first[upper], self.second[upper]]
         vector: Float64 = np.concatenate([*parts, self.ranges.reshape(-1)])
         return vector
 
-    def read(self, reader: Reader) -> Examined:
+    def read(self, reader: Reader) -> DiagnosticSums:
         """Return totals of the same shape as these, read from a flat vector."""
         rows, columns = len(self.spread), len(self.time)
         upper = np.triu_indices(columns)
-        spread, apart, able = (reader.take(rows) for _ in range(3))
+        spread, cochran_q, organisations = (reader.take(rows) for _ in range(3))
         time, squares = reader.take(columns), []
         for _ in range(2):
             square = np.zeros((columns, columns))
             square[upper] = reader.take(len(upper[0]))
             squares.append(square + np.triu(square, 1).T)
         ranges = reader.take(self.ranges.size).reshape(-1, 2)
-        return Examined(spread, apart, able, time, squares[0], squares[1], ranges)
+        return DiagnosticSums(spread, cochran_q, organisations, time, squares[0], squares[1], ranges)
 
 
-def examined(
+def diagnostic_sums(
     records: Records, beta: Float64, scale: Float64, forms: Float64, *, robust: bool, measure: Float64 | None
-) -> Examined:
+) -> DiagnosticSums:
     """Return an organisation's diagnostic totals, except `spread`, which `crude_spread` computes.
 
     Args:
@@ -94,14 +94,14 @@ def examined(
         robust: Whether to use robust (sandwich) standard errors.
         measure: Each record's scaled time for the proportional hazards test; None to skip the test.
     """
-    zeros = Examined.nothing(records.family, len(forms), len(beta))
-    if not records.tell or not len(beta):
+    zeros = DiagnosticSums.zeros(records.family, len(forms), len(beta))
+    if not records.is_informative or not len(beta):
         return zeros
     cochran_q, has_estimate = _own_estimates(records, beta, scale, forms, robust=robust)
-    totals = replace(zeros, apart=cochran_q, able=has_estimate)
+    totals = replace(zeros, cochran_q=cochran_q, organisations=has_estimate)
     if records.family == COX and measure is not None:
-        x = np.concatenate([x for _, x in records.stretches(scale)])
-        time, first, second = over_time(x, records.time, records.answers > 0, x @ beta, measure, records.start)
+        x = np.concatenate([x for _, x in records.chunks(scale)])
+        time, first, second = schoenfeld_sums(x, records.time, records.outcomes > 0, x @ beta, measure, records.start)
         return replace(totals, time=time, first=first, second=second)
     return totals
 
@@ -110,19 +110,19 @@ def _own_estimates(
     records: Records, beta: Float64, scale: Float64, forms: Float64, *, robust: bool
 ) -> tuple[Float64, Float64]:
     """Return each row's contribution to Cochran's Q, and 1 for each row that has a local estimate."""
-    own = added_up(records, beta, scale)
-    inverse, step, _, has_coefficient = sweep(own.matrix, own.slope, 0.0)
+    own = local_likelihood_sums(records, beta, scale)
+    inverse, step, _, has_coefficient = sweep(own.matrix, own.score, 0.0)
     has_estimate = ((forms != 0) <= has_coefficient).all(axis=1) & (forms != 0).any(axis=1)
     if records.family == LINEAR:
-        freedom = len(records.answers) - int(has_coefficient.sum()) - 1
+        freedom = len(records.outcomes) - int(has_coefficient.sum()) - 1
         if freedom < 1:
             return np.zeros(len(forms)), np.zeros(len(forms))
-        variance = max(-2 * own.likelihood - float(own.slope @ step), 0.0) / freedom
+        variance = max(-2 * own.likelihood - float(own.score @ step), 0.0) / freedom
     else:
         variance = 1.0
     variances = ((forms @ inverse) * forms).sum(axis=1) * variance
     if robust:
-        variances = checked(records, beta, scale, inverse, forms).robust
+        variances = final_checks(records, beta, scale, inverse, forms).robust
     has_estimate = has_estimate & (variances > 0)
     distances = forms @ step
     return np.where(
@@ -132,20 +132,20 @@ def _own_estimates(
 
 def risk_ranges(records: Records, beta: Float64, scale: Float64) -> Float64:
     """Return the counts of yes and no by range of risk. Ranges with few people are merged with their neighbours."""
-    if not records.tell:
+    if not records.is_informative:
         return np.zeros((RANGES, 2))
-    risk = expected(records, beta, scale).mean
+    risk = fitted_values(records, beta, scale).mean
     indices = np.clip((risk * RANGES).astype(np.int64), 0, RANGES - 1)
     counts = np.zeros((1, RANGES, 3), np.int64)
-    for part, chosen in enumerate((records.answers > 0, records.answers <= 0, np.ones(len(risk), np.bool_))):
+    for part, chosen in enumerate((records.outcomes > 0, records.outcomes <= 0, np.ones(len(risk), np.bool_))):
         counts[0, :, part] = np.bincount(indices[chosen], minlength=RANGES)
-    merged: Float64 = joined(counts, records.table.schema.least)[0, :, :2].astype(np.float64)
+    merged: Float64 = merge_small_bins(counts, records.table.schema.least)[0, :, :2].astype(np.float64)
     return merged
 
 
 def crude_spread(
     records: Records,
-    found: Sequence[tuple[tuple[int, ...], Float64, Float64] | None],
+    estimates: Sequence[tuple[tuple[int, ...], Float64, Float64] | None],
     kept: np.ndarray[tuple[int], np.dtype[np.bool_]],
     scale: Float64,
     forms: Float64,
@@ -154,17 +154,17 @@ def crude_spread(
 
     Args:
         records: The organisation's records, with the kept predictors.
-        found: Results of the univariable regressions; see `Alone.found`.
+        estimates: Results of the univariable regressions; see `UnivariableModels.estimates`.
         kept: Mask of the kept predictors.
         scale: Divisor of each predictor, kept or not.
         forms: Contrast of each table row, `[rows, all columns]`.
     """
     variances = np.zeros(len(forms))
-    for block, own, (places, beta, inverse) in _blocks(records, [each for each in found if each is not None], kept):
+    for block, own, (places, beta, inverse) in _blocks(records, [each for each in estimates if each is not None], kept):
         rows = (forms[:, list(block)] != 0).any(axis=1)
         inside = np.ix_(places, places)
         contrasts = forms[np.ix_(rows, [block[place] for place in places])]
-        variances[rows] = checked(
+        variances[rows] = final_checks(
             own, beta[places], scale[[block[place] for place in places]], inverse[inside], contrasts
         ).robust
     return variances
@@ -172,17 +172,17 @@ def crude_spread(
 
 def _blocks(
     records: Records,
-    found: Sequence[tuple[tuple[int, ...], Float64, Float64]],
+    estimates: Sequence[tuple[tuple[int, ...], Float64, Float64]],
     kept: np.ndarray[tuple[int], np.dtype[np.bool_]],
 ) -> Iterator[tuple[tuple[int, ...], Records, tuple[list[int], Float64, Float64]]]:
     """Yield for each univariable regression its predictors, its records, and its kept indices, coefficients and A⁻¹."""
     order = {place: index for index, place in enumerate(np.flatnonzero(kept).tolist())}
-    for block, beta, inverse in found:
+    for block, beta, inverse in estimates:
         places = [place for place, column in enumerate(block) if column in order]
         if places:
-            yield block, only(records, [order[block[place]] for place in places]), (places, beta, inverse)
+            yield block, with_predictors(records, [order[block[place]] for place in places]), (places, beta, inverse)
 
 
-def only(records: Records, columns: Sequence[int]) -> Records:
+def with_predictors(records: Records, columns: Sequence[int]) -> Records:
     """Return the records with only the predictors at these indices."""
     return replace(records, predictors=Predictors(tuple(records.predictors.terms[column] for column in columns)))

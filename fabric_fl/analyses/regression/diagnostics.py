@@ -32,12 +32,12 @@ class Area:
     high: float
 
 
-def between_p(fit: Fit, row: int) -> float | None:
+def heterogeneity_p(fit: Fit, row: int) -> float | None:
     """Return the p-value of Cochran's Q for a table row; None if fewer than two organisations have an estimate."""
-    if row >= len(fit.examined.able) or row in fit.why:
+    if row >= len(fit.diagnostics.organisations) or row in fit.why:
         return None
-    organisations = round(float(fit.examined.able[row]))
-    return None if organisations < 2 else chi_squared_p(float(fit.examined.apart[row]), organisations - 1)
+    organisations = round(float(fit.diagnostics.organisations[row]))
+    return None if organisations < 2 else chi_squared_p(float(fit.diagnostics.cochran_q[row]), organisations - 1)
 
 
 def link_p(fit: Fit, dispersion: float = 1.0) -> float | None:
@@ -58,7 +58,7 @@ def link_p(fit: Fit, dispersion: float = 1.0) -> float | None:
 
 def tested_columns(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, list[int]]]:
     """Yield each column that is tested for proportional hazards with its predictors' indices, then "" with all."""
-    if not study.tests_time(fit.course) or not fit.examined.second.any():
+    if not study.tests_time(fit.state) or not fit.diagnostics.second.any():
         return
     estimated = np.flatnonzero(fit.inverse.diagonal() > 0).tolist()
     blocks: dict[str, list[int]] = {}
@@ -69,12 +69,12 @@ def tested_columns(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, lis
     yield "", estimated
 
 
-def time_tests(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float, int]]:
+def proportional_hazards_tests(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float, int]]:
     """Yield the name, chi-squared and degrees of freedom of each column's proportional hazards test.
 
     The last one, under the name "", is for all columns together.
     """
-    totals = fit.examined
+    totals = fit.diagnostics
     for name, indices in tested_columns(study, fit):
         cross = totals.first[:, indices]
         variance = totals.second[np.ix_(indices, indices)] - cross.T @ fit.inverse @ cross
@@ -86,7 +86,7 @@ def auc_of(fit: Fit) -> Estimate | None:
     """Return a logistic regression's AUC: within organisations, or in version 3 by ranges of risk."""
     if "auc" in fit.known:
         return auc_within(fit.known)
-    ranged = area(fit.examined.ranges)
+    ranged = area(fit.diagnostics.ranges)
     return None if ranged is None else Estimate(ranged.share, ranged.low, ranged.high)
 
 

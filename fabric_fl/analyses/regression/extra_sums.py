@@ -7,7 +7,7 @@ from functools import cached_property
 from typing import Any
 
 from fabric_fl.analyses.regression.column_selection import KEPT
-from fabric_fl.analyses.regression.group_contrasts import Compared, levels_of, most_settings, percentiles_of
+from fabric_fl.analyses.regression.group_contrasts import ComparedColumn, levels_of, max_settings, percentiles_of
 from fabric_fl.analyses.regression.likelihood import COX, LOGISTIC, POISSON
 from fabric_fl.analyses.regression.local_sums import OwnFit, Records
 from fabric_fl.analyses.regression.newton import NewtonState
@@ -16,7 +16,7 @@ from fabric_fl.analyses.regression.sandwich import own_squares
 from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.regression.stages import Known, Stages, triangle_size
 from fabric_fl.analyses.regression.standardisation import Risks, column_risks, risk_sizes
-from fabric_fl.analyses.survival.standardised_curves import OwnCurves, SameMix, curve_sizes
+from fabric_fl.analyses.survival.standardised_curves import OwnCurves, StandardisedCurves, curve_sizes
 from fabric_fl.analyses.survival.time_grid import Timeline
 from fabric_fl.data.schema import Column, Number
 
@@ -24,7 +24,7 @@ from fabric_fl.data.schema import Column, Number
 def stages_of(study: SharedRegression) -> Stages:
     """Return a regression's stages. They follow from its options and terms, before anything is counted."""
     counts, groups, events, at_fit, squares = ({"people": 1}, *(dict[str, int]() for _ in range(4)))
-    settings, subgroups = most_settings(study.about), most_settings(subgroup_column(study))
+    settings, subgroups = max_settings(study.about), max_settings(subgroup_column(study))
     if study.may_be_robust and study.columns > 1:
         at_fit |= {"robust squares": triangle_size(study.columns)}
     if study.kind == COX and study.about is not None:
@@ -34,7 +34,7 @@ def stages_of(study: SharedRegression) -> Stages:
         first, predictions, squares = prediction_sizes(study.kind)
         counts, at_fit = counts | first, at_fit | predictions
         if study.about is None:
-            at_fit |= {"column risks": sum(map(most_settings, study.design.terms.columns))}
+            at_fit |= {"column risks": sum(map(max_settings, study.design.terms.columns))}
         else:
             groups, risks, robust = risk_sizes(settings, subgroups, study.columns)
             at_fit, squares = at_fit | risks, squares | (robust if study.may_be_robust else {})
@@ -59,48 +59,48 @@ class Additions:
     """The comparisons and predictions that a regression adds to its fit, once its predictors are selected."""
 
     study: SharedRegression
-    course: NewtonState
+    state: NewtonState
 
-    def compared(self, column: Column | None) -> Compared | None:
+    def compared(self, column: Column | None) -> ComparedColumn | None:
         """Return the levels or values at which a column is compared; None if it has too few people for that."""
-        study, course, design = self.study, self.course, self.study.design
+        study, state, design = self.study, self.state, self.study.design
         if column is None:
             return None
-        verdicts = study.verdicts(course)
+        verdicts = study.verdicts(state)
         if not isinstance(column, Number):
             return levels_of(design, verdicts, column)
         place, square = design.places[(column.name,)], design.places.get((column.name, column.name))
         if verdicts.why[place] != KEPT:
             return None
         factor, place = design.terms.terms[place].factors[0], place + study.common
-        mean, deviation = factor.center + factor.scale * course.mean[place], factor.scale * course.deviation[place]
+        mean, deviation = factor.center + factor.scale * state.mean[place], factor.scale * state.deviation[place]
         has_square = square is not None and verdicts.why[square] == KEPT
         return percentiles_of(study.terms, column, mean, deviation, with_median=has_square)
 
     @cached_property
-    def about(self) -> Compared | None:
+    def about(self) -> ComparedColumn | None:
         """Return the levels or values of the column in question."""
         return self.compared(self.study.about)
 
     @cached_property
-    def within(self) -> Compared | None:
-        """Return the subgroups."""
+    def within(self) -> ComparedColumn | None:
+        """Return the levels that define the subgroups; None if there are none."""
         return self.compared(subgroup_column(self.study))
 
     @property
-    def all_columns(self) -> list[Compared]:
+    def all_columns(self) -> list[ComparedColumn]:
         """Return the levels or values of each column that has enough people."""
         return [compared for column in self.study.design.terms.columns if (compared := self.compared(column))]
 
     @property
     def has_other_columns(self) -> bool:
         """Return whether the model has kept more than one column of the table."""
-        return len(self.study.predictors(self.course).columns) > 1
+        return len(self.study.predictors(self.state).columns) > 1
 
     @property
     def unit(self) -> float:
         """Return the mean time in which a record's events were counted; 1 without a time."""
-        return self.course.squares / self.course.records
+        return self.state.squares / self.state.records
 
     @property
     def risks(self) -> Risks | None:
@@ -110,17 +110,17 @@ class Additions:
         return Risks(self.about, self.within, self.unit)
 
     @cached_property
-    def mix(self) -> SameMix | None:
+    def standardised_curves(self) -> StandardisedCurves | None:
         """Return the curves by the column in question."""
         if self.about is None or self.study.kind != COX:
             return None
         uses_model = self.has_other_columns or not self.about.has_levels
-        return SameMix(_timeline(self.study), self.about, self.within, uses_model, self.study.organisations)
+        return StandardisedCurves(_timeline(self.study), self.about, self.within, uses_model, self.study.organisations)
 
     @property
     def predictions(self) -> Predictions:
         """Return the predictions of a converged logistic or Poisson regression."""
-        return Predictions(self.study.kind, self.course, self.study.common)
+        return Predictions(self.study.kind, self.state, self.study.common)
 
     def totals(self, records: Records, known: Known, fit: OwnFit | None) -> dict[str, Any]:
         """Return an organisation's totals for the stage that is due.
@@ -135,18 +135,20 @@ class Additions:
             sizes = {"outcome sizes": outcome_sizes(records)} if study.kind == LOGISTIC else {}
             return {"people": table.by_group().max() + 1, **sizes}
         totals: dict[str, Any] = {}
-        if self.mix is not None:
+        if self.standardised_curves is not None:
             columns = [column.name for column in records.predictors.columns]
-            totals = OwnCurves(self.mix, table, study.time or "", study.chance).totals(known, columns, fit)
+            totals = OwnCurves(self.standardised_curves, table, study.time or "", study.chance).totals(
+                known, columns, fit
+            )
         if self.risks is not None and "group sizes" in due:
             totals["group sizes"] = self.risks.group_sizes(table)
         return totals if fit is None else totals | self._at_fit(fit, known)
 
     def _at_fit(self, fit: OwnFit, known: Known) -> dict[str, Any]:
-        due, is_robust = self.study.stages.due(known), self.study.is_robust(self.course)
+        due, is_robust = self.study.stages.due(known), self.study.is_robust(self.state)
         totals: dict[str, Any] = {}
         if "robust squares" in due and is_robust:
-            totals["robust squares"] = own_squares(fit, self.course)
+            totals["robust squares"] = own_squares(fit, self.state)
         if "predicted" in due:
             totals |= self.predictions.at_fit(fit, known, self.study.chance)
         if "column risks" in due:

@@ -46,7 +46,7 @@ class Setting:
 
 
 @dataclass(frozen=True)
-class Compared:
+class ComparedColumn:
     """The levels or values at which one column is compared.
 
     Attributes:
@@ -106,14 +106,16 @@ class Compared:
         return tuple(Group(setting.level, setting.number, estimate) for setting, estimate in pairs)
 
 
-def most_settings(column: Column | None) -> int:
+def max_settings(column: Column | None) -> int:
     """Return how many settings a column can have, before its levels are counted."""
     if column is None:
         return 0
     return 3 if isinstance(column, Number) else levels(column) + column.flagged
 
 
-def levels_of(design: Design, verdicts: Verdicts, column: Column, *, with_unknown: bool = False) -> Compared | None:
+def levels_of(
+    design: Design, verdicts: Verdicts, column: Column, *, with_unknown: bool = False
+) -> ComparedColumn | None:
     """Return the levels of a column that have enough people; None if fewer than two have.
 
     Args:
@@ -130,16 +132,18 @@ def levels_of(design: Design, verdicts: Verdicts, column: Column, *, with_unknow
         named += [Setting(NOT_KNOWN)] * column.flagged
         why = dict(zip(named, verdicts.why[list(design.alternatives[column.name])].tolist(), strict=True))
     large = [setting for setting, verdict in why.items() if verdict in (KEPT, BASE)]
-    reference = next(term.factors[0].against for term in design.told.terms if term.factors[0].column == column)
+    reference = next(term.factors[0].against for term in design.shown.terms if term.factors[0].column == column)
     if reference not in [setting.level for setting in large]:
         reference = next((setting.level for setting in large if why[setting] == BASE), "")
     settings = sorted((s for s in large if with_unknown or s.code is not None), key=lambda s: s.level != reference)
     largest = next((index for index, setting in enumerate(settings) if why[setting] == BASE), NO_GROUP)
     has_unknown = Setting(NOT_KNOWN) in large
-    return Compared(column, tuple(settings), largest, has_unknown) if len(settings) > 1 else None
+    return ComparedColumn(column, tuple(settings), largest, has_unknown) if len(settings) > 1 else None
 
 
-def percentiles_of(terms: DataSpec, column: Number, mean: float, deviation: float, *, with_median: bool) -> Compared:
+def percentiles_of(
+    terms: DataSpec, column: Number, mean: float, deviation: float, *, with_median: bool
+) -> ComparedColumn:
     """Return about the 10th and 90th percentiles of a number, rounded to its decimals.
 
     They are read from the initial counts. If those cells are too wide for the number, a normal distribution with its
@@ -155,7 +159,7 @@ def percentiles_of(terms: DataSpec, column: Number, mean: float, deviation: floa
     if first == last:
         first, last = (first, first + step) if first + step <= high else (first - step, first)
     numbers = [first, *([median] if with_median and first < median < last else []), last]
-    return Compared(column, tuple(Setting(number=round(number, column.decimals)) for number in numbers))
+    return ComparedColumn(column, tuple(Setting(number=round(number, column.decimals)) for number in numbers))
 
 
 @dataclass(frozen=True)
@@ -187,7 +191,7 @@ class Means:
         own = slice(index * len(form), (index + 1) * len(form))
         return math.sqrt(max(0.0, form @ self.covariance[own, own] @ form) + self.noise[index] * (form @ form))
 
-    def comparison(self, compared: Compared, index: int, people: float, *, highest: float = 1.0) -> Comparison:
+    def comparison(self, compared: ComparedColumn, index: int, people: float, *, highest: float = 1.0) -> Comparison:
         """Return the comparison in one set of people.
 
         Args:

@@ -34,14 +34,14 @@ class Sums:
 
     Attributes:
         information: Information matrix A, `[columns, columns]`.
-        slope: Score g, `[columns]`.
+        score: Score g, `[columns]`.
         spread: Σ s²·x·xᵀ, the middle of the sandwich estimator, `[columns, columns]`.
         log_likelihood: Log-likelihood at the current coefficients.
         constant: For Poisson, the term -Σ ln(y!) of the log-likelihood; for Cox, the null model's log-likelihood.
     """
 
     information: Float64
-    slope: Float64
+    score: Float64
     spread: Float64
     log_likelihood: float = 0.0
     constant: float = 0.0
@@ -49,19 +49,19 @@ class Sums:
     def __add__(self, other: Sums) -> Sums:
         return Sums(
             self.information + other.information,
-            self.slope + other.slope,
+            self.score + other.score,
             self.spread + other.spread,
             self.log_likelihood + other.log_likelihood,
             self.constant + other.constant,
         )
 
 
-def parts(records: int) -> Iterator[slice]:
+def chunk_slices(records: int) -> Iterator[slice]:
     """Yield slices of the records that are small enough for their design matrix to fit in memory."""
     yield from (slice(start, start + _CHUNK_ROWS) for start in range(0, records, _CHUNK_ROWS))
 
 
-def generalised(family: str, x: Float64, y: Float64, predicted: Float64, offset: Float64, *, first: bool) -> Sums:
+def glm_sums(family: str, x: Float64, y: Float64, predicted: Float64, offset: Float64, *, first: bool) -> Sums:
     """Return the sums for one IRLS step of a linear, logistic or Poisson regression.
 
     Args:
@@ -97,7 +97,7 @@ def generalised(family: str, x: Float64, y: Float64, predicted: Float64, offset:
     return Sums(weighted.T @ x, scores.sum(axis=0), scores.T @ scores, likelihood, constant)
 
 
-def partial(
+def cox_sums(
     x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: Float64, start: Float64 | None = None
 ) -> Sums:
     """Return the sums of a Cox model's partial likelihood, with one organisation's records as a stratum.
@@ -114,13 +114,13 @@ def partial(
     start = None if start is None else start[order]
     sums, _ = _efron_sums(x, time, event, predicted, start)
     null_likelihood = _efron_sums(x[:, :0], time, event, np.zeros_like(predicted), start)[0].log_likelihood
-    return Sums(sums.information, sums.slope, sums.spread, sums.log_likelihood, null_likelihood)
+    return Sums(sums.information, sums.score, sums.spread, sums.log_likelihood, null_likelihood)
 
 
 def score_residuals(
     x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: Float64, start: Float64 | None = None
 ) -> Float64:
-    """Return the score residuals of a Cox model, `[records, columns]`. The arguments are those of `partial`."""
+    """Return the score residuals of a Cox model, `[records, columns]`. The arguments are those of `cox_sums`."""
     order = np.argsort(-time, kind="stable")
     residuals = np.empty_like(x)
     start = None if start is None else start[order]
@@ -128,7 +128,7 @@ def score_residuals(
     return residuals
 
 
-def over_time(
+def schoenfeld_sums(
     x: Float64,
     time: Float64,
     event: npt.NDArray[np.bool_],
@@ -144,7 +144,7 @@ def over_time(
         event: Whether each record ended with an event.
         predicted: Linear predictor at the final coefficients.
         measure: Each record's t, an increasing function of its time.
-        start: As for `partial`.
+        start: As for `cox_sums`.
 
     Returns:
         Σ t·(x - x̄) over events, `[columns]`; Σ t·V and Σ t²·V, `[columns, columns]`, where x̄ and V are the mean and
@@ -236,7 +236,7 @@ def _efron_sums(
     return Sums(information, score, residual.T @ residual, likelihood), residual
 
 
-def check_answer(kind: str, target: Column, time: str | None, schema: Schema) -> None:
+def check_outcome(kind: str, target: Column, time: str | None, schema: Schema) -> None:
     """Reject an outcome or time column that does not suit this kind of regression.
 
     Raises:

@@ -18,7 +18,15 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.analyses.regression.design_matrix import Float64, Predictors
-from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON, partial, parts, score_residuals
+from fabric_fl.analyses.regression.likelihood import (
+    COX,
+    LINEAR,
+    LOGISTIC,
+    POISSON,
+    chunk_slices,
+    cox_sums,
+    score_residuals,
+)
 from fabric_fl.analyses.regression.newton import LikelihoodSums
 from fabric_fl.data.table import Table
 
@@ -34,7 +42,7 @@ class Records:
         family: One of linear, logistic, poisson and cox.
         table: The included records.
         predictors: The kept predictors.
-        answers: Outcome of each record; 0 and 1 for no and yes.
+        outcomes: Outcome of each record; 0 and 1 for no and yes.
         time: Time until the event or censoring, or the exposure time of a count.
         common: Whether all organisations share one intercept, which is then the first predictor.
         start: In a Cox model, the time after which each record is at risk; None if all are from time 0.
@@ -43,36 +51,36 @@ class Records:
     family: str
     table: Table
     predictors: Predictors
-    answers: Float64
+    outcomes: Float64
     time: Float64
     common: bool = False
     start: Float64 | None = None
 
     @property
-    def tell(self) -> bool:
+    def is_informative(self) -> bool:
         """Return whether these records affect the fit.
 
         With a separate intercept they do not if no record has an event, or in a logistic regression if all have one.
         """
-        if not len(self.answers):
+        if not len(self.outcomes):
             return False
         if self.common or self.family == LINEAR:
             return True
-        return bool(self.answers.any()) and not (self.family == LOGISTIC and bool(self.answers.all()))
+        return bool(self.outcomes.any()) and not (self.family == LOGISTIC and bool(self.outcomes.all()))
 
-    def stretches(self, scale: Float64) -> Iterator[tuple[slice, Float64]]:
+    def chunks(self, scale: Float64) -> Iterator[tuple[slice, Float64]]:
         """Yield the design matrix in chunks, divided by `scale`, each with its slice of the records.
 
         Without a common intercept, the first record's values are subtracted, so that a constant predictor is exactly 0.
         """
         first = 0.0 if self.common else self.predictors.matrix(self.table, slice(0, 1))[0]
-        for rows in parts(len(self.table)):
+        for rows in chunk_slices(len(self.table)):
             yield rows, (self.predictors.matrix(self.table, rows) - first) / scale
 
     def moments(self) -> tuple[Float64, Float64]:
         """Return the sum of each column, and of its squares."""
         total, squares = np.zeros(len(self.predictors)), np.zeros(len(self.predictors))
-        for rows in parts(len(self.table)):
+        for rows in chunk_slices(len(self.table)):
             x = self.predictors.matrix(self.table, rows)
             total += x.sum(axis=0)
             squares += (x * x).sum(axis=0)
@@ -84,27 +92,27 @@ class Fitted:
     """The fitted values of an organisation's records at given coefficients.
 
     Attributes:
-        ahead: Linear predictor without intercept, from the predictors of `Records.stretches`, `[records]`.
-        level: The organisation's intercept, to be added to `ahead`.
+        linear: Linear predictor without intercept, from the predictors of `Records.chunks`, `[records]`.
+        intercept: The organisation's intercept, to be added to `linear`.
         mean: Expected outcome of each record.
         weight: IRLS weight of each record.
     """
 
-    ahead: Float64
-    level: float
+    linear: Float64
+    intercept: float
     mean: Float64
     weight: Float64
 
     @property
     def predicted(self) -> Float64:
-        return self.ahead + self.level
+        return self.linear + self.intercept
 
 
-def expected(records: Records, beta: Float64, scale: Float64) -> Fitted:
+def fitted_values(records: Records, beta: Float64, scale: Float64) -> Fitted:
     """Return the fitted values at these coefficients, with the intercept that best fits these records."""
-    linear = np.concatenate([x @ beta for _, x in records.stretches(scale)] or [np.zeros(0)])
-    y, offset = records.answers, np.log(records.time) if records.family == POISSON else np.zeros(len(linear))
-    intercept = 0.0 if records.common else own_level(records.family, linear + offset, y)
+    linear = np.concatenate([x @ beta for _, x in records.chunks(scale)] or [np.zeros(0)])
+    y, offset = records.outcomes, np.log(records.time) if records.family == POISSON else np.zeros(len(linear))
+    intercept = 0.0 if records.common else local_intercept(records.family, linear + offset, y)
     return Fitted(linear, intercept, *mean_and_weight(records.family, linear + intercept + offset))
 
 
@@ -121,29 +129,29 @@ def expit(logits: Float64) -> Float64:
     return np.asarray(0.5 * (1 + np.tanh(0.5 * logits)))
 
 
-def own_level(family: str, ahead: Float64, answers: Float64) -> float:
+def local_intercept(family: str, linear: Float64, outcomes: Float64) -> float:
     """Return the intercept at which the expected outcomes add up to the observed ones.
 
     If all outcomes are the same, there is no finite solution, so half an outcome of each kind is added.
 
     Args:
         family: Linear, logistic or Poisson.
-        ahead: Linear predictor of each record, without intercept.
-        answers: Outcome of each record.
+        linear: Linear predictor of each record, without intercept.
+        outcomes: Outcome of each record.
     """
-    total, count = float(answers.sum()), len(answers)
+    total, count = float(outcomes.sum()), len(outcomes)
     if family == LINEAR:
-        return float(np.mean(answers - ahead))
-    top = float(ahead.max())
+        return float(np.mean(outcomes - linear))
+    top = float(linear.max())
     if family == POISSON:
-        return math.log(total or 0.5) - top - math.log(float(np.exp(ahead - top).sum()))
+        return math.log(total or 0.5) - top - math.log(float(np.exp(linear - top).sum()))
     if total in (0, count):
-        return math.log((total + 0.5) / (count - total + 0.5)) - float(ahead.mean())
-    low, high = -top - _MAX_LOGIT, _MAX_LOGIT - float(ahead.min())
-    intercept = min(max(math.log(total / (count - total)) - float(ahead.mean()), low), high)
+        return math.log((total + 0.5) / (count - total + 0.5)) - float(linear.mean())
+    low, high = -top - _MAX_LOGIT, _MAX_LOGIT - float(linear.min())
+    intercept = min(max(math.log(total / (count - total)) - float(linear.mean()), low), high)
     for _ in range(200):  # Newton's method, safeguarded by bisection
-        mean = expit(intercept + ahead)
-        score = float((answers - mean).sum())
+        mean = expit(intercept + linear)
+        score = float((outcomes - mean).sum())
         low, high = (intercept, high) if score > 0 else (low, intercept)
         step = score / max(float((mean * (1 - mean)).sum()), 1e-300)
         if abs(step) < 1e-14 * (1 + abs(intercept)):
@@ -152,31 +160,31 @@ def own_level(family: str, ahead: Float64, answers: Float64) -> float:
     return intercept
 
 
-def added_up(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
+def local_likelihood_sums(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
     """Return an organisation's likelihood sums at these coefficients; zeros if its records do not affect the fit."""
     columns = len(beta)
     zeros = LikelihoodSums(np.zeros((columns, columns)), np.zeros(columns), 0.0)
-    if not records.tell:
+    if not records.is_informative:
         return zeros
     with np.errstate(all="ignore"), suppress(ArithmeticError, ValueError):  # Diverging coefficients can overflow.
         sums = _cox_sums(records, beta, scale) if records.family == COX else _glm_sums(records, beta, scale)
-        numbers = np.concatenate([sums.matrix.reshape(-1), sums.slope, [sums.likelihood]])
+        numbers = np.concatenate([sums.matrix.reshape(-1), sums.score, [sums.likelihood]])
         if (np.abs(numbers) < _MAX_SUM).all():  # also false for NaN
             return sums
     return replace(zeros, failed=1)
 
 
 def _cox_sums(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
-    x = np.concatenate([x for _, x in records.stretches(scale)])
-    sums = partial(x, records.time, records.answers > 0, x @ beta, records.start)
-    return LikelihoodSums(sums.information, sums.slope, sums.log_likelihood)
+    x = np.concatenate([x for _, x in records.chunks(scale)])
+    sums = cox_sums(x, records.time, records.outcomes > 0, x @ beta, records.start)
+    return LikelihoodSums(sums.information, sums.score, sums.log_likelihood)
 
 
 def _glm_sums(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
-    fitted, y = expected(records, beta, scale), records.answers
+    fitted, y = fitted_values(records, beta, scale), records.outcomes
     center = _center(records, fitted, scale)
     matrix, score = np.zeros((len(beta), len(beta))), np.zeros(len(beta))
-    for rows, x in records.stretches(scale):
+    for rows, x in records.chunks(scale):
         centred = x - center
         matrix += (centred * fitted.weight[rows, np.newaxis]).T @ centred
         score += centred.T @ (y[rows] - fitted.mean[rows])
@@ -187,7 +195,7 @@ def _center(records: Records, fitted: Fitted, scale: Float64) -> Float64:
     """Return the weighted mean of each predictor; zeros with a common intercept."""
     center = np.zeros(len(records.predictors))
     if not records.common:
-        for rows, x in records.stretches(scale):
+        for rows, x in records.chunks(scale):
             center += fitted.weight[rows] @ x
         center /= fitted.weight.sum()
     return center
@@ -195,7 +203,7 @@ def _center(records: Records, fitted: Fitted, scale: Float64) -> Float64:
 
 def log_likelihood(records: Records, fitted: Fitted) -> float:
     """Return the log-likelihood of the outcomes; for a linear regression, minus half the residual sum of squares."""
-    y = records.answers
+    y = records.outcomes
     if records.family == LINEAR:
         return -math.fsum(((y - fitted.mean) ** 2).tolist()) / 2
     if records.family == LOGISTIC:
@@ -224,18 +232,18 @@ class OwnFit:
     @cached_property
     def fitted(self) -> Fitted:
         """Return the fitted value of each record. Not for a Cox model."""
-        return expected(self.records, self.beta, self.scale)
+        return fitted_values(self.records, self.beta, self.scale)
 
     @property
     def origin(self) -> Float64:
-        """Return the scaled predictor values that `Records.stretches` subtracts."""
+        """Return the scaled predictor values that `Records.chunks` subtracts."""
         first = self.records.predictors.matrix(self.records.table, slice(0, 1))[0] / self.scale
         return np.zeros_like(first) if self.records.common else first
 
     @property
     def intercept_variance(self) -> float:
         """Return the variance of the organisation's own intercept at the weighted mean of its columns."""
-        return 0.0 if self.records.common or not self.records.tell else 1 / float(self.fitted.weight.sum())
+        return 0.0 if self.records.common or not self.records.is_informative else 1 / float(self.fitted.weight.sum())
 
     @cached_property
     def _mean(self) -> Float64:
@@ -243,17 +251,17 @@ class OwnFit:
 
     def centred(self) -> Iterator[tuple[slice, Float64]]:
         """Yield the scaled design matrix in chunks, centred on its weighted means."""
-        return ((rows, x - self._mean) for rows, x in self.records.stretches(self.scale))
+        return ((rows, x - self._mean) for rows, x in self.records.chunks(self.scale))
 
     def scores(self, directions: Float64) -> Float64:
         """Return each record's contribution to the score g, times `directions`: `[records, directions]`."""
         records = self.records
-        if not records.tell:
-            return np.zeros((len(records.answers), directions.shape[1]))
+        if not records.is_informative:
+            return np.zeros((len(records.outcomes), directions.shape[1]))
         if records.family == COX:
-            x = np.concatenate([x for _, x in records.stretches(self.scale)])
-            return score_residuals(x, records.time, records.answers > 0, x @ self.beta, records.start) @ directions
-        residuals = records.answers - self.fitted.mean
+            x = np.concatenate([x for _, x in records.chunks(self.scale)])
+            return score_residuals(x, records.time, records.outcomes > 0, x @ self.beta, records.start) @ directions
+        residuals = records.outcomes - self.fitted.mean
         return np.concatenate([x @ directions * residuals[rows, np.newaxis] for rows, x in self.centred()])
 
 
@@ -264,17 +272,17 @@ class Checks:
     Attributes:
         robust: Per table row, the sum of each person's squared influence on it, in model-based standard errors.
         pearson: Pearson's statistic, Σ (y - μ)² / variance.
-        level: The organisation's intercept times its number of records.
+        intercept_sum: The organisation's intercept times its number of records.
         link: The entries of A and g for the squared linear predictor, which the link test adds as a predictor.
     """
 
     robust: Float64
     pearson: float
-    level: float
+    intercept_sum: float
     link: Float64
 
 
-def checked(records: Records, beta: Float64, scale: Float64, inverse: Float64, rows_told: Float64) -> Checks:
+def final_checks(records: Records, beta: Float64, scale: Float64, inverse: Float64, contrasts: Float64) -> Checks:
     """Return an organisation's `Checks` at the final coefficients.
 
     Args:
@@ -282,35 +290,35 @@ def checked(records: Records, beta: Float64, scale: Float64, inverse: Float64, r
         beta: The coefficients.
         scale: Divisor of each predictor.
         inverse: Inverse information matrix A⁻¹.
-        rows_told: Contrast of each table row, divided by its standard error, `[rows, columns]`.
+        contrasts: Contrast of each table row, divided by its standard error, `[rows, columns]`.
     """
-    columns, total = len(beta), len(records.answers)
+    columns, total = len(beta), len(records.outcomes)
     link = np.zeros(columns + 2)
-    zeros = Checks(np.zeros(len(rows_told)), 0.0, 0.0, link)
+    zeros = Checks(np.zeros(len(contrasts)), 0.0, 0.0, link)
     if not total:
         return zeros
-    to_rows = inverse @ rows_told.T
+    to_rows = inverse @ contrasts.T
     if records.family == COX:
-        if not records.tell:
+        if not records.is_informative:
             return zeros
-        x = np.concatenate([x for _, x in records.stretches(scale)])
+        x = np.concatenate([x for _, x in records.chunks(scale)])
         linear = x @ beta
-        residuals = score_residuals(x, records.time, records.answers > 0, linear, records.start)
+        residuals = score_residuals(x, records.time, records.outcomes > 0, linear, records.start)
         square = (linear - linear.mean()) ** 2
-        sums = partial(np.column_stack([x, square]), records.time, records.answers > 0, linear, records.start)
-        link = np.append(sums.information[-1], sums.slope[-1])
+        sums = cox_sums(np.column_stack([x, square]), records.time, records.outcomes > 0, linear, records.start)
+        link = np.append(sums.information[-1], sums.score[-1])
         return Checks(_clustered_squares(records.table, residuals @ to_rows), 0.0, 0.0, link)
-    fitted = expected(records, beta, scale)
+    fitted = fitted_values(records, beta, scale)
     first = 0.0 if records.common else records.predictors.matrix(records.table, slice(0, 1))[0] / scale
-    intercept_sum = total * (fitted.level - float(np.sum(first * beta)))
-    if not records.tell:
+    intercept_sum = total * (fitted.intercept - float(np.sum(first * beta)))
+    if not records.is_informative:
         return Checks(zeros.robust, 0.0, intercept_sum, link)
-    response_residuals = records.answers - fitted.mean
+    response_residuals = records.outcomes - fitted.mean
     center = _center(records, fitted, scale)
     square = fitted.predicted**2
     square_center = 0.0 if records.common else float(fitted.weight @ square / fitted.weight.sum())
     influence = []
-    for rows, x in records.stretches(scale):
+    for rows, x in records.chunks(scale):
         centred, centred_square = x - center, square[rows] - square_center
         influence.append((centred * response_residuals[rows, np.newaxis]) @ to_rows)
         weighed = fitted.weight[rows] * centred_square

@@ -27,10 +27,10 @@ COUNTS: group sizes. FIRST: the null model's likelihood sums. FIT: the sums at f
 diagnostics. AGAIN: the same totals as before. STOPPED: nothing, because there will be no results table.
 """
 
-MATRICES = 9
+MAX_MATRICES = 9
 """The maximum number of information matrices that an analysis reveals. Each discloses more about individuals."""
-ROUNDS = MATRICES + 2
-SETTLED = 1e-5
+ROUNDS = MAX_MATRICES + 2
+TOLERANCE = 1e-5
 """The convergence tolerance: the largest final step, in standard errors."""
 
 _LIKELIHOOD_TOLERANCE = 1e-8  # A smaller fall in log-likelihood per record is rounding error.
@@ -39,30 +39,30 @@ _DIGITS = 30
 
 @dataclass(frozen=True)
 class NewtonState:
-    """The shared state of a regression's fit. A round computes its sums at `good` + `step` / 2^`halved`.
+    """The shared state of a regression's fit. A round computes its sums at `beta` + `step` / 2^`halvings`.
 
     Attributes:
         phase: The round's phase, such as `COUNTS` or `FIT`.
         matrices: Number of information matrices revealed, including this round's.
         records: Number of included records.
-        answers: Sum of the outcomes, which are scaled in a linear regression.
+        outcome_sum: Sum of the outcomes, which are scaled in a linear regression.
         squares: In a linear regression, the sum of the squared outcomes; otherwise the total time.
         several: Number of people with several records, rounded to base 3.
-        best: The log-likelihood at `good`, with prior and penalty.
+        log_likelihood: The log-likelihood at `beta`, with prior and penalty.
         null: Log-likelihood of the model without predictors.
-        halved: Number of times that the step was halved.
-        moved: Length of the last full Newton step, in standard errors.
+        halvings: Number of times that the step was halved.
+        step_length: Length of the last full Newton step, in standard errors.
         why: Status of each predictor; see `Verdicts.why`.
         about: Detail of each status; see `Verdicts.about`.
         sizes: Per predictor, the number of people in its group, rounded to base 3.
-        apart: Per predictor, whether the outcome is constant among people with it, or among those without it.
-        held: Per predictor, whether the log-F(1,1) prior applies to its coefficient.
+        separated: Per predictor, whether the outcome is constant among people with it, or among those without it.
+        has_prior: Per predictor, whether the log-F(1,1) prior applies to its coefficient.
         yes: Per indicator, the rounded number of people who have it and the outcome.
         no: Per indicator, the rounded number of people who have it but not the outcome.
         mean: Mean of each predictor.
         deviation: Standard deviation of each predictor, by which it is divided after the first iteration.
-        good: Last accepted coefficients, on the standardised scale.
-        step: Newton step from `good`, before halving.
+        beta: Last accepted coefficients, on the standardised scale.
+        step: Newton step from `beta`, before halving.
         missing: Rounded numbers of excluded records: per table column, for a missing value; then because their
             organisation has too few complete records; then in all.
         unknown: Per table column, the number of included records without a value, rounded to base 3.
@@ -71,23 +71,23 @@ class NewtonState:
     phase: float
     matrices: float
     records: float
-    answers: float
+    outcome_sum: float
     squares: float
     several: float
-    best: float
+    log_likelihood: float
     null: float
-    halved: float
-    moved: float
+    halvings: float
+    step_length: float
     why: Float64
     about: Float64
     sizes: Float64
-    apart: Float64
-    held: Float64
+    separated: Float64
+    has_prior: Float64
     yes: Float64
     no: Float64
     mean: Float64
     deviation: Float64
-    good: Float64
+    beta: Float64
     step: Float64
     missing: Float64
     unknown: Float64
@@ -120,7 +120,7 @@ class NewtonState:
     @property
     def point(self) -> Float64:
         """Return the coefficients at which this round computes its sums."""
-        return self.good + self.step * float(0.5**self.halved)
+        return self.beta + self.step * float(0.5**self.halvings)
 
     @property
     def scale(self) -> Float64:
@@ -128,7 +128,7 @@ class NewtonState:
         return self.deviation if self.matrices > 1 else np.ones_like(self.deviation)
 
     @property
-    def settled(self) -> bool:
+    def has_converged(self) -> bool:
         """Return whether the coefficients are final."""
         return self.phase in (CHECKS, AGAIN)
 
@@ -143,30 +143,30 @@ class LikelihoodSums:
 
     Attributes:
         matrix: Information matrix A, `[columns, columns]`.
-        slope: Score g, `[columns]`.
+        score: Score g, `[columns]`.
         likelihood: The log-likelihood.
         failed: Number of organisations whose sums overflowed or were not finite.
     """
 
     matrix: Float64
-    slope: Float64
+    score: Float64
     likelihood: float
     failed: int = 0
 
     def divided(self, scale: Float64) -> LikelihoodSums:
         """Return the sums as they would be with each predictor divided by `scale`."""
-        return replace(self, matrix=self.matrix / scale[:, np.newaxis] / scale, slope=self.slope / scale)
+        return replace(self, matrix=self.matrix / scale[:, np.newaxis] / scale, score=self.score / scale)
 
-    def drawn(self, course: NewtonState, penalty: float, first: int) -> LikelihoodSums:
+    def penalised(self, state: NewtonState, penalty: float, first: int) -> LikelihoodSums:
         """Return the sums with the log-F(1,1) prior and the ridge penalty added.
 
         Args:
-            course: The state at which the sums were computed.
+            state: The state at which the sums were computed.
             penalty: The ridge penalty.
             first: Index of the first penalised predictor. A common intercept is not penalised.
         """
-        matrix, score, likelihood = self.matrix.copy(), self.slope.copy(), [self.likelihood]
-        point = course.point
+        matrix, score, likelihood = self.matrix.copy(), self.score.copy(), [self.likelihood]
+        point = state.point
         if penalty:
             for column in range(first, len(score)):
                 matrix[column, column] += penalty
@@ -174,8 +174,8 @@ class LikelihoodSums:
                 likelihood.append(-penalty / 2 * float(point[column]) ** 2)
         with localcontext() as context:
             context.prec = _DIGITS
-            for column in np.flatnonzero(course.held).tolist():
-                scale = float(course.deviation[column])
+            for column in np.flatnonzero(state.has_prior).tolist():
+                scale = float(state.deviation[column])
                 value = Decimal(float(point[column]) / scale)
                 denominator = 1 + value.exp()
                 probability = float(1 - 1 / denominator)
@@ -185,29 +185,29 @@ class LikelihoodSums:
         return LikelihoodSums(matrix, score, math.fsum(likelihood), self.failed)
 
 
-def following(course: NewtonState, opened: LikelihoodSums, *, one_step: bool) -> NewtonState:
+def next_state(state: NewtonState, combined: LikelihoodSums, *, one_step: bool) -> NewtonState:
     """Return the next round's state: take a Newton step, or halve the last one if the likelihood fell.
 
     Args:
-        course: This round's state.
-        opened: This round's combined sums, on the standardised scale, with prior and penalty.
+        state: This round's state.
+        combined: This round's combined sums, on the standardised scale, with prior and penalty.
         one_step: Whether one step reaches the optimum, as in a linear regression.
     """
-    if opened.failed or opened.likelihood < course.best - _LIKELIHOOD_TOLERANCE * course.records:
-        return _advance_or_stop(replace(course, phase=FIT, halved=course.halved + 1))
-    _, step, _, _ = sweep(opened.matrix, opened.slope, 0.0)
-    step_length = math.sqrt(max(0.0, math.fsum((opened.slope * step).tolist())))
-    accepted = replace(course, phase=FIT, best=opened.likelihood, halved=0.0, moved=step_length)
-    if one_step or step_length <= SETTLED:
-        return replace(accepted, phase=CHECKS, good=course.point + step, step=np.zeros_like(step))
-    return _advance_or_stop(replace(accepted, good=course.point, step=step))
+    if combined.failed or combined.likelihood < state.log_likelihood - _LIKELIHOOD_TOLERANCE * state.records:
+        return _advance_or_stop(replace(state, phase=FIT, halvings=state.halvings + 1))
+    _, step, _, _ = sweep(combined.matrix, combined.score, 0.0)
+    step_length = math.sqrt(max(0.0, math.fsum((combined.score * step).tolist())))
+    accepted = replace(state, phase=FIT, log_likelihood=combined.likelihood, halvings=0.0, step_length=step_length)
+    if one_step or step_length <= TOLERANCE:
+        return replace(accepted, phase=CHECKS, beta=state.point + step, step=np.zeros_like(step))
+    return _advance_or_stop(replace(accepted, beta=state.point, step=step))
 
 
-def _advance_or_stop(course: NewtonState) -> NewtonState:
+def _advance_or_stop(state: NewtonState) -> NewtonState:
     """Return the state with one more matrix counted, or stopped if no further matrix may be revealed."""
-    if course.matrices >= MATRICES:
-        return replace(course, phase=STOPPED)
-    return replace(course, matrices=course.matrices + 1)
+    if state.matrices >= MAX_MATRICES:
+        return replace(state, phase=STOPPED)
+    return replace(state, matrices=state.matrices + 1)
 
 
 def logarithm(value: float) -> float:

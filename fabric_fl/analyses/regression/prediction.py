@@ -17,7 +17,7 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.analyses.boosting.merge_bins import joined
+from fabric_fl.analyses.boosting.merge_bins import merge_small_bins
 from fabric_fl.analyses.findings import Estimate, Prediction, Tenth
 from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.analyses.regression.likelihood import LOGISTIC
@@ -42,7 +42,7 @@ def prediction_sizes(family: str) -> tuple[dict[str, int], ...]:
 
 def outcome_sizes(records: Records) -> tuple[int, int]:
     """Return whether an organisation has enough people with the outcome, and without it."""
-    smallest = smallest_group(records.table.by_group(), records.answers.astype(np.int64), 2)
+    smallest = smallest_group(records.table.by_group(), records.outcomes.astype(np.int64), 2)
     return size_flags(smallest, records.table.schema.least)
 
 
@@ -55,29 +55,29 @@ class Predictions:
 
     Attributes:
         family: Logistic or Poisson.
-        course: Final state of the regression.
+        state: Final state of the regression.
         is_common: Whether it was fitted with one intercept for all, which is then its first coefficient.
     """
 
     family: str
-    course: NewtonState
+    state: NewtonState
     is_common: bool
 
     @property
     def _centre(self) -> float:
-        course = self.course
-        others = course.records - course.answers if self.family == LOGISTIC else course.squares
-        return math.log((course.answers or 0.5) / (others or 0.5))
+        state = self.state
+        others = state.records - state.outcome_sum if self.family == LOGISTIC else state.squares
+        return math.log((state.outcome_sum or 0.5) / (others or 0.5))
 
     @property
     def _mean(self) -> float:
         """Return the mean of the columns times their coefficients."""
-        return float(self.course.mean @ (self.course.good / self.course.deviation))
+        return float(self.state.mean @ (self.state.beta / self.state.deviation))
 
     @property
     def _reach(self) -> float:
         """Return a distance from the mean score that is at least four standard deviations of the scores, up to 10."""
-        return min(max(4 * float(np.abs(self.course.good[int(self.is_common) :]).sum()), 1.0), 10.0)
+        return min(max(4 * float(np.abs(self.state.beta[int(self.is_common) :]).sum()), 1.0), 10.0)
 
     @property
     def _edges(self) -> Float64:
@@ -89,7 +89,7 @@ class Predictions:
 
     def _scores(self, own: OwnFit) -> Float64:
         # Rounding makes the scores of equal records equal, in whatever order the products were added.
-        return np.round(own.fitted.ahead + own.origin @ own.beta - self._mean + self._centre, 10)
+        return np.round(own.fitted.linear + own.origin @ own.beta - self._mean + self._centre, 10)
 
     def at_fit(self, own: OwnFit, known: Known, chance: KeyedUniform) -> dict[str, Any]:
         """Return an organisation's totals at the final coefficients."""
@@ -108,9 +108,9 @@ class Predictions:
         """Return what must be added to all scores so that as many outcomes are predicted as occurred."""
         if self.is_common:
             return self._mean - self._centre
-        predicted, records = known["predicted"], self.course.records
+        predicted, records = known["predicted"], self.state.records
         if self.family != LOGISTIC:
-            return math.log((self.course.answers or 0.5) / (predicted[0] or 0.5))
+            return math.log((self.state.outcome_sum or 0.5) / (predicted[0] or 0.5))
         predicted = np.clip(predicted, 0.25, records - 0.25)
         return float(np.interp(self._centre, np.log(predicted / (records - predicted)), self._shifts))
 
@@ -128,12 +128,12 @@ class Predictions:
             known: The combined totals.
             matrix: Information matrix A, on the standardised scale.
         """
-        scores, beta = (self._edges[:-1] + self._edges[1:]) / 2, self.course.good
+        scores, beta = (self._edges[:-1] + self._edges[1:]) / 2, self.state.beta
         risks = expit(scores + self._shift(known))
         weights, direction = known["logits"] * risks * (1 - risks), matrix @ beta
         distance = float(np.average(scores, weights=weights)) - self._centre
         moved = direction * distance / (float(beta @ direction) or 1.0)
-        return 1 / float(weights.sum()), self.course.mean / self.course.deviation + moved
+        return 1 / float(weights.sum()), self.state.mean / self.state.deviation + moved
 
     def _cuts(self, known: Known, least: int) -> list[float]:
         """Return the scores between the ranges: each expects a tenth of the outcomes, and `least` with and without."""
@@ -150,9 +150,9 @@ class Predictions:
         """Return outcomes, predicted outcomes in tenths, and records by range. Small ranges join their neighbours."""
         scores, least = self._scores(own), own.records.table.schema.least
         ranges = np.digitize(scores, self._cuts(known, least))
-        parts = (own.records.answers, _TENTHS * expit(scores + self._shift(known)), None)
+        parts = (own.records.outcomes, _TENTHS * expit(scores + self._shift(known)), None)
         sums = np.stack([np.bincount(ranges, weights, _RANGES) for weights in parts], axis=1)
-        return np.asarray(joined(np.rint(sums).astype(np.int64), least), np.float64)
+        return np.asarray(merge_small_bins(np.rint(sums).astype(np.int64), least), np.float64)
 
     def summary(self, known: Known) -> Prediction:
         """Return a logistic regression's range of predicted risks, AUC and calibration, from the combined totals."""
@@ -165,8 +165,8 @@ class Predictions:
 
 
 def _own_auc(scores: Float64, records: Records) -> list[float]:
-    """Return an organisation's pairs, its pairs times its AUC in hundredths, and the variance of pairs times AUC."""
-    is_case = records.answers > 0
+    """Return an organisation's number of pairs n, n times its AUC in hundredths, and the variance of n times AUC."""
+    is_case = records.outcomes > 0
     cases, others = np.sort(scores[is_case]), np.sort(scores[~is_case])
     below = (np.searchsorted(others, scores, "left") + np.searchsorted(others, scores, "right")) / 2
     above = len(cases) - (np.searchsorted(cases, scores, "left") + np.searchsorted(cases, scores, "right")) / 2

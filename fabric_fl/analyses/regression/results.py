@@ -22,10 +22,16 @@ from fabric_fl.analyses.findings import (
 from fabric_fl.analyses.multiround import Reader
 from fabric_fl.analyses.regression.contrasts import Row
 from fabric_fl.analyses.regression.design_matrix import Float64, level_name
-from fabric_fl.analyses.regression.diagnostics import auc_of, between_p, calibration, link_p, time_tests
+from fabric_fl.analyses.regression.diagnostics import (
+    auc_of,
+    calibration,
+    heterogeneity_p,
+    link_p,
+    proportional_hazards_tests,
+)
 from fabric_fl.analyses.regression.extra_sums import Additions
 from fabric_fl.analyses.regression.fit import Fit
-from fabric_fl.analyses.regression.group_contrasts import Compared, Means, Setting
+from fabric_fl.analyses.regression.group_contrasts import ComparedColumn, Means, Setting
 from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON
 from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.regression.standardised_means import LinearMeans
@@ -41,17 +47,17 @@ def findings_of(study: SharedRegression, fit: Fit, facts: Mapping[str, float]) -
         fit: The fitted model.
         facts: The tests of the whole model, as its report has them.
     """
-    results, course = _Results(study, fit), fit.course
+    results, state = _Results(study, fit), fit.state
     inflations, most_alike = results.inflation()
     return Findings(
         kind=study.kind,
         organisations=study.organisations,
-        records=round(course.records),
+        records=round(state.records),
         people=round(fit.known["people"][0]) if fit.known else None,
-        outcomes=None if study.kind == LINEAR else round(course.answers),
+        outcomes=None if study.kind == LINEAR else round(state.outcome_sum),
         overall=results.overall(),
         coefficients=fit.rank,
-        is_robust=study.is_robust(course),
+        is_robust=study.is_robust(state),
         columns=tuple(results.columns(inflations)),
         about="" if study.about is None else study.about.name,
         joint_p=facts.get("f_p", facts.get("likelihood_ratio_p", results.joint_p())),
@@ -68,9 +74,9 @@ class _Results:
     """The parts of a regression's findings."""
 
     def __init__(self, study: SharedRegression, fit: Fit) -> None:
-        self._study, self._fit, self._course = study, fit, fit.course
-        self._rows = study.rows(fit.course, by_subgroup=False)
-        self._additions, self._known = Additions(study, fit.course), fit.known
+        self._study, self._fit, self._state = study, fit, fit.state
+        self._rows = study.rows(fit.state, by_subgroup=False)
+        self._additions, self._known = Additions(study, fit.state), fit.known
         self._has_coefficient = fit.inverse.diagonal() > 0
         self._in_table = {row.term.key: index for index, row in enumerate(fit.rows) if not row.where}
 
@@ -78,16 +84,16 @@ class _Results:
     def _coefficients(self) -> Coefficients:
         fit = self._fit
         forms = np.array([self._form(row) for row in fit.rows])
-        freedom = self._study.freedom(self._course, fit.rank) if self._study.kind == LINEAR else None
+        freedom = self._study.freedom(self._state, fit.rank) if self._study.kind == LINEAR else None
         if self._study.penalty:
-            return Coefficients(self._course.good, None, forms[:0], fit.errors[:0], freedom)
-        return Coefficients(self._course.good, fit.spread, forms, fit.errors, freedom)
+            return Coefficients(self._state.beta, None, forms[:0], fit.errors[:0], freedom)
+        return Coefficients(self._state.beta, fit.spread, forms, fit.errors, freedom)
 
     def _form(self, row: Row) -> Float64:
-        return self._study.form(row, self._course)
+        return self._study.form(row, self._state)
 
     def _has_estimate(self, row: Row) -> bool:
-        lost = (self._form(row) != 0) & ~self._has_coefficient & self._study.kept(self._course)
+        lost = (self._form(row) != 0) & ~self._has_coefficient & self._study.kept(self._state)
         return not row.why and not lost.any()
 
     def _forms(self, *columns: str) -> list[Float64]:
@@ -96,18 +102,18 @@ class _Results:
         return [self._form(row) for row in rows if self._has_estimate(row) and row.term.factors[0].kind != "missing"]
 
     def overall(self) -> float | None:
-        study, course = self._study, self._course
+        study, state = self._study, self._state
         if study.kind == COX:
             return None
         return (
-            course.answers / (course.squares if study.kind == POISSON else course.records) * study.scale + study.center
+            state.outcome_sum / (state.squares if study.kind == POISSON else state.records) * study.scale + study.center
         )
 
     def dispersion(self) -> float:
         """Return the residual variance of a scaled number, or the dispersion of counts with robust errors; else 1."""
-        study, course = self._study, self._course
-        is_estimated = study.kind == LINEAR or (study.kind == POISSON and study.is_robust(course))
-        return self._fit.checks.pearson / study.freedom(course, self._fit.rank) if is_estimated else 1.0
+        study, state = self._study, self._state
+        is_estimated = study.kind == LINEAR or (study.kind == POISSON and study.is_robust(state))
+        return self._fit.checks.pearson / study.freedom(state, self._fit.rank) if is_estimated else 1.0
 
     def joint_p(self) -> float | None:
         """Return the p-value of the joint Wald test of all columns."""
@@ -128,7 +134,9 @@ class _Results:
         names = [column.name for column in self._study.design.terms.columns]
         tests = {name: test for name in names if (test := self._coefficients.test(self._forms(name)))}
         corrected = holm({name: test.p for name, test in tests.items()})
-        hazards = {name: (value, freedom) for name, value, freedom in time_tests(self._study, self._fit)}
+        hazards = {
+            name: (value, freedom) for name, value, freedom in proportional_hazards_tests(self._study, self._fit)
+        }
         comparisons = dict(self._comparisons())
         for name in names:
             rows = [row for row in self._rows if {factor.column.name for factor in row.term.factors} == {name}]
@@ -151,7 +159,7 @@ class _Results:
 
     def _organisations_p(self, rows: Sequence[Row]) -> float | None:
         keys = {row.term.key for row in rows}
-        tests = (between_p(self._fit, index) for index, row in enumerate(self._fit.rows) if row.term.key in keys)
+        tests = (heterogeneity_p(self._fit, index) for index, row in enumerate(self._fit.rows) if row.term.key in keys)
         known = [p for p in tests if p is not None]
         return min(1.0, len(known) * min(known)) if known and not self._study.penalty else None
 
@@ -159,15 +167,15 @@ class _Results:
         factor, per = row.term.factors[0], float(row.term.per)
         level = {"number": "", "missing": "not known"}.get(factor.kind)
         level = level_name(factor.column, factor.level) if level is None else level
-        effect = Effect(row.term.told, level, factor.against, per)
+        effect = Effect(row.term.label, level, factor.against, per)
         index = self._in_table.get(row.term.key)
         if not self._has_estimate(row):
             return replace(effect, why=row.why or self._fit.why.get(-1 if index is None else index, "no estimate"))
         form = self._form(row) * per
-        separated = np.flatnonzero((form != 0) & (self._course.apart > 0))
+        separated = np.flatnonzero((form != 0) & (self._state.separated > 0))
         if len(separated):
-            people = round(self._course.yes[separated[0]]), round(self._course.no[separated[0]])
-            return replace(effect, estimate=self._shown(Estimate(float(form @ self._course.good))), same_outcome=people)
+            people = round(self._state.yes[separated[0]]), round(self._state.no[separated[0]])
+            return replace(effect, estimate=self._shown(Estimate(float(form @ self._state.beta))), same_outcome=people)
         test = self._coefficients.test([form])
         effect = replace(effect, estimate=self._shown(self._coefficients.estimate(form)), p=test and test.p)
         value, error = (np.nan, np.nan) if index is None else (float(part[index]) * per for part in self._fit.crude)
@@ -186,7 +194,7 @@ class _Results:
 
     def _completed(self, comparison: Comparison) -> Comparison:
         """Return a comparison with `is_adjusted` set. If it covers all records, it counts people instead of records."""
-        is_of_all = self._study.kind != COX and comparison.people == self._course.records and self._known
+        is_of_all = self._study.kind != COX and comparison.people == self._state.records and self._known
         people = round(self._known["people"][0]) if is_of_all else comparison.people
         return replace(comparison, people=people, is_adjusted=self._additions.has_other_columns)
 
@@ -203,22 +211,20 @@ class _Results:
 
     @cached_property
     def _means(self) -> Means:
-        study, kept, risks = self._study, self._study.kept(self._course), self._additions.risks
+        study, kept, risks = self._study, self._study.kept(self._state), self._additions.risks
         assert risks is not None
         inverse = None if study.penalty else self._fit.inverse[np.ix_(kept, kept)]
-        return risks.means(self._known, inverse, study.organisations, is_robust=study.is_robust(self._course))
+        return risks.means(self._known, inverse, study.organisations, is_robust=study.is_robust(self._state))
 
-    def _risks_in(self, compared: Compared, means: Means, index: int, people: float) -> Comparison:
+    def _risks_in(self, compared: ComparedColumn, means: Means, index: int, people: float) -> Comparison:
         highest = 1.0 if self._study.kind == LOGISTIC else math.inf
         return self._completed(means.comparison(compared, index, people, highest=highest))
 
-    def _linear(self, compared: Compared, subgroup: Mapping[str, Setting]) -> Comparison:
-        return self._completed(
-            LinearMeans(self._study, self._course).comparison(self._coefficients, compared, subgroup)
-        )
+    def _linear(self, compared: ComparedColumn, subgroup: Mapping[str, Setting]) -> Comparison:
+        return self._completed(LinearMeans(self._study, self._state).comparison(self._coefficients, compared, subgroup))
 
     def comparison(self) -> Comparison | None:
-        about, mix = self._additions.about, self._additions.mix
+        about, mix = self._additions.about, self._additions.standardised_curves
         if about is None or not self._is_compared:
             return None
         if mix is not None:
@@ -232,16 +238,16 @@ class _Results:
         if study.about is not None:
             yield study.about.name, self.comparison()
         elif study.kind == LINEAR or "column risks" in self._known:
-            weight = np.array([self._course.records * self._additions.unit])
+            weight = np.array([self._state.records * self._additions.unit])
             for compared in self._additions.all_columns:
                 name, risks = compared.name, totals.take(len(compared.settings))
                 if self._forms(name) and study.kind == LINEAR:
                     yield name, self._linear(compared, {})
                 elif self._forms(name):
-                    yield name, self._risks_in(compared, Means.of(risks, None, weight, 0), 0, self._course.records)
+                    yield name, self._risks_in(compared, Means.of(risks, None, weight, 0), 0, self._state.records)
 
     def subgroups(self) -> Subgroups | None:
-        about, within, mix = self._study.about, self._additions.within, self._additions.mix
+        about, within, mix = self._study.about, self._additions.within, self._additions.standardised_curves
         if about is None or within is None or within.column is None:
             return None
         others = (column.name for column in self._study.design.terms.columns if column != about)
@@ -261,7 +267,7 @@ class _Results:
         return Subgroups(name, named, holm(tests)[name], differences_p)
 
     def curves(self) -> Curves | None:
-        mix = self._additions.mix
+        mix = self._additions.standardised_curves
         curves = mix.curves(self._known) if mix is not None and self._is_compared else None
         if curves is None:
             return None
@@ -271,4 +277,4 @@ class _Results:
     def prediction(self) -> Prediction:
         if "auc" in self._known:
             return self._additions.predictions.summary(self._known)
-        return Prediction(auc=auc_of(self._fit), calibration=calibration(self._fit.examined.ranges))
+        return Prediction(auc=auc_of(self._fit), calibration=calibration(self._fit.diagnostics.ranges))

@@ -20,25 +20,25 @@ from fabric_fl.analyses.regression.newton import NewtonState
 from fabric_fl.analyses.regression.stages import symmetric, triangle
 
 
-def own_squares(own: OwnFit, course: NewtonState) -> Float64:
+def own_squares(own: OwnFit, state: NewtonState) -> Float64:
     """Return an organisation's rounded upper triangle of Σ (Lᵀ·u)·(Lᵀ·u)ᵀ over its patients."""
-    directions = _root(own.inverse) * np.sqrt(_units(own.records.family, course))
+    directions = _root(own.inverse) * np.sqrt(_units(own.records.family, state))
     influence = by_person(own.records.table.by_group(), own.scores(directions))
     return np.rint(triangle(influence.T @ influence))
 
 
-def robust_covariance(squares: Float64, inverse: Float64, family: str, course: NewtonState) -> Float64 | None:
+def robust_covariance(squares: Float64, inverse: Float64, family: str, state: NewtonState) -> Float64 | None:
     """Return the covariance (HC0) that follows from the combined squares; None if they are all 0."""
     root = _root(inverse)
-    covariance = root @ symmetric(squares, root.shape[1]) @ root.T / _units(family, course)
+    covariance = root @ symmetric(squares, root.shape[1]) @ root.T / _units(family, state)
     return covariance if covariance.any() else None
 
 
-def _units(family: str, course: NewtonState) -> float:
+def _units(family: str, state: NewtonState) -> float:
     """Return the factor by which the squares are multiplied before they are rounded."""
     if family != LINEAR:
-        return course.records
-    return course.records**2 / max(-2 * course.best - course.moved**2, 1e-9 * course.records)
+        return state.records
+    return state.records**2 / max(-2 * state.log_likelihood - state.step_length**2, 1e-9 * state.records)
 
 
 def _root(inverse: Float64) -> Float64:

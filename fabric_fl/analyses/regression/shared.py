@@ -20,8 +20,8 @@ from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.column_selection import KEPT, Design, Verdicts
 from fabric_fl.analyses.regression.contrasts import Contrasts, Row
 from fabric_fl.analyses.regression.design_matrix import Float64, Predictors, Term, levels
-from fabric_fl.analyses.regression.diagnostic_sums import Examined
-from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON, check_answer
+from fabric_fl.analyses.regression.diagnostic_sums import DiagnosticSums
+from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON, check_outcome
 from fabric_fl.analyses.regression.newton import (
     AGAIN,
     CHECKS,
@@ -32,11 +32,11 @@ from fabric_fl.analyses.regression.newton import (
     STOPPED,
     LikelihoodSums,
     NewtonState,
-    following,
     logarithm,
+    next_state,
 )
 from fabric_fl.analyses.regression.stages import Known, Stages
-from fabric_fl.analyses.regression.univariable import Alone, Crude
+from fabric_fl.analyses.regression.univariable import UnivariableModels, UnivariableState
 from fabric_fl.analyses.stats.sweep import sweep
 from fabric_fl.analyses.survival.risksets import check_start
 from fabric_fl.data.participant_flow import MISSING, TOO_SMALL, Exclusion, Flow
@@ -57,7 +57,7 @@ COMMON = "common"
 class SharedRegression(MultiRoundStudy):
     """A regression as any member can compute it from committed models, without records.
 
-    Its options are `columns`, `reference`, `penalty`, `robust`, `level`, `within`, and `time` of a Cox or Poisson
+    Its options are `columns`, `reference`, `penalty`, `robust`, `intercept`, `within`, and `time` of a Cox or Poisson
     regression; see `fabric-fl docs statistics`.
 
     Attributes:
@@ -83,7 +83,7 @@ class SharedRegression(MultiRoundStudy):
         self.common = COMMON in intercepts.values()
 
     def _prepare(self) -> None:
-        check_answer(self.kind, self.target, self.time, self.terms.schema)
+        check_outcome(self.kind, self.target, self.time, self.terms.schema)
         schema = self.terms.schema
         self.start = schema.start if self.kind == COX else None
         if self.start is not None:
@@ -111,12 +111,12 @@ class SharedRegression(MultiRoundStudy):
         if self._robust is not None:
             self.fields["robust"] = self._robust
 
-    def is_robust(self, course: NewtonState) -> bool:
+    def is_robust(self, state: NewtonState) -> bool:
         """Return whether the standard errors are robust (sandwich) errors.
 
         By default they are for Poisson regression, and if any person has several records.
         """
-        return self.kind == POISSON or course.several > 0 if self._robust is None else self._robust
+        return self.kind == POISSON or state.several > 0 if self._robust is None else self._robust
 
     @property
     def may_be_robust(self) -> bool:
@@ -128,9 +128,9 @@ class SharedRegression(MultiRoundStudy):
         """Return the number of intercepts: one for each organisation, or one for all."""
         return 1 if self.common else self.organisations
 
-    def freedom(self, course: NewtonState, rank: int) -> float:
+    def freedom(self, state: NewtonState, rank: int) -> float:
         """Return the residual degrees of freedom, if `rank` columns have a coefficient."""
-        return max(1.0, course.records - rank - self.levels)
+        return max(1.0, state.records - rank - self.levels)
 
     @cached_property
     def about(self) -> Column | None:
@@ -148,36 +148,36 @@ class SharedRegression(MultiRoundStudy):
         """Return the totals of the stages that a committed model has finished; none for the initial model."""
         if model is None:
             return {}
-        alike, opened = self.parts_of(model)
-        return self.stages.known(alike[self._fit_length :], opened[self.fit_room :])
+        shared_state, combined = self.unpack_model(model)
+        return self.stages.known(shared_state[self._fit_length :], combined[self.max_fit_totals :])
 
-    def is_adding(self, course: NewtonState, known: Known) -> bool:
+    def is_adding(self, state: NewtonState, known: Known) -> bool:
         """Return whether the round with this state adds the totals of a stage."""
-        can_go_on = course.settled if self.stages.needs_fit(known) else course.phase != STOPPED
+        can_go_on = state.has_converged if self.stages.needs_fit(known) else state.phase != STOPPED
         return bool(self.stages.due(known)) and can_go_on
 
-    def written(self, course: NewtonState, crude: Crude, known: Known) -> Float64:
+    def shared_state(self, state: NewtonState, crude: UnivariableState, known: Known) -> Float64:
         """Return the shared state that every organisation writes in this round, as a flat vector."""
-        stages = self.stages.alike(known, is_adding=self.is_adding(course, known))
-        return np.concatenate([course.numbers(), crude.numbers(), stages])
+        stages = self.stages.shared_state(known, is_adding=self.is_adding(state, known))
+        return np.concatenate([state.numbers(), crude.numbers(), stages])
 
     @cached_property
-    def of_table(self) -> tuple[str, ...]:
-        """Return the columns of the table that the study reads."""
+    def table_columns(self) -> tuple[str, ...]:
+        """Return the columns of the table that the regression reads."""
         return tuple(dict.fromkeys((*self._needed, *(column.name for column in self.design.terms.columns))))
 
     @cached_property
     def required(self) -> tuple[str, ...]:
         """Return the columns in which a missing value excludes a record."""
         flagged = {column.name for column in self.design.terms.columns if column.flagged}
-        return tuple(name for name in self.of_table if name not in flagged)
+        return tuple(name for name in self.table_columns if name not in flagged)
 
     def flow(self, model: Model, records: int) -> Flow:
         """Return the participant flow. Earlier versions counted only missing values and small organisations."""
         if self.has_flow:
             return super().flow(model, records)
         *lacking, few, _ = (round(number) for number in self.read(model)[0].missing)
-        missing = (Exclusion(MISSING, count, name) for name, count in zip(self.of_table, lacking, strict=True))
+        missing = (Exclusion(MISSING, count, name) for name, count in zip(self.table_columns, lacking, strict=True))
         counted = [each for each in (Exclusion(TOO_SMALL, few), *missing) if each.people]
         return Flow.not_recorded(records, self.organisations, counted)
 
@@ -187,23 +187,25 @@ class SharedRegression(MultiRoundStudy):
 
     @cached_property
     def _start(self) -> NewtonState:
-        return NewtonState.start(self.columns, len(self.of_table))
+        return NewtonState.start(self.columns, len(self.table_columns))
 
     @cached_property
-    def alone(self) -> Alone:
+    def univariable(self) -> UnivariableModels:
         """Return the univariable regressions, which give the crude estimates.
 
         There are none with a common intercept or a penalty.
         """
         by_column: dict[str, list[int]] = {}
         for index, term in enumerate(self.design.terms.terms):
-            if len(term.factors) == 1 and self.is_examined and not self.common and not self.penalty:
+            if len(term.factors) == 1 and self.has_diagnostics and not self.common and not self.penalty:
                 by_column.setdefault(term.factors[0].column.name, []).append(index)
-        return Alone(tuple(map(tuple, by_column.values())), self.columns if by_column else 0, self.kind == LINEAR)
+        return UnivariableModels(
+            tuple(map(tuple, by_column.values())), self.columns if by_column else 0, self.kind == LINEAR
+        )
 
     @cached_property
     def _fit_length(self) -> int:
-        return len(self._start.numbers()) + len(self.alone.start().numbers())
+        return len(self._start.numbers()) + len(self.univariable.start().numbers())
 
     @property
     def length(self) -> int:
@@ -215,32 +217,32 @@ class SharedRegression(MultiRoundStudy):
         return len(self.design) + self.common
 
     @property
-    def fitted(self) -> int:
+    def likelihood_count(self) -> int:
         """Return the number of totals that encode information matrix, score, log-likelihood and failure count."""
         return self.columns * (self.columns + 3) // 2 + 2
 
     @property
-    def room(self) -> int:
+    def max_totals(self) -> int:
         """Return the maximum number of totals in a round: those of the fit, then those of a stage."""
-        return self.fit_room + self.stages.room
+        return self.max_fit_totals + self.stages.max_totals
 
     @cached_property
-    def fit_room(self) -> int:
+    def max_fit_totals(self) -> int:
         """Return the maximum number of totals that a round has for the fit."""
-        first = 4 + 2 * len(self.of_table) + 2 + self.design.groups + 4 * len(self.design.marks)
-        checks = len(self.rows(self._start)) + self.columns + 4 + len(self.examined(self._start).numbers())
-        return max(first, self.fitted + max(2 * self.columns, self.alone.count, checks))
+        first = 4 + 2 * len(self.table_columns) + 2 + self.design.groups + 4 * len(self.design.indicators)
+        checks = len(self.rows(self._start)) + self.columns + 4 + len(self.zero_diagnostics(self._start).numbers())
+        return max(first, self.likelihood_count + max(2 * self.columns, self.univariable.count, checks))
 
-    def examined(self, course: NewtonState) -> Examined:
+    def zero_diagnostics(self, state: NewtonState) -> DiagnosticSums:
         """Return diagnostic totals of zero, in the shape that the last round has."""
-        if not self.is_examined:
-            return Examined.nothing("", 0, 0)
+        if not self.has_diagnostics:
+            return DiagnosticSums.zeros("", 0, 0)
         has_ranges = self.kind == LOGISTIC and self.version < STAGED
-        return Examined.nothing(self.kind, len(self.rows(course)), self.columns, has_ranges=has_ranges)
+        return DiagnosticSums.zeros(self.kind, len(self.rows(state)), self.columns, has_ranges=has_ranges)
 
-    def tests_time(self, course: NewtonState) -> bool:
+    def tests_time(self, state: NewtonState) -> bool:
         """Return whether proportional hazards are tested, which must not exceed the limit of nine matrices."""
-        return self.kind == COX and self.is_examined and course.matrices <= _MAX_MATRICES_BEFORE_TIME_TEST
+        return self.kind == COX and self.has_diagnostics and state.matrices <= _MAX_MATRICES_BEFORE_TIME_TEST
 
     def read(self, model: Model) -> tuple[NewtonState, encoding.Integers]:
         """Return the state of a committed model, and its round's combined totals for the fit.
@@ -248,13 +250,13 @@ class SharedRegression(MultiRoundStudy):
         Raises:
             StudyError: The organisations wrote different states (FL-MODEL-STATE).
         """
-        alike, opened = self.parts_of(model)
-        course, opened = self._start.read(alike), opened[: self.fit_room]
-        again = {CHECKS: self.fitted, AGAIN: len(opened)}.get(int(course.phase), 0)
-        opened[:again] = self.repeated(opened[:again])
-        return course, opened
+        shared_state, combined = self.unpack_model(model)
+        state, combined = self._start.read(shared_state), combined[: self.max_fit_totals]
+        again = {CHECKS: self.likelihood_count, AGAIN: len(combined)}.get(int(state.phase), 0)
+        combined[:again] = self.per_organisation(combined[:again])
+        return state, combined
 
-    def following(self, before: Model | None) -> tuple[NewtonState, encoding.Integers]:
+    def next_round(self, before: Model | None) -> tuple[NewtonState, encoding.Integers]:
         """Return the next round's state, and the combined totals of the round before.
 
         Raises:
@@ -262,46 +264,48 @@ class SharedRegression(MultiRoundStudy):
         """
         return self.after(before)[::2]
 
-    def after(self, before: Model | None) -> tuple[NewtonState, Crude, encoding.Integers]:
+    def after(self, before: Model | None) -> tuple[NewtonState, UnivariableState, encoding.Integers]:
         """Return the next round's state, that of the univariable regressions, and the previous combined totals."""
         if before is None:
-            return self._start, self.alone.start(), np.zeros(0, object)
-        (course, opened), crude = self.read(before), self.crude(before)
-        if course.phase == COUNTS:
-            return self._counted(opened), crude, opened
-        if course.phase in (FIRST, FIT):
-            is_first = course.phase == FIRST
+            return self._start, self.univariable.start(), np.zeros(0, object)
+        (state, combined), crude = self.read(before), self.crude(before)
+        if state.phase == COUNTS:
+            return self._after_counts(combined), crude, combined
+        if state.phase in (FIRST, FIT):
+            is_first = state.phase == FIRST
             if is_first:
-                course = self._scaled(course, opened)
-            sums = self.opened(course, opened)
-            if self.alone.blocks:
-                crude_totals = opened[self.fitted : self.fitted + self.alone.count]
+                state = self._with_moments(state, combined)
+            sums = self.likelihood_sums(state, combined)
+            if self.univariable.blocks:
+                crude_totals = combined[self.likelihood_count : self.likelihood_count + self.univariable.count]
                 parts = (
-                    self.alone.first(sums) if is_first else self.alone.opened(encoding.from_steps(crude_totals, BITS))
+                    self.univariable.first_sums(sums)
+                    if is_first
+                    else self.univariable.decode(encoding.from_steps(crude_totals, BITS))
                 )
-                crude = self.alone.following(crude, course, parts)
-            sums = sums.drawn(course, self.penalty, int(self.common))
-            return following(course, sums, one_step=self.kind == LINEAR), crude, opened
-        return (replace(course, phase=AGAIN) if course.phase == CHECKS else course), crude, opened
+                crude = self.univariable.advance(crude, state, parts)
+            sums = sums.penalised(state, self.penalty, int(self.common))
+            return next_state(state, sums, one_step=self.kind == LINEAR), crude, combined
+        return (replace(state, phase=AGAIN) if state.phase == CHECKS else state), crude, combined
 
-    def crude(self, model: Model) -> Crude:
+    def crude(self, model: Model) -> UnivariableState:
         """Return the state of the univariable regressions in a committed model."""
-        alike, _ = self.parts_of(model)
-        return self.alone.start().read(alike[len(self._start.numbers()) : self._fit_length])
+        shared_state, _ = self.unpack_model(model)
+        return self.univariable.start().read(shared_state[len(self._start.numbers()) : self._fit_length])
 
-    def expected(self, before: Model | None) -> Float64:
+    def expected_state(self, before: Model | None) -> Float64:
         """Return the shared state that every organisation must write after the model `before`."""
-        course, crude, _ = self.after(before)
-        return self.written(course, crude, self.known(before))
+        state, crude, _ = self.after(before)
+        return self.shared_state(state, crude, self.known(before))
 
-    def _counted(self, opened: encoding.Integers) -> NewtonState:
+    def _after_counts(self, combined: encoding.Integers) -> NewtonState:
         """Return the state after the counting round: which predictors are kept, and which get the prior."""
-        reader = Reader(opened)
+        reader = Reader(combined)
         records, several = (int(number) for number in reader.take(2))
-        answers, second = encoding.from_steps(reader.take(2), BITS).tolist()
-        missing, unknown = (reader.take(len(self.of_table) + more).astype(np.float64) for more in (2, 0))
-        verdicts = self.design.judge(reader.take(self.design.groups), self.terms.schema.least)
-        indicators = list(self.design.marks)
+        outcomes, second = encoding.from_steps(reader.take(2), BITS).tolist()
+        missing, unknown = (reader.take(len(self.table_columns) + more).astype(np.float64) for more in (2, 0))
+        verdicts = self.design.select(reader.take(self.design.groups), self.terms.schema.least)
+        indicators = list(self.design.indicators)
         cells = reader.take(4 * len(indicators)).astype(np.float64).reshape(-1, 4)
         yes, no, separated = (np.zeros(len(self.design)) for _ in range(3))
         yes[indicators], no[indicators] = cells[:, 0], cells[:, 1]
@@ -315,53 +319,53 @@ class SharedRegression(MultiRoundStudy):
             "why": verdicts.why.astype(np.float64),
             "about": verdicts.about.astype(np.float64),
             "sizes": verdicts.sizes.astype(np.float64),
-            "apart": separated,
-            "held": has_prior * kept,
+            "separated": separated,
+            "has_prior": has_prior * kept,
             "yes": yes,
             "no": no,
         }
         if self.common:  # The intercept comes first.
             columns = {name: np.append(0.0, values) for name, values in columns.items()}
-        course = replace(
+        state = replace(
             self._start,
             phase=FIRST if kept.any() and records else STOPPED,
             matrices=1.0 if kept.any() and records else 0.0,
             records=float(records),
-            answers=answers,
+            outcome_sum=outcomes,
             squares=second,
             several=float(several),
-            best=-np.inf,
+            log_likelihood=-np.inf,
             missing=missing,
             unknown=unknown,
             deviation=np.ones(self.columns),
             **columns,
         )
-        if self.common and course.phase == FIRST:
-            course.good[0] = self._common_start(records, answers, second)
-        return course
+        if self.common and state.phase == FIRST:
+            state.beta[0] = self._common_start(records, outcomes, second)
+        return state
 
-    def _common_start(self, records: int, answers: float, time: float) -> float:
+    def _common_start(self, records: int, outcomes: float, time: float) -> float:
         """Return the common intercept of the model without predictors."""
         if self.kind == LINEAR:
-            return answers / records
+            return outcomes / records
         if self.kind == POISSON:
-            return logarithm((answers or 0.5) / time)
-        return logarithm((answers or 0.5) / (records - answers or 0.5))
+            return logarithm((outcomes or 0.5) / time)
+        return logarithm((outcomes or 0.5) / (records - outcomes or 0.5))
 
-    def _scaled(self, course: NewtonState, opened: encoding.Integers) -> NewtonState:
+    def _with_moments(self, state: NewtonState, combined: encoding.Integers) -> NewtonState:
         """Return the state with each predictor's mean and standard deviation, and the null log-likelihood."""
-        reader = Reader(opened[self.fitted :])
-        mean, squares = (encoding.from_steps(reader.take(self.columns), BITS) / course.records for _ in range(2))
+        reader = Reader(combined[self.likelihood_count :])
+        mean, squares = (encoding.from_steps(reader.take(self.columns), BITS) / state.records for _ in range(2))
         variance = squares - mean * mean
         deviation = np.sqrt(np.where(variance > 1e-12, variance, 1.0))
         if self.common:
             deviation[0] = 1.0
-        null = encoding.from_steps(opened[self.fitted - 2 : self.fitted - 1], BITS)[0]
-        return replace(course, mean=mean, deviation=deviation, null=float(null))
+        null = encoding.from_steps(combined[self.likelihood_count - 2 : self.likelihood_count - 1], BITS)[0]
+        return replace(state, mean=mean, deviation=deviation, null=float(null))
 
-    def opened(self, course: NewtonState, opened: encoding.Integers) -> LikelihoodSums:
+    def likelihood_sums(self, state: NewtonState, combined: encoding.Integers) -> LikelihoodSums:
         """Decode a round's combined totals into likelihood sums on the standardised scale."""
-        numbers = Reader(encoding.from_steps(opened[: self.fitted], BITS))
+        numbers = Reader(encoding.from_steps(combined[: self.likelihood_count], BITS))
         matrix = np.zeros((self.columns, self.columns))
         upper = np.triu_indices(self.columns)
         matrix[upper] = numbers.take(len(upper[0]))
@@ -369,53 +373,53 @@ class SharedRegression(MultiRoundStudy):
         score = numbers.take(self.columns)
         likelihood, failed = numbers.take(2).tolist()
         sums = LikelihoodSums(matrix, score, likelihood, round(failed))
-        return sums.divided(course.deviation) if course.matrices == 1 else sums
+        return sums.divided(state.deviation) if state.matrices == 1 else sums
 
-    def kept(self, course: NewtonState) -> Mask:
+    def kept(self, state: NewtonState) -> Mask:
         """Return a mask of the predictors that are in the model."""
-        return np.asarray(course.why == KEPT)
+        return np.asarray(state.why == KEPT)
 
-    def predictors(self, course: NewtonState) -> Predictors:
+    def predictors(self, state: NewtonState) -> Predictors:
         """Return the kept predictors."""
         all_ = (*([Term(())] if self.common else []), *self.design.terms.terms)
-        return Predictors(tuple(term for term, kept in zip(all_, self.kept(course), strict=True) if kept))
+        return Predictors(tuple(term for term, kept in zip(all_, self.kept(state), strict=True) if kept))
 
-    def verdicts(self, course: NewtonState) -> Verdicts:
+    def verdicts(self, state: NewtonState) -> Verdicts:
         """Return the status of each candidate predictor."""
         first = int(self.common)
-        return Verdicts(*(part[first:].astype(np.int64) for part in (course.why, course.about, course.sizes)))
+        return Verdicts(*(part[first:].astype(np.int64) for part in (state.why, state.about, state.sizes)))
 
-    def rows(self, course: NewtonState, *, by_subgroup: bool = True) -> tuple[Row, ...]:
+    def rows(self, state: NewtonState, *, by_subgroup: bool = True) -> tuple[Row, ...]:
         """Return the rows of the results table; with `by_subgroup` false, as if `within` were not given."""
         first, least = int(self.common), self.terms.schema.least
-        contrasts = Contrasts(self.design, self.verdicts(course), course.mean[first:], course.deviation[first:], least)
+        contrasts = Contrasts(self.design, self.verdicts(state), state.mean[first:], state.deviation[first:], least)
         return tuple(contrasts.rows(self.within if by_subgroup else None))
 
-    def form(self, row: Row, course: NewtonState) -> Float64:
+    def form(self, row: Row, state: NewtonState) -> Float64:
         """Return a row's contrast for the standardised coefficients, in the outcome's unit."""
         form = np.append(np.zeros(int(self.common)), row.form)
-        return form / course.deviation * self.scale
+        return form / state.deviation * self.scale
 
     @property
-    def is_examined(self) -> bool:
+    def has_diagnostics(self) -> bool:
         """Return whether the last round includes diagnostic totals, as it does from version 3 on."""
         return self.version > VERSION
 
     def crude_row(self, row: Row) -> Float64:
         """Return the contrast of a row's crude estimate, in the units of `Row.form`; zeros if it has none."""
-        if len(row.term.factors) > 1 or row.where or row.why or not self.alone.blocks:
+        if len(row.term.factors) > 1 or row.where or row.why or not self.univariable.blocks:
             return np.zeros(len(self.design))
         return np.asarray(row.form * [len(term.factors) == 1 for term in self.design.terms.terms])
 
-    def crude_form(self, row: Row, course: NewtonState) -> Float64:
+    def crude_form(self, row: Row, state: NewtonState) -> Float64:
         """Return a row's crude contrast for the standardised coefficients, in the outcome's unit."""
-        return self.form(replace(row, form=self.crude_row(row)), course)
+        return self.form(replace(row, form=self.crude_row(row)), state)
 
-    def errors(self, course: NewtonState, opened: LikelihoodSums, rows: tuple[Row, ...]) -> tuple[Float64, Float64]:
+    def errors(self, state: NewtonState, combined: LikelihoodSums, rows: tuple[Row, ...]) -> tuple[Float64, Float64]:
         """Return A⁻¹, and each row's model-based standard error for a dispersion of 1."""
-        penalised = opened.drawn(course, self.penalty, int(self.common))
-        inverse, _, _, _ = sweep(penalised.matrix, penalised.slope, 0.0)
-        forms = np.array([self.form(row, course) for row in rows])
+        penalised = combined.penalised(state, self.penalty, int(self.common))
+        inverse, _, _, _ = sweep(penalised.matrix, penalised.score, 0.0)
+        forms = np.array([self.form(row, state) for row in rows])
         return inverse, np.sqrt(np.maximum(((forms @ inverse) * forms).sum(axis=1), 0.0))
 
     @cached_property
@@ -428,20 +432,20 @@ class SharedRegression(MultiRoundStudy):
 
     def evaluate(self, model: Model) -> dict[str, float]:
         """Return the length of the last Newton step once the analysis is complete, and 1 before that."""
-        course, _ = self.read(model)
-        if course.phase == STOPPED and not course.matrices:
+        state, _ = self.read(model)
+        if state.phase == STOPPED and not state.matrices:
             return {STEP: 0.0}  # no column is left, and nothing will follow
-        return {STEP: course.moved if course.settled and not self.stages.due(self.known(model)) else 1.0}
+        return {STEP: state.step_length if state.has_converged and not self.stages.due(self.known(model)) else 1.0}
 
-    def unsettled(self, course: NewtonState) -> str:
+    def why_no_table(self, state: NewtonState) -> str:
         """Return why there is no table yet, or none at all."""
         name = self.target.name
-        if course.phase != STOPPED:
-            number = round(course.matrices) + 1
+        if state.phase != STOPPED:
+            number = round(state.matrices) + 1
             return f"{name} has not settled yet (round {number})."
-        if not course.matrices:
+        if not state.matrices:
             return f"{name}: no column tells enough people apart, so there is no table."
-        place = int(np.abs(course.step).argmax())
+        place = int(np.abs(state.step).argmax())
         column = (*([Term(())] if self.common else []), *self.design.terms.terms)[place].name
         return (
             f"{name} did not settle in {ROUNDS} rounds, so there is no table. Leave out {column}, or take penalty: 1."

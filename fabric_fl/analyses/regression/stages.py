@@ -30,24 +30,24 @@ class Stages:
     def __init__(self, *stages: Mapping[str, int], later: Sequence[Mapping[str, int]] = ()) -> None:
         self.stages, self._later = [stage for stage in (*stages, *later) if stage], later
         sizes = [sum(stage.values()) for stage in self.stages]
-        self.room = max(sizes, default=0)
+        self.max_totals = max(sizes, default=0)
         """How many totals a round adds at most."""
         self.length = 2 + sum(sizes) if sizes else 0
         """The length of the shared state: the count of finished stages, whether this round adds one, and the totals."""
 
-    def known(self, alike: Float64, opened: encoding.Integers) -> Known:
+    def known(self, shared_state: Float64, combined: encoding.Integers) -> Known:
         """Return the totals that a committed model holds.
 
         Args:
-            alike: The model's shared state for the stages, `length` numbers.
-            opened: The model's combined totals for the stages, `room` numbers.
+            shared_state: The model's shared state for the stages, `length` numbers.
+            combined: The model's combined totals for the stages, `max_totals` numbers.
         """
         if not self.stages:
             return {}
-        finished = self.stages[: int(alike[0])]
-        known = _split(alike[2:], {name: size for stage in finished for name, size in stage.items()})
-        if alike[1]:
-            known |= _split(encoding.from_steps(opened, BITS), self.stages[len(finished)])
+        finished = self.stages[: int(shared_state[0])]
+        known = _split(shared_state[2:], {name: size for stage in finished for name, size in stage.items()})
+        if shared_state[1]:
+            known |= _split(encoding.from_steps(combined, BITS), self.stages[len(finished)])
         return known
 
     def due(self, known: Known) -> Mapping[str, int]:
@@ -58,7 +58,7 @@ class Stages:
         """Return whether the stage that is due is one of the later ones."""
         return self.due(known) in self._later
 
-    def alike(self, known: Known, *, is_adding: bool) -> Float64:
+    def shared_state(self, known: Known, *, is_adding: bool) -> Float64:
         """Return the stages' part of the next round's shared state."""
         if not self.stages:
             return np.zeros(0)

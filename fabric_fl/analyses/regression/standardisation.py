@@ -19,7 +19,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from fabric_fl.analyses.regression.design_matrix import Float64
-from fabric_fl.analyses.regression.group_contrasts import Compared, Means, Setting
+from fabric_fl.analyses.regression.group_contrasts import ComparedColumn, Means, Setting
 from fabric_fl.analyses.regression.local_sums import OwnFit, by_person, mean_and_weight
 from fabric_fl.analyses.regression.stages import Known, symmetric, triangle, triangle_size
 from fabric_fl.analyses.stats.min_cell_size import are_enough, size_flags, smallest_group
@@ -51,8 +51,8 @@ class Risks:
         unit: The time for which a rate is added, so that a sum of rates is a number of events; 1 for a risk.
     """
 
-    compared: Compared
-    within: Compared | None
+    compared: ComparedColumn
+    within: ComparedColumn | None
     unit: float
 
     @property
@@ -109,7 +109,7 @@ class Risks:
         ]
         through_intercept = np.stack(derivatives, axis=1).reshape(-1) * own.intercept_variance
         influence = own.scores(own.inverse @ self._gradients(known, len(own.beta)).T)
-        influence += np.outer(own.records.answers - own.fitted.mean, through_intercept)
+        influence += np.outer(own.records.outcomes - own.fitted.mean, through_intercept)
         influence = by_person(own.records.table.by_group(), influence)
         return np.rint(triangle(influence.T @ influence))
 
@@ -136,7 +136,7 @@ class Risks:
         return Means.of(known["risks"][:cells], squares, weights, organisations * ROUNDING)
 
 
-def column_risks(own: OwnFit, columns: Sequence[Compared], unit: float) -> Float64:
+def column_risks(own: OwnFit, columns: Sequence[ComparedColumn], unit: float) -> Float64:
     """Return the sum of the risks of all records in each setting of each column."""
     return np.rint(
         [_counterfactual(own, each, setting, unit)[0].sum() for each in columns for setting in each.settings]
@@ -144,13 +144,13 @@ def column_risks(own: OwnFit, columns: Sequence[Compared], unit: float) -> Float
 
 
 def _counterfactual(
-    own: OwnFit, compared: Compared, setting: Setting, unit: float
+    own: OwnFit, compared: ComparedColumn, setting: Setting, unit: float
 ) -> tuple[Float64, Float64, list[int], Float64]:
     """Return each record's prediction in a setting and its derivative, and which columns change by how much."""
     records = own.records
     places, changes = compared.changes(records.predictors, records.table, setting)
     changes = changes / own.scale[places]
-    if not records.tell:  # Everyone here has the same outcome, whatever the setting.
-        return records.answers, np.zeros(len(changes)), places, changes
+    if not records.is_informative:  # Everyone here has the same outcome, whatever the setting.
+        return records.outcomes, np.zeros(len(changes)), places, changes
     mean, derivative = mean_and_weight(records.family, own.fitted.predicted + changes @ own.beta[places])
     return mean * unit, derivative * unit, places, changes

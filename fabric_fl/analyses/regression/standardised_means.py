@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from fabric_fl.analyses.findings import Comparison, Estimate
 from fabric_fl.analyses.regression.design_matrix import Float64, Term
-from fabric_fl.analyses.regression.group_contrasts import Compared, Setting
+from fabric_fl.analyses.regression.group_contrasts import ComparedColumn, Setting
 from fabric_fl.analyses.regression.newton import NewtonState
 from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.stats.inference import Coefficients
@@ -19,20 +19,22 @@ class LinearMeans:
     """The standardised means of a converged linear regression. Columns that are not set keep their observed values."""
 
     study: SharedRegression
-    course: NewtonState
+    state: NewtonState
 
-    def comparison(self, coefficients: Coefficients, compared: Compared, subgroup: Mapping[str, Setting]) -> Comparison:
+    def comparison(
+        self, coefficients: Coefficients, compared: ComparedColumn, subgroup: Mapping[str, Setting]
+    ) -> Comparison:
         """Return the mean at each setting of a column, if another column is set as in `subgroup`."""
-        overall = self.course.answers / self.course.records * self.study.scale + self.study.center
+        overall = self.state.outcome_sum / self.state.records * self.study.scale + self.study.center
         forms = [self.form({**subgroup, compared.name: setting}) for setting in compared.settings]
         groups = compared.named([Estimate(overall + float(form @ coefficients.values)) for form in forms])
         difference = coefficients.estimate(forms[1] - forms[0]) if len(forms) == 2 else None
-        return Comparison(groups, round(self.course.records), difference)
+        return Comparison(groups, round(self.state.records), difference)
 
     def form(self, settings: Mapping[str, Setting]) -> Float64:
         """Return the contrast of coefficients by which these settings change the overall mean."""
         design, first = self.study.design, int(self.study.common)
-        means = self.course.mean.copy()
+        means = self.state.mean.copy()
         for place, term in enumerate(design.terms.terms, first):
             rest = Term(tuple(factor for factor in term.factors if factor.column.name not in settings))
             values = [
@@ -40,7 +42,7 @@ class LinearMeans:
             ]
             if values:
                 means[place] = math.prod(values) * (
-                    self.course.mean[first + design.places[rest.key]] if rest.factors else 1
+                    self.state.mean[first + design.places[rest.key]] if rest.factors else 1
                 )
-        change = (means - self.course.mean) * self.study.kept(self.course)
-        return change / self.course.deviation * self.study.scale
+        change = (means - self.state.mean) * self.study.kept(self.state)
+        return change / self.state.deviation * self.study.scale

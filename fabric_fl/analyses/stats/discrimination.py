@@ -20,7 +20,7 @@ from fl_chaincode.args import two_digits
 from fl_chaincode.training.model_validations import CONCORDANCE_STEP, MIN_CASES, RATE_STEP
 
 
-class Signed(TypedDict):
+class PublishedValidation(TypedDict):
     """The rounded validation result that is published on the ledger; see the contract's `Validation`."""
 
     records: int
@@ -31,7 +31,7 @@ class Signed(TypedDict):
 
 
 @dataclass(frozen=True)
-class Checked:
+class ValidationResult:
     """The result of validating a model on an organisation's records.
 
     Attributes:
@@ -47,7 +47,7 @@ class Checked:
     said: float | None
 
     @property
-    def seen(self) -> float | None:
+    def observed(self) -> float | None:
         """Return the observed risk as a percentage; None for a model that only ranks."""
         return None if self.said is None else 100 * self.cases / self.records
 
@@ -57,17 +57,17 @@ class Checked:
         text = f"Of 100 pairs of your patients the model ranks {self.pairs:.0f} correctly."
         if self.said is None:
             return text
-        return f"{text} It said {self.said:.0f} of 100, and {self.seen:.0f} had it."
+        return f"{text} It said {self.said:.0f} of 100, and {self.observed:.0f} had it."
 
     @property
-    def signed(self) -> Signed:
+    def signed(self) -> PublishedValidation:
         """Return the values for the ledger, rounded to limit what they reveal about one record."""
         return {
             "records": two_digits(self.records),
             "cases": two_digits(self.cases),
             "pairs": _round_to_multiple(self.pairs, CONCORDANCE_STEP),
             "said": None if self.said is None else _round_to_multiple(self.said, RATE_STEP),
-            "seen": None if self.seen is None else _round_to_multiple(self.seen, RATE_STEP),
+            "seen": None if self.observed is None else _round_to_multiple(self.observed, RATE_STEP),
         }
 
 
@@ -75,7 +75,7 @@ def _round_to_multiple(value: float, step: int) -> int:
     return step * math.floor(value / step + 0.5)
 
 
-def checked(scores: Float64, yes: Mask, time: Float64 | None = None) -> Checked:
+def validate_scores(scores: Float64, yes: Mask, time: Float64 | None = None) -> ValidationResult:
     """Return the concordance and mean predicted risk of scores, given the observed outcomes.
 
     Args:
@@ -96,18 +96,18 @@ def checked(scores: Float64, yes: Mask, time: Float64 | None = None) -> Checked:
                 remedy="Take a longer time or more patients. Were only the cases exported?",
             )
     if time is None:
-        return Checked(records, cases, 100 * ranked(scores, yes), 100 * float(np.mean(scores)))
-    return Checked(records, cases, 100 * ranked_in_time(scores, yes, time), None)
+        return ValidationResult(records, cases, 100 * roc_auc(scores, yes), 100 * float(np.mean(scores)))
+    return ValidationResult(records, cases, 100 * harrell_c(scores, yes, time), None)
 
 
-def ranked(scores: Float64, yes: Mask) -> float:
+def roc_auc(scores: Float64, yes: Mask) -> float:
     """Return the AUC: the proportion of yes-no pairs in which the yes has the higher score. Ties count half."""
     order = np.sort(scores[~yes])
     below = np.searchsorted(order, scores[yes], "left") + np.searchsorted(order, scores[yes], "right")
     return float(below.sum()) / 2 / (len(order) * int(np.count_nonzero(yes)))
 
 
-def ranked_in_time(scores: Float64, yes: Mask, time: Float64) -> float:
+def harrell_c(scores: Float64, yes: Mask, time: Float64) -> float:
     """Return Harrell's C: the proportion of comparable pairs in which the earlier event has the higher score.
 
     A pair is comparable if one person had the event while the other was still at risk.

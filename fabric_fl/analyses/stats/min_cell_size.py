@@ -43,7 +43,7 @@ def of_enough_people(table: Table) -> Table:
     return table if is_enough else table.take(np.zeros(len(table), np.bool_))
 
 
-class People:
+class PeopleCounter:
     """Counts the people in groups of an organisation's records, and rounds the counts.
 
     Args:
@@ -66,7 +66,7 @@ class People:
         several = 0 if self._groups is None else int(np.count_nonzero(np.bincount(self._groups) > 1))
         return round_keeping_nonzero(several, "several records", self._chance)
 
-    def told(self, members: Mask, label: str, *, exactly_none: bool = False) -> int:
+    def encoded_count(self, members: Mask, label: str, *, exactly_none: bool = False) -> int:
         """Return a group's rounded count and size flags as one integer that organisations can add; see `GroupCounts`.
 
         Args:
@@ -79,11 +79,11 @@ class People:
         count = (round_keeping_nonzero if exactly_none else round_to_base_3)(size, label, self._chance)
         return count // 3 + (some << _SOME) + (many << _MANY)
 
-    def anybody(self, members: Mask, label: str) -> int:
+    def rounded_nonzero(self, members: Mask, label: str) -> int:
         """Return the number of people, rounded to base 3; 0 only if there are none."""
         return round_keeping_nonzero(self.count(members), label, self._chance)
 
-    def about(self, members: Mask, label: str) -> int:
+    def rounded(self, members: Mask, label: str) -> int:
         """Return the number of people, randomly rounded to base 3."""
         return round_to_base_3(self.count(members), label, self._chance)
 
@@ -104,7 +104,7 @@ class GroupCounts:
 
     @classmethod
     def of(cls, totals: Integers) -> GroupCounts:
-        """Read the sums of what `People.told` returns."""
+        """Read the sums of what `PeopleCounter.encoded_count` returns."""
         numbers = totals.astype(np.int64)
         return cls(3 * (numbers % (1 << _SOME)), (numbers >> _SOME) % (1 << (_MANY - _SOME)), numbers >> _MANY)
 

@@ -18,12 +18,12 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.analyses.stats.distributions import quantile, t_p
-from fabric_fl.analyses.stats.power import SEEN
+from fabric_fl.analyses.stats.power import DETECTABLE_Z
 
 Float64 = npt.NDArray[np.float64]
 Verdict = Literal["common", "own", "none", "few"]
 
-LEAST = 10
+MIN_PEOPLE = 10
 """The minimum number of people, in all and without the commonest outcome, for a difference to be reported."""
 _MAX_SAMPLE_SIZE = 100_000  # A larger required sample size is not reported.
 
@@ -43,7 +43,7 @@ class Differences:
         right_own: Number of records that the local model classifies correctly.
         right_common: Number of records that the common model classifies correctly.
         right_guess: Number of records that have the commonest outcome.
-        others: Number of people without the commonest outcome; for a numeric outcome, all people.
+        others: Number of records without the commonest outcome; for a numeric outcome, the number of people.
     """
 
     people: float
@@ -110,7 +110,7 @@ class Differences:
     @property
     def verdict(self) -> Verdict:
         """Return which model is better; "none" if the data show no difference, and "few" if too few are held out."""
-        if min(self.people, self.others) < LEAST:
+        if min(self.people, self.others) < MIN_PEOPLE:
             return "few"
         low, high = self.interval
         return "common" if low > 0 else "own" if high < 0 else "none"
@@ -120,17 +120,17 @@ class Differences:
         """Return the sample size that detects this difference with 80% power; None if it is too large to report."""
         if not self.nearer or self.people < 2:
             return None
-        number = self.people * (SEEN * self.error / self.nearer) ** 2
-        return None if number > _MAX_SAMPLE_SIZE else max(math.ceil(number), LEAST)
+        number = self.people * (DETECTABLE_Z * self.error / self.nearer) ** 2
+        return None if number > _MAX_SAMPLE_SIZE else max(math.ceil(number), MIN_PEOPLE)
 
-    def sentence(self, whose: str, who: str) -> str:
+    def sentence(self, baseline: str, who: str) -> str:
         """Return the comparison in words.
 
         Args:
-            whose: Phrase for the errors compared with: "your own model's", or "those of their own models".
+            baseline: Phrase for the errors compared with: "your own model's", or "those of their own models".
             who: Plural noun for the counted units, such as "records" or "patients".
         """
-        comparison = f"the common model's errors are {self._compared(whose)}"
+        comparison = f"the common model's errors are {self._compared(baseline)}"
         if self.verdict == "few":
             return f"{comparison}. Too few are held out to detect a difference."
         if self.verdict != "none":
@@ -140,12 +140,16 @@ class Differences:
         needed = f"about {_two_significant_digits(self.needed):,} {who} would show one of this size in 4 of 5 cases"
         return f"{comparison}. The data do not show a difference; {needed}."
 
-    def _compared(self, whose: str) -> str:
+    def _compared(self, baseline: str) -> str:
         if not self.own:
-            return f"as small as {whose}: there are none" if not self.common else f"larger than {whose}, which are none"
+            return (
+                f"as small as {baseline}: there are none"
+                if not self.common
+                else f"larger than {baseline}, which are none"
+            )
         share, (low, high) = self.nearer / self.own, (end / self.own for end in self.interval)
         size = _percent(share)
-        middle = f"as large as {whose}" if size == "0 %" else f"{size} {_direction(share)} than {whose}"
+        middle = f"as large as {baseline}" if size == "0 %" else f"{size} {_direction(share)} than {baseline}"
         ends = _percent(low), _percent(high)
         if not math.isfinite(low) or ends[0] == ends[1] == size:
             return middle

@@ -19,42 +19,44 @@ import numpy.typing as npt
 
 from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON
 
-SEEN = 1.959964 + 0.841621
+DETECTABLE_Z = 1.959964 + 0.841621
 """The effect, in standard errors, that a two-sided test at the 5% level detects with 80% power."""
 
 Float64 = npt.NDArray[np.float64]
 Integers = npt.NDArray[np.int64]
 
 _VARIANCES: Mapping[str, Callable[[Float64], float]] = {
-    LINEAR: lambda answers: float(answers.var()),
-    LOGISTIC: lambda answers: float(answers.mean() * (1 - answers.mean())),
-    POISSON: lambda answers: float(answers.mean()),
-    COX: lambda answers: float(answers.mean()),
+    LINEAR: lambda outcomes: float(outcomes.var()),
+    LOGISTIC: lambda outcomes: float(outcomes.mean() * (1 - outcomes.mean())),
+    POISSON: lambda outcomes: float(outcomes.mean()),
+    COX: lambda outcomes: float(outcomes.mean()),
 }
 """The variance of one outcome, as each regression assumes it."""
 
 
-def smallest(kind: str, answers: Float64, asked: Float64, others: Float64, patients: Integers | None = None) -> float:
+def minimum_detectable_effect(
+    kind: str, outcomes: Float64, exposure: Float64, others: Float64, patients: Integers | None = None
+) -> float:
     """Return the minimum detectable coefficient of a column: the logarithm of a ratio, or a difference.
 
     Args:
         kind: cox, logistic, poisson or linear.
-        answers: Outcome of each record, `[n]`: 1 for yes, or a number.
-        asked: The column in question, `[n]`.
+        outcomes: Outcome of each record, `[n]`: 1 for yes, or a number.
+        exposure: The column in question, `[n]`.
         others: The columns that are adjusted for, `[n, columns]`.
         patients: The number of each record's patient, from 0, `[n]`; None if each has one record.
 
     Returns:
         The coefficient; infinity if the column is constant, or collinear with the others.
     """
-    design = np.column_stack([np.ones(len(asked)), others])
-    residuals = asked - design @ np.linalg.lstsq(design, asked, rcond=None)[0]
+    design = np.column_stack([np.ones(len(exposure)), others])
+    residuals = exposure - design @ np.linalg.lstsq(design, exposure, rcond=None)[0]
     residual_variance = float(np.mean(residuals**2))  # of the column, given the others
-    if residual_variance <= 1e-9 * max(1.0, float(np.var(asked))):
+    if residual_variance <= 1e-9 * max(1.0, float(np.var(exposure))):
         return math.inf
-    variance = _VARIANCES[kind](answers)
-    information = len(answers) / max(variance, 1e-12) if kind == LINEAR else len(answers) * variance
+    variance = _VARIANCES[kind](outcomes)
+    information = len(outcomes) / max(variance, 1e-12) if kind == LINEAR else len(outcomes) * variance
     # Counts often vary more than their mean, and so do the totals of patients with several records.
-    totals = np.bincount(np.arange(len(answers)) if patients is None else patients, answers - answers.mean())
-    dispersion = max(1.0, float(totals @ totals) / max(len(answers) * variance, 1e-12))
-    return SEEN * math.sqrt(dispersion / (max(information, 1e-12) * residual_variance))
+    totals = np.bincount(np.arange(len(outcomes)) if patients is None else patients, outcomes - outcomes.mean())
+    dispersion = max(1.0, float(totals @ totals) / max(len(outcomes) * variance, 1e-12))
+    return DETECTABLE_Z * math.sqrt(dispersion / (max(information, 1e-12) * residual_variance))

@@ -13,14 +13,14 @@ from fabric_fl.analyses.regression.design_matrix import Float64
 
 DEPENDENT = 1e-12
 """A column is collinear if its pivot has shrunk to this fraction of its original diagonal element."""
-NOTHING = 1e-8
+MIN_PIVOT = 1e-8
 """A pivot up to this size is treated as rounding error, however small the diagonal element was."""
 FOLLOWS = "follows from the others"
 """The reason that is shown for a collinear column without a coefficient."""
 
 
 def sweep(
-    information: Float64, moved: Float64, squares: float, wanted: npt.NDArray[np.bool_] | None = None
+    information: Float64, right_side: Float64, squares: float, wanted: npt.NDArray[np.bool_] | None = None
 ) -> tuple[Float64, Float64, float, npt.NDArray[np.bool_]]:
     """Solve A·β = b, dropping each column that is linearly dependent on earlier ones.
 
@@ -28,20 +28,20 @@ def sweep(
 
     Args:
         information: A, `[columns, columns]`.
-        moved: b, `[columns]`.
+        right_side: b, `[columns]`.
         squares: The sum of squared outcomes.
         wanted: Which columns to use, `[columns]`; all if None.
 
     Returns:
         A⁻¹, β, the residual sum of squares, and a mask of the kept columns. Dropped columns have zeros.
     """
-    columns = len(moved)
+    columns = len(right_side)
     m = np.zeros((columns + 1, columns + 1))
-    m[:columns, :columns], m[:columns, -1], m[-1, :columns], m[-1, -1] = information, moved, moved, squares
+    m[:columns, :columns], m[:columns, -1], m[-1, :columns], m[-1, -1] = information, right_side, right_side, squares
     kept = np.zeros(columns, np.bool_)
     for j in range(columns):
         d = m[j, j]
-        if d <= max(NOTHING, DEPENDENT * information[j, j]) or (wanted is not None and not wanted[j]):
+        if d <= max(MIN_PIVOT, DEPENDENT * information[j, j]) or (wanted is not None and not wanted[j]):
             continue
         kept[j] = True
         column, row = m[:, j].copy(), m[j] / d

@@ -81,7 +81,7 @@ def time_and_groups(terms: DataSpec, time: str | None, by: str | None) -> tuple[
     return column, groups
 
 
-def cells_told(target: str) -> str:
+def cells_note(target: str) -> str:
     """Return the note that explains the cells of a survival table."""
     return f"Each cell: the share without {event_of(target)} by then, and how many were watched until then."
 
@@ -102,7 +102,7 @@ def group_of(by: Column | None, table: Table) -> Counts:
     return np.where(values == missing_in(values), len(names_of(by)) - 1, values.astype(np.int64))
 
 
-def shares(events: Counts, at_risk: npt.NDArray[Any]) -> tuple[Float64, Float64, Float64]:
+def kaplan_meier(events: Counts, at_risk: npt.NDArray[Any]) -> tuple[Float64, Float64, Float64]:
     """Return the Kaplan-Meier estimate after each step, and the limits of its 95% log-log confidence interval."""
     denominator, survivors = (np.where(number > 0, number, 1) for number in (at_risk, at_risk - events))
     survival = np.cumprod(1 - events / denominator)
@@ -122,7 +122,7 @@ def log_rank(counts: Counts) -> tuple[float, int]:
         counts: Numbers of records, `[group, step, (event, censored)]`.
     """
     counts = counts[counts.any(axis=(1, 2))]
-    excess, covariance, expected = differences(counts)
+    excess, covariance, expected = observed_minus_expected(counts)
     compared = np.flatnonzero(expected > 0)  # Other groups had left before the first event.
     freedom = len(compared) - 1
     if freedom < 1:
@@ -131,7 +131,7 @@ def log_rank(counts: Counts) -> tuple[float, int]:
     return float(excess[rest] @ np.linalg.solve(covariance[np.ix_(rest, rest)], excess[rest])), freedom
 
 
-def differences(counts: Counts) -> tuple[Float64, Float64, Float64]:
+def observed_minus_expected(counts: Counts) -> tuple[Float64, Float64, Float64]:
     """Return the observed minus expected events of each group, as the log-rank test uses them.
 
     Args:

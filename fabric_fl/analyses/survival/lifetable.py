@@ -20,7 +20,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.analyses import encoding
-from fabric_fl.analyses.computation import Model, too_few
+from fabric_fl.analyses.computation import Model, too_few_records_error
 from fabric_fl.analyses.multiround import BITS, Reader
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.column_selection import Design
@@ -30,15 +30,15 @@ from fabric_fl.analyses.stats.distributions import chi_squared_p
 from fabric_fl.analyses.stats.sweep import sweep
 from fabric_fl.analyses.survival.kaplanmeier import (
     Counts,
-    cells_told,
-    differences,
+    cells_note,
     group_of,
+    kaplan_meier,
     names_of,
+    observed_minus_expected,
     round_times,
-    shares,
     time_and_groups,
 )
-from fabric_fl.analyses.survival.pooled_km import Grouped
+from fabric_fl.analyses.survival.pooled_km import GroupedSurvival
 from fabric_fl.analyses.survival.time_grid import events_needed, last_observed
 from fabric_fl.data.random_rounding import round_series
 from fabric_fl.data.schema import CELLS, Column
@@ -117,7 +117,7 @@ class LifeCurve:
 
 
 @dataclass(frozen=True)
-class Second:
+class LifeTableResult:
     """The curves and the log-rank test from a life table's second round.
 
     Attributes:
@@ -135,7 +135,7 @@ class Second:
     freedom: int
 
 
-class LifeTable(Grouped):
+class LifeTable(GroupedSurvival):
     """A life-table survival analysis that chooses its time steps from the numbers of events."""
 
     options = {  # noqa: RUF012 - nobody changes it
@@ -163,28 +163,28 @@ class LifeTable(Grouped):
         return 2 + (self.design.groups if self.design else 0) + CELLS
 
     @property
-    def room(self) -> int:
+    def max_totals(self) -> int:
         """Return the maximum number of totals in a round."""
         groups = len(names_of(self.by))
         return max(self.length, groups * (3 * CELLS + 1) + groups * (groups + 3) // 2)
 
-    def expected(self, before: Model | None) -> Float64:
+    def expected_state(self, before: Model | None) -> Float64:
         """Return the shared state that every organisation must write after the model `before`."""
         if before is None:
             return np.zeros(self.length)
-        alike, opened = self.parts_of(before)
-        return alike if alike[0] else np.array([1.0, *map(float, opened[: self.length - 1].tolist())])
+        shared_state, combined = self.unpack_model(before)
+        return shared_state if shared_state[0] else np.array([1.0, *map(float, combined[: self.length - 1].tolist())])
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
         """Return an organisation's update: the shared state, followed by its own counts."""
-        alike = self.expected(before)
-        if not alike[0]:
-            return self.joint(alike, np.array([*self.counted(table), *self._events(table)], object))
-        by = self.compared(alike)
-        group, names = group_of(by, self.joined(table, self.verdicts(alike[2:-CELLS]))), names_of(by)
-        steps = self.steps(alike)
+        shared_state = self.expected_state(before)
+        if not shared_state[0]:
+            return self.pack_update(shared_state, np.array([*self.counted(table), *self._events(table)], object))
+        by = self.compared(shared_state)
+        group, names = group_of(by, self.merge_small_groups(table, self.verdicts(shared_state[2:-CELLS]))), names_of(by)
+        steps = self.steps(shared_state)
         if not len(steps):
-            return self.joint(alike, np.zeros(0, object))
+            return self.pack_update(shared_state, np.zeros(0, object))
         ends = self._ends(table)
         # past the last step: still at risk
         step = np.searchsorted(self.borders[steps + 1], self._times(table), side="left")
@@ -193,9 +193,11 @@ class LifeTable(Grouped):
         moments, moment = np.unique(self._times(table), return_inverse=True)
         indices = (group * len(moments) + moment) * 2 + (ends != EVENT)
         exact = np.bincount(indices, minlength=len(names) * len(moments) * 2).reshape(len(names), -1, 2)
-        excess, covariance, _ = differences(exact)
+        excess, covariance, _ = observed_minus_expected(exact)
         test = np.concatenate([excess, covariance[np.triu_indices(len(names))]])
-        return self.joint(alike, np.array([*counts.reshape(-1).tolist(), *encoding.steps(test, BITS).tolist()], object))
+        return self.pack_update(
+            shared_state, np.array([*counts.reshape(-1).tolist(), *encoding.steps(test, BITS).tolist()], object)
+        )
 
     def _times(self, table: Table) -> Counts:
         """Return each record's time, in units of the column's last decimal."""
@@ -223,14 +225,15 @@ class LifeTable(Grouped):
         counts = np.bincount(latest[latest >= 0], minlength=CELLS)[::-1]
         return round_series(counts.tolist(), f"{self.target.name} by {self.time.name}", self.chance)[::-1]
 
-    def steps(self, alike: Float64) -> Counts:
+    def steps(self, shared_state: Float64) -> Counts:
         """Return the index of each step's last time interval."""
-        event_counts = alike[-CELLS:].astype(np.int64)
+        event_counts = shared_state[-CELLS:].astype(np.int64)
         steps = steps_of(event_counts.tolist(), self.terms.schema.least, self.organisations)
         if len(steps) == 1 and self.terms.counts is not None:
-            steps = [self._sole(event_counts, steps[0])]
+            steps = [self._only_step_end(event_counts, steps[0])]
         elif steps and (
-            self.last - steps[-1] <= _MAX_TRAILING_INTERVALS or self._behind(steps[-1]) < 3 * self.terms.schema.least
+            self.last - steps[-1] <= _MAX_TRAILING_INTERVALS
+            or self._followed_beyond(steps[-1]) < 3 * self.terms.schema.least
         ):
             steps[-1] = max(steps[-1], self.last)  # Do not leave only a few people after the last step.
         return np.array(steps, np.int64)
@@ -241,31 +244,31 @@ class LifeTable(Grouped):
         counted = np.zeros(CELLS, np.int64) if self.terms.counts is None else self.terms.counts[self.time.name][1:]
         return low + (high - low) * np.arange(CELLS + 1) // CELLS, np.asarray(counted)
 
-    def _behind(self, part: int) -> int:
+    def _followed_beyond(self, part: int) -> int:
         """Return the number of people who were followed beyond a time interval, from the initial counts."""
         cells, counted = self._counted_cells()
         return int(counted[cells[:-1] >= self.borders[part + 1]].sum())
 
-    def _sole(self, told: Counts, end: int) -> int:
+    def _only_step_end(self, event_counts: Counts, end: int) -> int:
         """Return the last interval of a curve's only step: the latest one before which at most half have left.
 
         If that gives too few events, return the first interval by which there are enough.
         """
         cells, counted = self._counted_cells()
         gone = np.array([counted[cells[1:] <= start].sum() for start in self.borders[:-1]])
-        enough = np.flatnonzero(told.cumsum() >= events_needed(self.terms.schema.least, self.organisations))
+        enough = np.flatnonzero(event_counts.cumsum() >= events_needed(self.terms.schema.least, self.organisations))
         early = enough[2 * gone[enough] <= counted.sum()]
         return min(end, int(early[-1] if len(early) else enough[0]))
 
-    def compared(self, alike: Float64) -> Column | None:
+    def compared(self, shared_state: Float64) -> Column | None:
         """Return the column whose groups are compared; None if fewer than two groups are large enough."""
-        verdicts = self.verdicts(alike[2:-CELLS])
+        verdicts = self.verdicts(shared_state[2:-CELLS])
         return self.by if verdicts is not None and verdicts.kept.any() else None
 
-    def second(self, model: Model) -> Second:
+    def result(self, model: Model) -> LifeTableResult:
         """Return the curves and the log-rank test from the second round's combined totals."""
-        alike, opened = self.parts_of(model)
-        names, steps, reader = names_of(self.compared(alike)), self.steps(alike), Reader(opened)
+        shared_state, combined = self.unpack_model(model)
+        names, steps, reader = names_of(self.compared(shared_state)), self.steps(shared_state), Reader(combined)
         counts = reader.take(len(names) * (3 * len(steps) + 1)).astype(np.int64).reshape(len(names), -1)
         ends, after = counts[:, :-1].reshape(len(names), -1, 3), counts[:, -1]
         borders = self.borders[np.append(0, steps + 1)] / 10.0**self.time.decimals
@@ -278,55 +281,60 @@ class LifeTable(Grouped):
         excess, covariance = test[: len(names)], np.zeros((len(names), len(names)))
         covariance[np.triu_indices(len(names))] = test[len(names) :]
         _, solution, _, kept = sweep(covariance + np.triu(covariance, 1).T, excess, 0.0)
-        return Second(
+        return LifeTableResult(
             curves, borders, int(ends[:, :, EVENT].sum()), float(excess @ solution), int(np.count_nonzero(kept))
         )
 
     def report(self, model: Model) -> Report:
         """Return the survival table: survival and the number still followed, at the ends of selected steps."""
-        alike, _ = self.parts_of(model)
+        shared_state, _ = self.unpack_model(model)
         name, unit = self.target.name, self.time.unit or ""
-        if not alike[0]:
+        if not shared_state[0]:
             return Report("The steps of the time are found, and not yet what happened in them (round 1).", (), (), ())
-        records = int(alike[1])
+        records = int(shared_state[1])
         if not records:
-            raise too_few("no records are left")
+            raise too_few_records_error("no records are left")
         flow = self.flow(model, records)
         title = f"{name}: {flow.summary}"
-        steps = self.steps(alike)
+        steps = self.steps(shared_state)
         if not len(steps):
             return Report(f"{title}, of which too few say yes for a curve", (), (), (), flow=flow)
-        second = self.second(model)
-        rows = [row for curve in second.curves for row in curve.records()]
+        result = self.result(model)
+        rows = [row for curve in result.curves for row in curve.records()]
         times = headings([row["time"] for row in rows])
-        facts: dict[str, float] = {"records": records, "events": second.events}
-        notes = [cells_told(name)]
-        if len(second.curves) > 1:
-            p = chi_squared_p(second.log_rank, second.freedom)
-            facts |= {"log_rank": second.log_rank, "degrees_of_freedom": second.freedom, "log_rank_p": p}
-            test = f"χ²({second.freedom}) = {second.log_rank:.2f}, {equals_p(p)}"
+        facts: dict[str, float] = {"records": records, "events": result.events}
+        notes = [cells_note(name)]
+        if len(result.curves) > 1:
+            p = chi_squared_p(result.log_rank, result.freedom)
+            facts |= {"log_rank": result.log_rank, "degrees_of_freedom": result.freedom, "log_rank_p": p}
+            test = f"χ²({result.freedom}) = {result.log_rank:.2f}, {equals_p(p)}"
             notes.insert(0, f"Do the groups differ (log-rank, within organisations)? {test}.")
-        until = f" until {second.borders[-1]:g} {unit}".rstrip() if steps[-1] < self.last else ""
+        until = f" until {result.borders[-1]:g} {unit}".rstrip() if steps[-1] < self.last else ""
         return Report(
-            title=f"{title}, {second.events:,} yes{until}",
+            title=f"{title}, {result.events:,} yes{until}",
             header=("", *(f"{time:g} {unit}".rstrip() for time in times), f"median{f', {unit}' if unit else ''}"),
-            lines=[_line(curve, times) for curve in second.curves],
+            lines=[_line(curve, times) for curve in result.curves],
             records=rows,
             facts=facts,
-            notes=(*notes, *self._limits(second, unit), *self.notes(self.verdicts(alike[2:-CELLS])), *flow.notes),
+            notes=(
+                *notes,
+                *self._limits(result, unit),
+                *self.notes(self.verdicts(shared_state[2:-CELLS])),
+                *flow.notes,
+            ),
             flow=flow,
             picture="curves" if rows else "",
         )
 
-    def _limits(self, second: Second, unit: str) -> Iterator[str]:
+    def _limits(self, result: LifeTableResult, unit: str) -> Iterator[str]:
         """Yield a note for curves that end early, with the reason."""
         ended: dict[int, list[str]] = {}
-        for curve in second.curves:
-            if curve.left and len(curve.end) < len(second.borders) - 1:
+        for curve in result.curves:
+            if curve.left and len(curve.end) < len(result.borders) - 1:
                 ended.setdefault(len(curve.end), []).append(curve.group)
         for steps, groups in ended.items():
-            start, end = (f"{time:g} {unit}".rstrip() for time in second.borders[steps:][:2])
-            every = len(groups) == len(second.curves)
+            start, end = (f"{time:g} {unit}".rstrip() for time in result.borders[steps:][:2])
+            every = len(groups) == len(result.curves)
             whose = "" if every else f" of {' and '.join(groups)}"
             curves = f"curve{whose}" if len(groups) == 1 else f"curves{whose}"
             sentence = (
@@ -349,24 +357,24 @@ def _borders(low: int, reached: int, high: int) -> Iterator[int]:
     yield from (reached + (high - reached) * part // max(1, CELLS - parts) for part in range(CELLS - parts + 1))
 
 
-def steps_of(told: Sequence[int], least: int, organisations: int) -> list[int]:
+def steps_of(event_counts: Sequence[int], least: int, organisations: int) -> list[int]:
     """Return the last time interval of each step, so that each step has enough events.
 
     Steps are chosen from the end, because a long step loses least at the start, when few records are censored.
 
     Args:
-        told: Events in each time interval, rounded to base 3.
+        event_counts: Events in each time interval, rounded to base 3.
         least: Minimum true number of events per step. If it cannot be guaranteed, there are no steps.
         organisations: Number of organisations whose rounded counts were added.
     """
     needed = events_needed(least, organisations)
-    if sum(told) < needed:
+    if sum(event_counts) < needed:
         return []
-    end = max(part for part, events in enumerate(told) if events)
+    end = max(part for part, events in enumerate(event_counts) if events)
     ends, events = [end], 0
     for part in range(end, 0, -1):
-        events += told[part]
-        if min(events, sum(told[:part])) >= needed:
+        events += event_counts[part]
+        if min(events, sum(event_counts[:part])) >= needed:
             ends.append(part - 1)
             events = 0
     return ends[::-1]
@@ -391,7 +399,7 @@ def _curve(group: str, borders: Float64, ends: Counts, after: int) -> LifeCurve:
     at_risk = after + np.cumsum(gone[::-1])[::-1]
     events, within = ends[:, EVENT], ends[:, WITHIN]
     effective_at_risk = at_risk - within / 2
-    survival, low, high = shares(events, effective_at_risk)
+    survival, low, high = kaplan_meier(events, effective_at_risk)
     with np.errstate(all="ignore"):  # The risk set may be empty.
         uncertainty = np.append(1.0, survival[:-1]) * (events / effective_at_risk - events / at_risk)
     matters = (uncertainty > _CENSORING_TOLERANCE) | (at_risk == events + within)

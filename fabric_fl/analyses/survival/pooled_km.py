@@ -12,7 +12,7 @@ from dataclasses import replace
 import numpy as np
 
 from fabric_fl.analyses import encoding
-from fabric_fl.analyses.computation import Model, too_few
+from fabric_fl.analyses.computation import Model, too_few_records_error
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.legacy.survival import Survival
 from fabric_fl.analyses.multiround import MultiRoundStudy
@@ -21,14 +21,14 @@ from fabric_fl.analyses.regression.column_selection import BASE, KEPT, Design, V
 from fabric_fl.analyses.regression.design_matrix import Factor, Float64, complete
 from fabric_fl.analyses.regression.shared import VERSION
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.stats.min_cell_size import People
+from fabric_fl.analyses.stats.min_cell_size import PeopleCounter
 from fabric_fl.data.participant_flow import Flow
 from fabric_fl.data.schema import Column, Number
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Integers, missing_in
 
 
-class Grouped(MultiRoundStudy):
+class GroupedSurvival(MultiRoundStudy):
     """A survival analysis that counts its groups first.
 
     Attributes:
@@ -62,18 +62,18 @@ class Grouped(MultiRoundStudy):
         """Return an organisation's number of records, followed by its encoded group counts."""
         if self.design is None:
             return [len(table)]
-        people = People(table, self.terms.schema.least, self.chance)
+        people = PeopleCounter(table, self.terms.schema.least, self.chance)
         return [len(table), *self.design.count(table, people, any_sums=True)]
 
-    def verdicts(self, told: Float64) -> Verdicts | None:
+    def verdicts(self, counts: Float64) -> Verdicts | None:
         """Return the status of each group, given the combined counts; None if there is one curve for all."""
-        return None if self.design is None else self.design.judge(told.astype(np.int64), self.terms.schema.least)
+        return None if self.design is None else self.design.select(counts.astype(np.int64), self.terms.schema.least)
 
-    def joined(self, table: Table, verdicts: Verdicts | None) -> Table:
+    def merge_small_groups(self, table: Table, verdicts: Verdicts | None) -> Table:
         """Return the records with each small group recoded as the group into which it is merged."""
         if self.design is None or self.by is None or verdicts is None:
             return table
-        table = self.design.joined(table, verdicts.why)
+        table = self.design.merge_small_levels(table, verdicts.why)
         groups = [(term.factors[0], int(why)) for term, why in zip(self.design.terms.terms, verdicts.why, strict=True)]
         base = next((factor for factor, why in groups if why == BASE), None)
         if base is None:
@@ -93,10 +93,10 @@ class Grouped(MultiRoundStudy):
             least = self.terms.schema.least
             yield f"There is one curve: of the groups of {self.by.name} only one has {2 * least} people or more."
             return
-        yield from self.design.includes(verdicts)
+        yield from self.design.merge_notes(verdicts)
 
 
-class Curves(Grouped):
+class Curves(GroupedSurvival):
     """Pooled Kaplan-Meier curves by group, with steps of a fixed length. The options are those of `Survival`."""
 
     options = {  # noqa: RUF012 - nobody changes it
@@ -115,13 +115,13 @@ class Curves(Grouped):
         self._by = options.name("by")
 
     def _prepare(self) -> None:
-        self.apart = Survival(self.kind, self._given | {"by": self._by}, self.terms)
-        self.together = Survival(self.kind, self._given, self.terms)
-        if self.apart.by is None:
+        self.by_group = Survival(self.kind, self._given | {"by": self._by}, self.terms)
+        self.overall = Survival(self.kind, self._given, self.terms)
+        if self.by_group.by is None:
             raise StudyError("by is missing: whose groups are compared?")
-        self.by, self.time = self.apart.by, self.apart.time
+        self.by, self.time = self.by_group.by, self.by_group.time
         self.design = Design(self.terms, [self.by.name], {}, ())
-        self.fields |= self.apart.fields | {"v": VERSION}
+        self.fields |= self.by_group.fields | {"v": VERSION}
 
     @property
     def length(self) -> int:
@@ -129,43 +129,43 @@ class Curves(Grouped):
         return 1 + self.design.groups
 
     @property
-    def room(self) -> int:
+    def max_totals(self) -> int:
         """Return the maximum number of totals in a round."""
-        return max(self.length, self.apart.count)
+        return max(self.length, self.by_group.count)
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
         """Return an organisation's update: the shared state, followed by its counts of groups or events."""
-        alike = self.expected(before)
+        shared_state = self.expected_state(before)
         if before is None:
-            return self.joint(alike, np.array(self.counted(table)))
-        verdicts = self._verdicts(alike)
-        return self.joint(alike, self._study(verdicts).totals(self.joined(table, verdicts)))
+            return self.pack_update(shared_state, np.array(self.counted(table)))
+        verdicts = self._verdicts(shared_state)
+        return self.pack_update(shared_state, self._study(verdicts).totals(self.merge_small_groups(table, verdicts)))
 
-    def _verdicts(self, alike: Float64) -> Verdicts:
-        return self.design.judge(alike[1:].astype(np.int64), self.terms.schema.least)
+    def _verdicts(self, shared_state: Float64) -> Verdicts:
+        return self.design.select(shared_state[1:].astype(np.int64), self.terms.schema.least)
 
     def _study(self, verdicts: Verdicts) -> Survival:
         """Return the analysis by groups, or that of all records if only one group is large enough."""
-        return self.apart if verdicts.kept.any() else self.together
+        return self.by_group if verdicts.kept.any() else self.overall
 
     def report(self, model: Model) -> Report:
         """Return the survival table: survival and the number at risk, at selected times."""
-        alike, opened = self.parts_of(model)
-        if not alike.any():
+        shared_state, combined = self.unpack_model(model)
+        if not shared_state.any():
             return Report("The groups are counted, and not their events yet (round 1).", (), (), ())
-        if not alike[0]:
-            raise too_few("no records are left")
-        verdicts = self._verdicts(alike)
-        study = self.told_by(model)
-        counts = opened[: study.count].astype(np.int64).reshape(len(study.groups), study.steps, 2)
-        report = study.told(counts)
-        flow = self.flow(model, int(alike[0]))
+        if not shared_state[0]:
+            raise too_few_records_error("no records are left")
+        verdicts = self._verdicts(shared_state)
+        study = self.counted_by(model)
+        counts = combined[: study.count].astype(np.int64).reshape(len(study.groups), study.steps, 2)
+        report = study.report_of(counts)
+        flow = self.flow(model, int(shared_state[0]))
         title = report.title.replace(Flow.not_recorded(flow.records, self.organisations).summary, flow.summary)
         return replace(report, title=title, notes=(*report.notes, *self.notes(verdicts), *flow.notes), flow=flow)
 
-    def told_by(self, model: Model) -> Survival:
+    def counted_by(self, model: Model) -> Survival:
         """Return the analysis whose counts a committed model holds: by groups, or of all records."""
-        return self._study(self._verdicts(self.parts_of(model)[0]))
+        return self._study(self._verdicts(self.unpack_model(model)[0]))
 
 
 def _code(factor: Factor, values: Integers) -> int:

@@ -24,7 +24,7 @@ import numpy as np
 
 from fabric_fl.analyses.findings import Comparison, Curve, Curves
 from fabric_fl.analyses.regression.design_matrix import Float64
-from fabric_fl.analyses.regression.group_contrasts import Compared, Means
+from fabric_fl.analyses.regression.group_contrasts import ComparedColumn, Means
 from fabric_fl.analyses.regression.local_sums import OwnFit, by_person
 from fabric_fl.analyses.regression.stages import Known, symmetric, triangle, triangle_size
 from fabric_fl.analyses.regression.standardisation import ROUNDING
@@ -60,7 +60,7 @@ def curve_sizes(times: int, settings: int, subgroups: int = 0, columns: int = 0)
 
 
 @dataclass(frozen=True)
-class SameMix:
+class StandardisedCurves:
     """The standardised survival curves of an analysis, as decoded from the combined totals.
 
     Attributes:
@@ -72,8 +72,8 @@ class SameMix:
     """
 
     timeline: Timeline
-    compared: Compared
-    within: Compared | None
+    compared: ComparedColumn
+    within: ComparedColumn | None
     uses_model: bool
     organisations: int
 
@@ -216,7 +216,7 @@ class OwnCurves:
         chance: The organisation's keyed random function, for rounding counts.
     """
 
-    def __init__(self, mix: SameMix, table: Table, time: str, chance: KeyedUniform) -> None:
+    def __init__(self, mix: StandardisedCurves, table: Table, time: str, chance: KeyedUniform) -> None:
         self._mix, self._table, self._chance = mix, table, chance
         self._borders, self._least = mix.timeline.borders, table.schema.least
         self._observed, members = Observed.of(table, time), mix.compared.members(table)
@@ -257,7 +257,7 @@ class OwnCurves:
         values, people = self._table.values[column], self._observed.people
         return bool((values != values[np.unique(people, return_index=True)[1]][people]).any())
 
-    def _in_threes(self, rows: Any, what: str) -> Float64:
+    def _round_to_base_3(self, rows: Any, what: str) -> Float64:
         rounded = [round_curve(row, f"{what} {self._label} {at}", self._chance) for at, row in enumerate(rows)]
         return np.array(rounded, np.float64)
 
@@ -275,7 +275,10 @@ class OwnCurves:
             events.append(np.searchsorted(np.sort(first_event), self._borders, "right"))
             entered, left = (np.searchsorted(np.sort(times), self._borders) for times in (entry, last))
             at_risk.append(np.append(entered[0], (entered - left)[1:]))
-        counts = {"events": self._in_threes(events, "events"), "at risk": self._in_threes(at_risk, "at risk")}
+        counts = {
+            "events": self._round_to_base_3(events, "events"),
+            "at risk": self._round_to_base_3(at_risk, "at risk"),
+        }
         counts |= {"subgroup reach": self._subgroup_reach()} if self._subgroups else {}
         return {name: total * (np.arange(len(self._borders)) <= end) for name, total in counts.items()}
 
@@ -289,7 +292,9 @@ class OwnCurves:
     def _rounded(self, curves: Sequence[KaplanMeier | _CoxCurve], steps: Steps) -> Float64:
         """Return the weighted risks at the end of each step, `[curves, steps]`."""
         risks = [self._all.weight * (1 - curve.survival(self._borders[list(steps.ends)])) for curve in curves]
-        return np.where([end == steps.horizon for end in steps.ends], np.rint(risks), self._in_threes(risks, "curve"))
+        return np.where(
+            [end == steps.horizon for end in steps.ends], np.rint(risks), self._round_to_base_3(risks, "curve")
+        )
 
     def _kaplan_meier(self, steps: Steps) -> dict[str, Any]:
         groups, curves = self._all, self._all.kaplan_meier()
@@ -338,7 +343,7 @@ class OwnCurves:
         return {"adjusted squares": self._squares(influence)}
 
     def _cox_curves(self, fit: OwnFit) -> Iterator[_CoxCurve]:
-        compared, x = self._mix.compared, np.concatenate([x for _, x in fit.records.stretches(fit.scale)])
+        compared, x = self._mix.compared, np.concatenate([x for _, x in fit.records.chunks(fit.scale)])
         has_periods = self._table.schema.start is not None
         standard = np.unique(self._observed.people, return_index=True)[1] if has_periods else slice(None)
         for index, setting in enumerate(compared.settings):

@@ -14,21 +14,21 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.analyses import encoding
-from fabric_fl.analyses.computation import Model, too_few
+from fabric_fl.analyses.computation import Model, too_few_records_error
 from fabric_fl.analyses.findings import ColumnFindings, Curve, Curves, Findings
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.column_selection import Design
 from fabric_fl.analyses.regression.design_matrix import Float64
-from fabric_fl.analyses.regression.group_contrasts import Compared, levels_of, most_settings
+from fabric_fl.analyses.regression.group_contrasts import ComparedColumn, levels_of, max_settings
 from fabric_fl.analyses.regression.stages import Known, Stages, symmetric, triangle, triangle_size
 from fabric_fl.analyses.report import Report, equals_p
 from fabric_fl.analyses.stats.inference import Wald, wald
 from fabric_fl.analyses.stats.min_cell_size import of_enough_people
 from fabric_fl.analyses.survival.kaplanmeier import time_and_groups
 from fabric_fl.analyses.survival.lifetable import LifeTable, headings
-from fabric_fl.analyses.survival.pooled_km import Grouped
+from fabric_fl.analyses.survival.pooled_km import GroupedSurvival
 from fabric_fl.analyses.survival.risksets import Observed, check_periods, check_start, log_rank
-from fabric_fl.analyses.survival.standardised_curves import OwnCurves, SameMix, curve_sizes
+from fabric_fl.analyses.survival.standardised_curves import OwnCurves, StandardisedCurves, curve_sizes
 from fabric_fl.analyses.survival.time_grid import Timeline
 from fabric_fl.data.labels import as_words, event_of
 from fabric_fl.data.table import Table
@@ -37,7 +37,7 @@ VERSION = 4
 """The version of the options in a task's record."""
 
 
-class WeightedCurves(Grouped):
+class WeightedCurves(GroupedSurvival):
     """A survival analysis whose groups have the same mix of organisations."""
 
     options = LifeTable.options
@@ -59,7 +59,7 @@ class WeightedCurves(Grouped):
         return (*super().required, *filter(None, [self.terms.schema.start]))
 
     def usable(self, table: Table) -> Table:
-        """Return the records that have every value, if they are of enough people."""
+        """Return the records with a value in each required column, if they are of enough people."""
         records = of_enough_people(super().usable(table))
         check_periods(records, self.time.name)
         return records
@@ -72,7 +72,7 @@ class WeightedCurves(Grouped):
     @cached_property
     def stages(self) -> Stages:
         """Return the totals of each round."""
-        groups = most_settings(self.by) or 1
+        groups = max_settings(self.by) or 1
         reach, events, curves, _ = curve_sizes(len(self.timeline), groups)
         counts = {"groups": 1 + (self.design.groups if self.design else 0), "people": 1, "outcomes": 1}
         return Stages(counts, reach, events, curves | {"log-rank": groups - 1 + triangle_size(groups - 1)})
@@ -83,30 +83,32 @@ class WeightedCurves(Grouped):
         return self.stages.length
 
     @property
-    def room(self) -> int:
+    def max_totals(self) -> int:
         """Return how many totals a round adds at most."""
-        return self.stages.room
+        return self.stages.max_totals
 
     def known(self, model: Model | None) -> Known:
         """Return the totals that a committed model holds; none for the initial model."""
-        return {} if model is None else self.stages.known(*self.parts_of(model))
+        return {} if model is None else self.stages.known(*self.unpack_model(model))
 
-    def expected(self, before: Model | None) -> Float64:
+    def expected_state(self, before: Model | None) -> Float64:
         """Return the shared state that every organisation must write after the model `before`."""
         known = self.known(before)
-        return self.stages.alike(known, is_adding=bool(self.stages.due(known)))
+        return self.stages.shared_state(known, is_adding=bool(self.stages.due(known)))
 
-    def mix(self, known: Known) -> SameMix:
+    def mix(self, known: Known) -> StandardisedCurves:
         """Return the curves of the groups that have enough people, or one curve of all."""
         verdicts, compared = self.verdicts(known["groups"][1:]), None
         if self.design is not None and self.by is not None and verdicts is not None:
             compared = levels_of(self.design, verdicts, self.by, with_unknown=True)
-        return SameMix(self.timeline, compared or Compared(), None, False, self.organisations)
+        return StandardisedCurves(self.timeline, compared or ComparedColumn(), None, False, self.organisations)
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
         """Return an organisation's update: the shared state, followed by its own totals."""
         known = self.known(before)
-        return self.joint(self.expected(before), self.stages.own(known, self._own(table, known) if len(table) else {}))
+        return self.pack_update(
+            self.expected_state(before), self.stages.own(known, self._own(table, known) if len(table) else {})
+        )
 
     def _own(self, table: Table, known: Known) -> dict[str, Any]:
         observed = Observed.of(table, self.time.name)
@@ -116,7 +118,7 @@ class WeightedCurves(Grouped):
                 "people": observed.people.max() + 1,
                 "outcomes": observed.event.sum(),
             }
-        mix, table = self.mix(known), self.joined(table, self.verdicts(known["groups"][1:]))
+        mix, table = self.mix(known), self.merge_small_groups(table, self.verdicts(known["groups"][1:]))
         totals = OwnCurves(mix, table, self.time.name, self.chance).totals(known, self.columns_read)
         if "log-rank" in self.stages.due(known) and mix.compared.has_levels:
             members = mix.compared.members(table)
@@ -131,7 +133,7 @@ class WeightedCurves(Grouped):
             return Report("The curves are not complete yet.", (), (), ())
         records = round(known["groups"][0])
         if not records:
-            raise too_few("no records are left")
+            raise too_few_records_error("no records are left")
         mix, flow, unit = self.mix(known), self.flow(model, records), self.time.unit or ""
         test = _log_rank(known, mix.compared.groups - 1)
         findings = Findings(

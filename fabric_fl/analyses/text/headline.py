@@ -78,15 +78,15 @@ def _validator_headline(terms: DataSpec, outcome: Outcome) -> Headline:
     return Headline(sentence, numbers=measured_on)
 
 
-def _benefit_headline(terms: DataSpec, outcome: Outcome, worth: Report) -> Headline:
+def _benefit_headline(terms: DataSpec, outcome: Outcome, benefit: Report) -> Headline:
     """Return the headline with a model's accuracy and the constant guess's, on the combined held-out records."""
-    records, right, always = (worth.facts[name] for name in ("records", "right_common", "right_guess"))
+    records, right, always = (benefit.facts[name] for name in ("records", "right_common", "right_guess"))
     usual = commonest_outcome(terms)
     numbers = f"Measured on {records:,.0f} held-out records."
     if not right or usual is None:
-        return Headline(outcome.sentence, worth.title, numbers)
+        return Headline(outcome.sentence, benefit.title, numbers)
     judged = replace(outcome, metric="accuracy", value=right / records, guess=always / records, examples=round(records))
-    return replace(_validator_headline(terms, judged), people=worth.title, numbers=numbers)
+    return replace(_validator_headline(terms, judged), people=benefit.title, numbers=numbers)
 
 
 def _differs_from_guess(outcome: Outcome) -> bool:

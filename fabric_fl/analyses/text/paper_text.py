@@ -23,7 +23,7 @@ from fl_chaincode.records import Head, Task
 
 
 @dataclass(frozen=True)
-class Described:
+class PaperText:
     """A finished analysis with everything that the text of its paper needs.
 
     Attributes:

@@ -20,13 +20,13 @@ from fabric_fl.reporting.visibility import who_reads
 from fl_chaincode.records import Task
 
 
-def planned(task: Task) -> tuple[str, ...]:
+def plan_clauses(task: Task) -> tuple[str, ...]:
     """Return the plan of a task in clauses, in which `named` calls organisations by their names."""
     terms = terms_of(task.data)
     return () if terms is None else tuple(_sentences(task, terms, terms.plan or Plan("")))
 
 
-def dropped(earlier: Task, correction: Task) -> tuple[str, ...]:
+def dropped_clauses(earlier: Task, correction: Task) -> tuple[str, ...]:
     """Return the clauses about an earlier question's patients and analysis that its correction does not have."""
 
     def clauses(task: Task) -> list[str]:
@@ -105,7 +105,7 @@ def _analysis(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
         limit = Look(planned=plan.looks).limit
         yield f"the analysis runs up to {plan.looks} times, so a difference counts only if p is below {limit:.2g}"
     if plan.curves:
-        yield curves_told(terms, plan)
+        yield curves_clause(terms, plan)
     if plan.about:
         about = as_words(plan.about)
         if plan.trial:
@@ -120,7 +120,7 @@ def _example_total(schema: Schema) -> str:
     return f"how many had {as_words(target.name)}" if isinstance(target, YesNo) else "how many there are"
 
 
-def curves_told(terms: DataSpec, plan: Plan) -> str:
+def curves_clause(terms: DataSpec, plan: Plan) -> str:
     """Return the plan's clause about the survival curves that follow the main result."""
     by = f", by {as_words(plan.curves['by'])}" if "by" in plan.curves else ""
     event = had_none(terms.schema.target)
@@ -138,7 +138,7 @@ def _with_range(column: Column) -> str:
     return f"{column.name} (yes or no)"
 
 
-def leaving(terms: DataSpec) -> tuple[tuple[str, str], ...]:
+def disclosed_by_plan(terms: DataSpec) -> tuple[tuple[str, str], ...]:
     """Return by column what the plan discloses of the creator's table: level names and ranges, never a record."""
     return tuple((column.name, "; ".join(_disclosed_details(column))) for column in terms.schema.columns)
 

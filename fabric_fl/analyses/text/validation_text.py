@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from fabric_fl.analyses.stats.discrimination import Checked
+from fabric_fl.analyses.stats.discrimination import ValidationResult
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import in_words
 from fl_chaincode.records import Model, Task, Validation
 
-SIGNED = (
+SIGNING_NOTICE = (
     "All members can read a signed check: the numbers of records and of outcomes, in two digits; how many of 100 "
     "pairs the model ranked correctly, in steps of 2; and the predicted and observed shares, in steps of 5%. It "
     "cannot be removed, even if the result is bad."
@@ -35,14 +35,14 @@ def checked_by_others(task: Task, model: str, validations: Iterable[Validation])
     return f"Checked in {who} that did not train it: {between} of 100 pairs ranked correctly."
 
 
-def sign_check(ledger: FLLedger, msp_id: str, model: Model, made: Checked) -> Validation:
+def sign_check(ledger: FLLedger, msp_id: str, model: Model, result: ValidationResult) -> Validation:
     """Publish a validation result on the ledger, unless the organisation's newest one is the same; return it.
 
     Args:
         ledger: The ledger, with the signing organisation's identity.
         msp_id: MSP id of the organisation.
         model: The model that was validated.
-        made: The validation result.
+        result: The validation result.
 
     Raises:
         LedgerRefused: The certificate lacks the role, or there is no such model.
@@ -50,6 +50,6 @@ def sign_check(ledger: FLLedger, msp_id: str, model: Model, made: Checked) -> Va
     own = [each for each in ledger.validations(model.task) if each.participant == msp_id]
     if own and own[-1].model == model.digest:
         newest = own[-1]
-        if {name: getattr(newest, name) for name in made.signed} == made.signed:
+        if {name: getattr(newest, name) for name in result.signed} == result.signed:
             return newest
-    return ledger.submit_validation(model.task, len(own) + 1, model=model, **made.signed)
+    return ledger.submit_validation(model.task, len(own) + 1, model=model, **result.signed)

@@ -39,7 +39,7 @@ def run_linked(home: Path, notify: Notify, engine: str | None = "devnet") -> tup
     notify(f"{linked.QUESTION}\nData: {linked.CREDIT}. {linked.NOTE}")
     for name, holder in linked.HOLDERS.items():
         notify(f"{name}: {', '.join(holder.columns.values())} in {holder.file}")
-    notify(f"{linked.ALONE}: no columns; it only helps to compute")
+    notify(f"{linked.HELPER}: no columns; it only helps to compute")
     with network_in(home, len(tables), notify, engine):
         profiles = {home / ".network" / f"org{number}": table for number, table in enumerate(tables.values(), 1)}
         for profile, name in zip(profiles, tables, strict=True):

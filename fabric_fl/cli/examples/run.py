@@ -24,7 +24,7 @@ from fabric_fl.coordinator import TaskDraft, count_data, create_task, read_task_
 from fabric_fl.data import DataSpec, read_schema
 from fabric_fl.data.schema import Number
 from fabric_fl.errors import FabricFLError
-from fabric_fl.examples.datasets import TRADES, Site, Trade
+from fabric_fl.examples.datasets import EXAMPLES, Example, Site
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.learning.registry import part_of
@@ -99,7 +99,7 @@ class RunningExample:
         engine: str,
         files: dict[Path, tuple[Site, Path]],
         tell: Notify,
-        example: Trade | None = None,
+        example: Example | None = None,
     ) -> None:
         self.task = trade
         self.engine = engine
@@ -107,7 +107,7 @@ class RunningExample:
         self._home = home
         self._files = files
         self._notify = tell
-        self._example = example or TRADES[trade]
+        self._example = example or EXAMPLES[trade]
         self._schema = read_schema(home / SCHEMA)
         self._target = self._schema.column(self._schema.target)
 
@@ -247,7 +247,7 @@ def started(
     """Write each organisation's file, and run a network for them until the context exits.
 
     Args:
-        trade: Name of the example, a key of `TRADES`.
+        trade: Name of the example, a key of `EXAMPLES`.
         home: Folder for the files and the network.
         tell: Receives progress messages.
         engine: The ledger engine, as for `network.up`.
@@ -256,14 +256,14 @@ def started(
     Raises:
         ExamplesMissingError: The data is not installed.
     """
-    example = TRADES[trade] if model is None else replace(TRADES[trade], model=model)
+    example = EXAMPLES[trade] if model is None else replace(EXAMPLES[trade], model=model)
     home = home.resolve()
     files = write_files(example, home, tell)
     with network_in(home, len(files), tell, engine) as running_on:
         yield RunningExample(trade, home, running_on, files, tell, example)
 
 
-def write_files(example: Trade, home: Path, notify: Notify) -> dict[Path, tuple[Site, Path]]:
+def write_files(example: Example, home: Path, notify: Notify) -> dict[Path, tuple[Site, Path]]:
     """Write an example's schema and tables; return each site and its file by the organisation's folder.
 
     Raises:
@@ -318,12 +318,12 @@ def _local_model_loss(file: Path, task: TrainingTask, name: str, member: str, in
         return trainer.evaluate(task, train_local_model(trainer, task, name, member, initial, times=1))["loss"]
 
 
-def training_of(example: Trade) -> dict[str, Any]:
+def training_of(example: Example) -> dict[str, Any]:
     """Return the field `training` of an example's task."""
     return {"optimizer": "sgd", "learning_rate": example.learning_rate, "epochs": _EPOCHS, "batch_size": _BATCH}
 
 
-def _specification(trade: str, example: Trade, members: list[str], kind: str) -> dict[str, Any]:
+def _specification(trade: str, example: Example, members: list[str], kind: str) -> dict[str, Any]:
     if example.model:
         return {"schema": 1, "id": trade, "trainers": members, "data": SCHEMA, "model": dict(example.model)}
     return {

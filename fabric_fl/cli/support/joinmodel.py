@@ -7,7 +7,7 @@ import io
 from pathlib import Path
 
 from fabric_fl.analyses.jobs.external_validation import check_model
-from fabric_fl.analyses.stats.discrimination import Checked
+from fabric_fl.analyses.stats.discrimination import ValidationResult
 from fabric_fl.data import ReadingOptions
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.models.model_file import SavedModel
@@ -17,7 +17,7 @@ from fabric_fl.network.membership.invitation import Invitation
 
 def try_model(
     invitation: Invitation, data: Path, reading: ReadingOptions | None = None
-) -> tuple[Checked, tuple[str, ...]]:
+) -> tuple[ValidationResult, tuple[str, ...]]:
     """Validate the invitation's model on a local table, and return the result and notes about the table.
 
     Raises:

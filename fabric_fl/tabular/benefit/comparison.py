@@ -131,30 +131,30 @@ def compare(
     Raises:
         DataError: There is no holdout, or the trainer returns no predictions for it (FL-DATA-HOLDOUT).
     """
-    return compared(HoldoutPredictions.of(trainer, task, common, own), task, name, number, private)
+    return compare_predictions(HoldoutPredictions.of(trainer, task, common, own), task, name, number, private)
 
 
-def compared(
-    judged: HoldoutPredictions, task: TrainingTask, name: str, number: int, private: Path | None = None
+def compare_predictions(
+    holdout: HoldoutPredictions, task: TrainingTask, name: str, number: int, private: Path | None = None
 ) -> Comparison:
-    """Compare two models from their predictions, `judged`. The other arguments are those of `compare`."""
-    sums = judged.differences()
+    """Compare two models from their predictions, `holdout`. The other arguments are those of `compare`."""
+    sums = holdout.differences()
     terms = None if task.data is None else DataSpec.from_text(task.data)
-    tried = 1 if private is None else _record_attempt(private, judged, terms, name)
-    sentence = sums.sentence("your own model's", judged.who)
-    sentence = f"Your {sums.people:,.0f} held-out {judged.who}: {sentence}"
+    tried = 1 if private is None else _record_attempt(private, holdout, terms, name)
+    sentence = sums.sentence("your own model's", holdout.who)
+    sentence = f"Your {sums.people:,.0f} held-out {holdout.who}: {sentence}"
     if tried > 1:
         sentence += f" This is the {_ordinal(tried)} model that was tried on these records."
-    scored, nearer = _score_models(judged, terms)
+    scored, nearer = _score_models(holdout, terms)
     low, high = sums.interval
     return Comparison(
         task=name,
         model=number,
-        records=len(judged),
+        records=len(holdout),
         common=scored[0],
         own=scored[1],
         usual=scored[2],
-        answer=_baseline_label(judged, terms),
+        answer=_baseline_label(holdout, terms),
         only_common=int(np.count_nonzero(nearer[0] & ~nearer[1])),
         only_own=int(np.count_nonzero(nearer[1] & ~nearer[0])),
         chance=sums.p,
@@ -172,17 +172,17 @@ def _relative_to_own_error(part: float, sums: Differences) -> float | None:
     return part / sums.own if sums.own and math.isfinite(part) else None
 
 
-def _score_models(judged: HoldoutPredictions, terms: DataSpec | None) -> tuple[list[Scored], tuple[Mask, Mask]]:
+def _score_models(holdout: HoldoutPredictions, terms: DataSpec | None) -> tuple[list[Scored], tuple[Mask, Mask]]:
     """Return the scores of the common, own and baseline model, and masks of where the first two are right or closer."""
-    predictions = (judged.common, judged.own, judged.guess)
-    if judged.classes:
-        right = [judged.right(part) for part in predictions]
-        ranked = [_auc(judged, part) for part in predictions[:2]] + [None]
+    predictions = (holdout.common, holdout.own, holdout.guess)
+    if holdout.classes:
+        right = [holdout.right(part) for part in predictions]
+        ranked = [_auc(holdout, part) for part in predictions[:2]] + [None]
         scores = [
             Scored(int(np.count_nonzero(flags)), ranked=share) for flags, share in zip(right, ranked, strict=True)
         ]
         return scores, (right[0], right[1])
-    errors = [np.sqrt(((part - judged.truth) ** 2).mean(axis=1)) for part in predictions]
+    errors = [np.sqrt(((part - holdout.truth) ** 2).mean(axis=1)) for part in predictions]
     scale = 1.0 if terms is None else float(terms.scaling[terms.schema.target][1])
     nearer = errors[0] < errors[1], errors[1] < errors[0]
     counts = (*(int(np.count_nonzero(flags)) for flags in nearer), 0)
@@ -191,31 +191,33 @@ def _score_models(judged: HoldoutPredictions, terms: DataSpec | None) -> tuple[l
     ], nearer
 
 
-def _auc(judged: HoldoutPredictions, said: Float64) -> float | None:
+def _auc(holdout: HoldoutPredictions, predicted: Float64) -> float | None:
     """Return the area under the ROC curve; None unless the target is binary and has both values."""
-    if judged.truth.shape[1] > 2 or (judged.truth.shape[1] == 2 and not judged.one_class):
+    if holdout.truth.shape[1] > 2 or (holdout.truth.shape[1] == 2 and not holdout.one_class):
         return None
-    yes = judged.truth[:, -1] > HALF
-    return None if yes.all() or not yes.any() else measure("binary_crossentropy", said[:, -1:], yes, ("auc",))["auc"]
+    yes = holdout.truth[:, -1] > HALF
+    return (
+        None if yes.all() or not yes.any() else measure("binary_crossentropy", predicted[:, -1:], yes, ("auc",))["auc"]
+    )
 
 
-def _baseline_label(judged: HoldoutPredictions, terms: DataSpec | None) -> str:
+def _baseline_label(holdout: HoldoutPredictions, terms: DataSpec | None) -> str:
     """Return the trivial baseline's prediction in words."""
-    if not judged.classes:
+    if not holdout.classes:
         return "the average"
-    guess = judged.guess[0]
+    guess = holdout.guess[0]
     chosen = [int(guess[0] > HALF)] if len(guess) == 1 else [int(guess.argmax())]
-    if not judged.one_class and len(guess) > 1:
+    if not holdout.one_class and len(guess) > 1:
         chosen = [int(share > HALF) for share in guess]
     if terms is None or len(chosen) > 1:
         return f"“{', '.join(map(str, chosen))}”"
     return f"“{terms.schema.column(terms.schema.target).answers[chosen[0]]}”"
 
 
-def _record_attempt(private: Path, judged: HoldoutPredictions, terms: DataSpec | None, task: str) -> int:
+def _record_attempt(private: Path, holdout: HoldoutPredictions, terms: DataSpec | None, task: str) -> int:
     """Record that a task's model was evaluated on these records, and return its position among such models."""
-    truth = judged.truth
-    if terms is not None and not judged.classes:  # Each task scales the target differently.
+    truth = holdout.truth
+    if terms is not None and not holdout.classes:  # Each task scales the target differently.
         center, scale = map(float, terms.scaling[terms.schema.target])
         truth = np.round(truth * scale + center, 6)
     records = hashlib.sha256(np.ascontiguousarray(truth).tobytes()).hexdigest()

@@ -11,7 +11,7 @@ from fabric_fl.ledger.client import LONGEST_ID, with_newest_versions
 from fabric_fl.ledger.display_names import all_of, listed, named
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.reporting.best_model import number_to_use
-from fabric_fl.tabular.benefit.task import initial_model, is_judged, judged_number, worth_spec
+from fabric_fl.tabular.benefit.task import allows_benefit, benefit_spec, evaluated_model, initial_model
 from fabric_fl.tasks.taskgroup import Question, benefit_id
 from fl_chaincode import canonical
 from fl_chaincode.records import CANCELLED, RUNNING, WAITING, Task
@@ -20,7 +20,7 @@ from fl_chaincode.training.spec_parser import specification
 _AGREED = ("trainers", "validators", "q", "model", "data", "max_examples", "quantisation")
 
 
-def judging_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
+def ensure_benefit_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
     """Return the benefit task of a finished task, and create it if needed; None if no benefit is measured.
 
     Args:
@@ -33,9 +33,9 @@ def judging_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
     """
     if not _is_due(ledger, task):
         return None
-    judging = Question(ledger, task.id).benefit
-    number = number_to_use(ledger, task.id) if judging is None else judged_number(judging)
-    return created_once(ledger, store, worth_spec(task, number), initial_model(), _AGREED)
+    benefit_task = Question(ledger, task.id).benefit
+    number = number_to_use(ledger, task.id) if benefit_task is None else evaluated_model(benefit_task)
+    return ensure_task(ledger, store, benefit_spec(task, number), initial_model(), _AGREED)
 
 
 def why_no_benefit(ledger: FLLedger, task: Task) -> str:
@@ -53,20 +53,20 @@ def why_no_benefit(ledger: FLLedger, task: Task) -> str:
         return ""
     if len(benefit_id(task.id)) > LONGEST_ID:
         return f"The combined benefit is not computed: its ID would exceed {LONGEST_ID} characters."
-    judging = Question(ledger, task.id).benefit
-    if judging is None:  # The model's number makes no difference here.
-        spec = with_newest_versions(worth_spec(task, 1), None)
-        judging = specification("task", canonical.encode(dict(spec)).decode())
-    elif ledger.round(judging.id, 1).status != WAITING:
+    benefit_task = Question(ledger, task.id).benefit
+    if benefit_task is None:  # The model's number makes no difference here.
+        spec = with_newest_versions(benefit_spec(task, 1), None)
+        benefit_task = specification("task", canonical.encode(dict(spec)).decode())
+    elif ledger.round(benefit_task.id, 1).status != WAITING:
         return ""
     try:
-        exposed = MaskedTasks(ledger).exposed(judging)
+        exposed = MaskedTasks(ledger).exposed(benefit_task)
     except LedgerFormatError as error:
         return f"The combined benefit is not computed: {error.message}."
     if not exposed:
         return ""
     others = listed(
-        [name for name in dict.fromkeys(name for case in exposed for name in case.tasks) if name != judging.id]
+        [name for name in dict.fromkeys(name for case in exposed for name in case.tasks) if name != benefit_task.id]
     )
     members = [case.member for case in exposed]
     why = "The combined benefit is not computed: its totals, minus those of " + others + ", would reveal what "
@@ -76,13 +76,13 @@ def why_no_benefit(ledger: FLLedger, task: Task) -> str:
 
 def _is_due(ledger: FLLedger, task: Task) -> bool:
     """Return whether a task has ended with a model whose benefit can be measured."""
-    if not is_judged(task):
+    if not allows_benefit(task):
         return False
     status = ledger.status(task.id)
     return status.head.status != RUNNING and status.state != CANCELLED and bool(status.head.j)
 
 
-def created_once(
+def ensure_task(
     ledger: FLLedger, store: BlobStore, spec: Mapping[str, Any], initial: bytes, agreed: Sequence[str]
 ) -> Task:
     """Return a follow-up task from the ledger, and create it first if no other organisation has yet.

@@ -84,7 +84,7 @@ class HoldoutPredictions:
                 people, who = held.by_group(), _GROUP_NOUNS.get(id_header_rank(held.schema.group.name), "groups")
         if isinstance(own, Ridge):
             assert kept is not None  # it was fitted to the same table
-            by_own = own.answers(kept.x[:])
+            by_own = own.predict(kept.x[:])
         else:
             by_own, _ = predict(own)
         guess = np.broadcast_to(training_truth.mean(axis=0), truth.shape)
@@ -99,11 +99,11 @@ class HoldoutPredictions:
         parts = {name: getattr(self, name)[chosen] for name in ("truth", "common", "own", "guess")}
         return replace(self, people=people, **parts)
 
-    def right(self, said: Float64) -> Mask:
-        """Return a mask of the records that `said` predicts correctly: the likeliest class, or every label."""
-        if said.shape[1] == 1 or not self.one_class:
-            return np.asarray(((said > HALF) == (self.truth > HALF)).all(axis=1))
-        return np.asarray(said.argmax(axis=1) == self.truth.argmax(axis=1))
+    def right(self, predicted: Float64) -> Mask:
+        """Return a mask of the records that `predicted` predicts correctly: the likeliest class, or every label."""
+        if predicted.shape[1] == 1 or not self.one_class:
+            return np.asarray(((predicted > HALF) == (self.truth > HALF)).all(axis=1))
+        return np.asarray(predicted.argmax(axis=1) == self.truth.argmax(axis=1))
 
     @property
     def one_class(self) -> bool:

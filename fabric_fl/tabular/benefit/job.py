@@ -10,8 +10,8 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.workflow import JoinDeadline, run
 from fabric_fl.learning import LearningError, TrainingTask
-from fabric_fl.tabular.benefit.creation import judging_task, why_no_benefit
-from fabric_fl.tabular.benefit.task import judged_number, prepare, worth_results
+from fabric_fl.tabular.benefit.creation import ensure_benefit_task, why_no_benefit
+from fabric_fl.tabular.benefit.task import benefit_report, evaluated_model, prepare
 from fabric_fl.tabular.compare_job import compare
 from fabric_fl.tabular.local_table import OwnTable
 
@@ -22,7 +22,9 @@ def benefit(member: OrganisationContext, task: str, stop: threading.Event | None
     if why := why_no_benefit(member.ledger, record):
         member.notify(f"{task} has ended. {why}")
         return ""
-    benefit_task = member.outage.call_with_retry(partial(judging_task, member.ledger, member.store, record), stop)
+    benefit_task = member.outage.call_with_retry(
+        partial(ensure_benefit_task, member.ledger, member.store, record), stop
+    )
     if benefit_task is None:
         return ""
     if member.msp_id in benefit_task.trainers:
@@ -31,7 +33,7 @@ def benefit(member: OrganisationContext, task: str, stop: threading.Event | None
             try:
                 held = table.parts(DataSpec.from_text(record.data).schema)[1]
                 if held is not None:
-                    _, predictions = compare(member, task, judged_number(benefit_task))
+                    _, predictions = compare(member, task, evaluated_model(benefit_task))
             except LearningError as error:
                 member.notify(f"Your organisation adds nothing to the combined benefit: {error.message}.")
         if notice := prepare(member.private, benefit_task, predictions, held):
@@ -39,7 +41,7 @@ def benefit(member: OrganisationContext, task: str, stop: threading.Event | None
     model = run(member, benefit_task.id, RunOptions(JoinDeadline(member.ledger, benefit_task, stop), progress=False))
     if not model.number:
         return ""
-    return worth_results(TrainingTask.from_spec(benefit_task), model.weights).title
+    return benefit_report(TrainingTask.from_spec(benefit_task), model.weights).title
 
 
 def report_benefit(member: OrganisationContext, task: str, stop: threading.Event | None) -> None:

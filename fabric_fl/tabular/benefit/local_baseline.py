@@ -65,7 +65,7 @@ class Ridge:
         truth = targets_of(loss, np.asarray(examples.y[:]), outputs)
         return cls(np.column_stack([_fit_ridge(x, column, classes=classes) for column in truth.T]), classes)
 
-    def answers(self, x: Array) -> Array:
+    def predict(self, x: Array) -> Array:
         """Return the predicted probabilities or numbers for features `[n, columns]`."""
         linear = np.column_stack([np.ones(len(x)), np.asarray(x, np.float64)]) @ self.weights
         if not self.classes:
@@ -92,7 +92,7 @@ def _fit_ridge(x: Array, y: Array, *, classes: bool) -> Array:
     return beta
 
 
-def best_alone(
+def train_local_baseline(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
 ) -> ModelBlob | Ridge:
     """Train the task's network or a ridge regression locally, whichever is better in cross-validation.
@@ -129,7 +129,7 @@ def _better_ridge(
             outputs = predictions.reshape(len(labels), -1).shape[1]
             truth = targets_of(task.loss, labels, outputs)
             network += float(squared_errors(task.loss, predictions, labels).sum())
-            ridge += float(((Ridge.fit(rest, task.loss, outputs).answers(left.x[:]) - truth) ** 2).sum())
+            ridge += float(((Ridge.fit(rest, task.loss, outputs).predict(left.x[:]) - truth) ** 2).sum())
     except (LearningError, np.linalg.LinAlgError) as error:  # For example, there are too few records for five folds.
         logger.info("the own model is the task's network: %s", error)
         return None

@@ -44,7 +44,7 @@ _BITS, _WIDTH = 40, 12
 _COUNT = len(fields(Differences))
 
 
-def is_judged(task: Task) -> bool:
+def allows_benefit(task: Task) -> bool:
     """Return whether a task's settings allow its combined benefit to be computed.
 
     The task must be masked and use tables, because several sums must not reveal a patient. It must not use differential
@@ -70,7 +70,7 @@ def _zero_model() -> ModelBlob:
     return ModelBlob(Tensors.in_order([("sums", np.zeros(_COUNT * _WIDTH, np.float32))]))
 
 
-def worth_spec(task: Task, number: int) -> dict[str, Any]:
+def benefit_spec(task: Task, number: int) -> dict[str, Any]:
     """Return the specification, for tasks:Create, of the benefit task that evaluates one of a task's models.
 
     Args:
@@ -89,40 +89,40 @@ def worth_spec(task: Task, number: int) -> dict[str, Any]:
     }
 
 
-def judged_number(joint: Task) -> int:
+def evaluated_model(benefit_task: Task) -> int:
     """Return the number of the model that a benefit task evaluates."""
-    return int(json.loads(joint.model.architecture)["model"])
+    return int(json.loads(benefit_task.model.architecture)["model"])
 
 
-def prepare(private: Path, joint: Task, judged: HoldoutPredictions | None, held: Table | None) -> str:
+def prepare(private: Path, benefit_task: Task, predictions: HoldoutPredictions | None, held: Table | None) -> str:
     """Store an organisation's sums for a benefit task, before any is sent. Return a notice for its staff, or "".
 
     Args:
         private: The organisation's private folder.
-        joint: The benefit task.
-        judged: Both models' predictions for the held-out records; None if none are held out.
+        benefit_task: The benefit task.
+        predictions: Both models' predictions for the held-out records; None if none are held out.
         held: The held-out records.
     """
-    file = private / joint.id / _FILE
+    file = private / benefit_task.id / _FILE
     if file.exists():
         return ""
     notice, sums = "", Differences(*[0.0] * _COUNT)
-    if judged is not None and held is not None:
+    if predictions is not None and held is not None:
         least = held.schema.least
-        population = DataSpec.from_text(joint.data or "").population
+        population = DataSpec.from_text(benefit_task.data or "").population
         guard = DifferencingGuard(private).about(Patients.as_answered(population, private, held.schema.target))
-        name = "\n".join((joint.id, joint.model.architecture, joint.data or ""))
+        name = "\n".join((benefit_task.id, benefit_task.model.architecture, benefit_task.data or ""))
         hashes = RecordHashes.of_table(guard.hasher, held, [column.name for column in held.schema.columns])
         try:
             with guard.locked():
                 choice = guard.choose(name, hashes, least)
-                notice, taken = choice.why, judged.take(choice.taken)
+                notice, taken = choice.why, predictions.take(choice.taken)
                 if len(np.unique(taken.people)) < least:
                     notice = (
                         f"Your organisation has fewer than {least} held-out people, so it adds nothing to the benefit."
                     )
                 else:
-                    guard.begin(name, joint.id, hashes.take(choice.taken), least, compare=False)
+                    guard.begin(name, benefit_task.id, hashes.take(choice.taken), least, compare=False)
                     sums = taken.differences()
         except DataError as error:
             notice = f"Your organisation's held-out records add nothing to the benefit: {error.message}."
@@ -131,7 +131,7 @@ def prepare(private: Path, joint: Task, judged: HoldoutPredictions | None, held:
     return notice
 
 
-class WorthTrainer:
+class BenefitTrainer:
     """The trainer of a benefit task, which sends the sums that `prepare` has stored.
 
     Args:
@@ -187,36 +187,36 @@ def differences_of(task: TrainingTask, model: ModelBlob) -> Differences:
     return Differences(*encoding.from_steps(totals, _BITS).tolist())
 
 
-def worth_results(task: TrainingTask, model: ModelBlob) -> Report:
+def benefit_report(task: TrainingTask, model: ModelBlob) -> Report:
     """Return the combined benefit of the common model as a report with a table."""
-    added = differences_of(task, model)
+    sums = differences_of(task, model)
     organisations = int(json.loads(task.architecture)["organisations"])
-    if not added.records:
+    if not sums.records:
         return Report("The benefit is not known, because no organisation has held out enough records.", (), (), ())
-    records = list(_rows(added))
+    records = list(_rows(sums))
     return Report(
-        title=sentence(added, organisations),
-        header=("", "squared error", *(["right"] if added.right_common else [])),
+        title=sentence(sums, organisations),
+        header=("", "squared error", *(["right"] if sums.right_common else [])),
         lines=[
-            (row["model"], f"{row['error']:.4f}", *([f"{row['right']:.1%}"] if added.right_common else []))
+            (row["model"], f"{row['error']:.4f}", *([f"{row['right']:.1%}"] if sums.right_common else []))
             for row in records
         ],
         records=records,
-        facts={field.name: getattr(added, field.name) for field in fields(added)},
+        facts={field.name: getattr(sums, field.name) for field in fields(sums)},
         notes=("All three were tested on the same held-out records.",),
     )
 
 
-def sentence(added: Differences, organisations: int) -> str:
+def sentence(sums: Differences, organisations: int) -> str:
     """Return a sentence that says how much the common model's error differs from that of the own models."""
-    comparison = added.sentence("those of their own models", "records")
-    return f"{added.records:,.0f} held-out records of {organisations} organisations: {comparison}"
+    comparison = sums.sentence("those of their own models", "records")
+    return f"{sums.records:,.0f} held-out records of {organisations} organisations: {comparison}"
 
 
-def _rows(added: Differences) -> Iterator[Mapping[str, Any]]:
+def _rows(sums: Differences) -> Iterator[Mapping[str, Any]]:
     for name, error, right in (
-        ("common model", added.common, added.right_common),
-        ("own models", added.own, added.right_own),
-        ("simplest guess", added.guess, added.right_guess),
+        ("common model", sums.common, sums.right_common),
+        ("own models", sums.own, sums.right_own),
+        ("simplest guess", sums.guess, sums.right_guess),
     ):
-        yield {"model": name, "error": error / added.records, "right": right / added.records}
+        yield {"model": name, "error": error / sums.records, "right": right / sums.records}

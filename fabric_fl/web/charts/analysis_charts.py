@@ -12,8 +12,8 @@ from itertools import accumulate, groupby
 from typing import Any
 
 from fabric_fl.analyses.findings import Comparison, Curve, Curves, Estimate, Findings, Group, Time
-from fabric_fl.analyses.kinds.comparative import Comparing
-from fabric_fl.analyses.kinds.sentences import Scale, duration, who
+from fabric_fl.analyses.kinds.comparative import ComparativeAnalysis
+from fabric_fl.analyses.kinds.sentences import Scale, duration, group_phrase
 from fabric_fl.analyses.presentation import Analysis, Headline, Picture
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.labels import as_words
@@ -183,7 +183,7 @@ def pictures(
     if analysis is None or not report.records:
         return Pictures(Picture.TABLE, table)
     main, drawn = analysis.picture(report), chart_layout(report)
-    findings = analysis.findings(report) if isinstance(analysis, Comparing) else None
+    findings = analysis.findings(report) if isinstance(analysis, ComparativeAnalysis) else None
     column = None if findings is None or headline.shows_ratio else findings.column
     hidden = {effect.label for effect in column.effects if effect.estimate is not None} if column else set()
     rows = [row for row in drawn.rows if row.cells[0] not in hidden]
@@ -193,7 +193,7 @@ def pictures(
         ticks = tuple(Mark(_percent(tick.at), tick.text) for tick in drawn.ticks)
         forest = Forest(capitalised(report.header[1]), groups, _percent(drawn.nothing), ticks)
         charts = replace(charts, forest=forest if groups else None)
-    if isinstance(analysis, Comparing) and findings is not None:
+    if isinstance(analysis, ComparativeAnalysis) and findings is not None:
         curves = findings.curves or _pooled(report) or _pooled(curves_report)
         groups_of = _Groups(analysis, findings, headline)
         charts = replace(
@@ -213,7 +213,7 @@ def pictures(
 class _Groups:
     """Draws the groups of the column in question, with the names and the rounding that the sentences have."""
 
-    analysis: Comparing
+    analysis: ComparativeAnalysis
     findings: Findings
     headline: Headline
 
@@ -290,7 +290,7 @@ class _Groups:
         if not self.findings.about:
             return capitalised(group.level)
         column = self.analysis.terms.schema.column(self.findings.about)
-        return capitalised(who(column, Group(group.level, group.number, Estimate(0.0))))
+        return capitalised(group_phrase(column, Group(group.level, group.number, Estimate(0.0))))
 
 
 def _pooled(report: Report | None) -> Curves | None:

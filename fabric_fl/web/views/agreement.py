@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from fabric_fl.analyses.text.plan_text import planned
+from fabric_fl.analyses.text.plan_text import plan_clauses
 from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.model_quality import terms_of
 from fl_chaincode.records import Task
@@ -48,7 +48,7 @@ class Contact:
 def agreement_of(task: Task) -> Agreement:
     """Return what the organisations of a task agreed to."""
     terms = terms_of(task.data)
-    return Agreement(task.trainers, () if terms is None or terms.plan is None else planned(task), task.to_json())
+    return Agreement(task.trainers, () if terms is None or terms.plan is None else plan_clauses(task), task.to_json())
 
 
 def contacts(ledger: FLLedger, msp_ids: Iterable[str]) -> tuple[Contact, ...]:

@@ -241,12 +241,12 @@ def closing_report(
 def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> CommittedTotals | None:
     """Return what a browser needs to recompute an analysis from its newest model; None if it cannot."""
     from fabric_fl.aggregation import encode
-    from fabric_fl.analyses.browser_data import solvable
+    from fabric_fl.analyses.browser_data import recomputation_metadata
     from fabric_fl.analyses.jobs.model_kind import committed_numbers, study_of
 
     if not kind_of(task.model.kind).replay:  # Only then do its numbers follow from the model before.
         return None
-    study = solvable(study_of(TrainingTask.from_spec(task)), committed_numbers(blob), table)
+    study = recomputation_metadata(study_of(TrainingTask.from_spec(task)), committed_numbers(blob), table)
     return None if study is None else CommittedTotals(encode(blob), study)
 
 

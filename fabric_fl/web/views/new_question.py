@@ -15,10 +15,10 @@ from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
-from fabric_fl.analyses.questions.builder import Understood, task_file, understand
+from fabric_fl.analyses.questions.builder import InterpretedQuestion, task_file, understand
 from fabric_fl.analyses.questions.form import QuestionForm
 from fabric_fl.analyses.questions.population import History
-from fabric_fl.analyses.text.plan_text import dropped, leaving, planned
+from fabric_fl.analyses.text.plan_text import disclosed_by_plan, dropped_clauses, plan_clauses
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.errors import TableError
 from fabric_fl.errors import FabricFLError
@@ -77,7 +77,7 @@ class AskPage(NonRefreshingPage):
 
     draft: Draft
     """The question as it is stored."""
-    understood: Understood | None
+    understood: InterpretedQuestion | None
     """How the question and its table are understood; None if the table cannot be read."""
     problem: TableError | None
     """Why the table cannot be read."""
@@ -220,9 +220,9 @@ class _QuestionHandlers:
             draft=draft,
             participants=known,
             lacking=max(0, MIN_GROUP_SIZE - max(1, len(known))),
-            sentences=planned(record),
-            dropped=dropped(self._to_correct(replaces)[0], record) if replaces else (),
-            leaving=leaving(DataSpec.from_text(made.spec["data"])),
+            sentences=plan_clauses(record),
+            dropped=dropped_clauses(self._to_correct(replaces)[0], record) if replaces else (),
+            leaving=disclosed_by_plan(DataSpec.from_text(made.spec["data"])),
             verdict=verdict,
             file=str(self._drafts.folder(draft.id) / "task.yaml"),
         )
@@ -301,23 +301,23 @@ class _QuestionHandlers:
         said = QuestionForm.correcting(replaces, self._to_correct(replaces)[1]) if replaces else QuestionForm()
         return replace(said, reading=ReadingOptions(missing=self._choices.missing_words))
 
-    async def _understand(self, draft: Draft) -> Understood:
+    async def _understand(self, draft: Draft) -> InterpretedQuestion:
         file, history = self._files.find(draft.file), None
         if self._job_services is not None:
             with self._service.snapshot() as snapshot:
                 history = History(self._job_services.settings.private, populations_on(mirrored_ledger(snapshot)))
         read = partial(run_in_subprocess, understand, file.path, draft.said, history, seconds=seconds_for(file.size))
-        understood: Understood = await self._read.get((file.id, repr(draft.said), repr(history)), read)
+        understood: InterpretedQuestion = await self._read.get((file.id, repr(draft.said), repr(history)), read)
         return understood
 
-    async def _try_understanding(self, draft: Draft) -> tuple[Understood | None, TableError | None]:
+    async def _try_understanding(self, draft: Draft) -> tuple[InterpretedQuestion | None, TableError | None]:
         """Return how a question is understood, or why its table cannot be read."""
         try:
             return await self._understand(draft), None
         except TableError as error:
             return None, self._files.find(draft.file).page_error(error)
 
-    async def _checked(self, draft: Draft, understood: Understood) -> tuple[TaskDraft, Verdict]:
+    async def _checked(self, draft: Draft, understood: InterpretedQuestion) -> tuple[TaskDraft, Verdict]:
         """Return the task, and whether the contract accepts it and the analyst's own table passes a dry run."""
 
         def judged() -> tuple[TaskDraft, Verdict]:
@@ -353,7 +353,7 @@ class _QuestionHandlers:
         )
         return replace(draft, asked=invited, until=until)
 
-    def _task_draft(self, snapshot: Snapshot, draft: Draft, understood: Understood) -> TaskDraft:
+    def _task_draft(self, snapshot: Snapshot, draft: Draft, understood: InterpretedQuestion) -> TaskDraft:
         """Write the task's files, and read them as the command line does."""
 
         def is_taken(name: str) -> bool:

@@ -14,7 +14,7 @@ from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
-from fabric_fl.analyses.text.plan_text import planned
+from fabric_fl.analyses.text.plan_text import plan_clauses
 from fabric_fl.data import DataSpec, ReadingOptions, TableError
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.mapping.preview import ColumnMapping, TablePreview
@@ -355,7 +355,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, job_
             question=queries.question(terms) if terms else "",
             report=report,
             plan=terms.plan if terms else None,
-            sentences=planned(record),
+            sentences=plan_clauses(record),
             contact=contact,
             wanted=[*map(ColumnMapping, own_schema(terms, me).file_columns)]
             if terms and invited.brings == TABLE

@@ -12,7 +12,7 @@ from starlette.routing import Route
 
 from fabric_fl.aggregation import encode
 from fabric_fl.analyses.jobs.external_validation import check_file, schema_to_check
-from fabric_fl.analyses.text.validation_text import SIGNED, checked_by_others, sign_check
+from fabric_fl.analyses.text.validation_text import SIGNING_NOTICE, checked_by_others, sign_check
 from fabric_fl.data import TableError
 from fabric_fl.data.mapping.build_preview import build_preview
 from fabric_fl.data.mapping.preview import FITS, TablePreview
@@ -66,7 +66,7 @@ class CheckPage(NonRefreshingPage):
     """The table."""
     look_again: bool
     """Whether the reader has just saved answers about the table."""
-    signing_notice: str = SIGNED
+    signing_notice: str = SIGNING_NOTICE
     """What the other organisations learn from a signed check."""
 
 

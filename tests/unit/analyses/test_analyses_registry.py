@@ -14,7 +14,7 @@ from studytask import Study
 
 from fabric_fl.analyses.presentation import Analysis, Context, Picture, Undescribed
 from fabric_fl.analyses.registry import analysis_class, analysis_of, study_class
-from fabric_fl.analyses.text.plan_text import planned
+from fabric_fl.analyses.text.plan_text import plan_clauses
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.learning import registry
 from fabric_fl.learning.registry import LINKED, STUDIES
@@ -133,7 +133,7 @@ def test_a_new_kind_appears_in_plan_report_and_paper_without_another_file(welch,
     paper = paper_of(ledger, "release", lambda task: CommittedModels(ledger, reader, task))
     report = closing_report(ledger, "release", lambda task, number: CommittedModels(ledger, reader, task).read(number))
 
-    assert "the means of age are compared by fin" in planned(task)
+    assert "the means of age are compared by fin" in plan_clauses(task)
     for page in (paper.contents()["paper.html"], report.to_html("")):
         assert "The data do not show a difference in the mean of age by fin." in page
         assert "t-test, which allows unequal variances" in page

@@ -11,7 +11,7 @@ from committedstudy import SCHEMA, study
 
 import fabric_fl
 from fabric_fl.aggregation import ModelBlob, Tensors, encode
-from fabric_fl.analyses.browser_data import GIVEN, solvable
+from fabric_fl.analyses.browser_data import GIVEN, recomputation_metadata
 
 SCRIPT = Path(fabric_fl.__file__).parent / "web/static/recompute.js"
 NUMBER = SCHEMA.replace("target: diabetes", "target: days")
@@ -73,7 +73,7 @@ def prepared(name):
     made, model = study(kind, text=text, **fields)
     report = made.report(model)
     sums = encode(ModelBlob(Tensors.in_order([("sums", model)])))
-    return sums, solvable(made, model, report)
+    return sums, recomputation_metadata(made, model, report)
 
 
 def solved(cases):

@@ -8,7 +8,7 @@ from studytask import Study
 
 from fabric_fl.analyses.registry import analysis_of, new_study
 from fabric_fl.analyses.text.headline import headline
-from fabric_fl.analyses.text.plan_text import planned
+from fabric_fl.analyses.text.plan_text import plan_clauses
 from fabric_fl.data import DataSpec, TableError
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.errors import OpenQuestionError
@@ -154,7 +154,7 @@ def test_people_in_whom_the_plan_calls_the_outcome_impossible_are_excluded_and_c
     )
     assert "20 in 100 with transplant, 20 in 100 without transplant" in answer.sentence
     assert answer.cautions[1:] == ("People with sex male are excluded, because relapse is impossible in them.",)
-    assert "people with sex male are excluded, because relapse is impossible in them" in planned(task)
+    assert "people with sex male are excluded, because relapse is impossible in them" in plan_clauses(task)
 
 
 def test_a_column_with_one_possible_level_is_dropped_with_its_interactions():

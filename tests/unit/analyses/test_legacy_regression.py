@@ -10,7 +10,7 @@ from fabric_fl.analyses.legacy.regression import Regression
 from fabric_fl.analyses.registry import read_study
 from fabric_fl.analyses.regression.design_matrix import Factor
 from fabric_fl.data.schema import Number
-from fabric_fl.examples.datasets import TRADES
+from fabric_fl.examples.datasets import EXAMPLES
 from fabric_fl.examples.pooled import pooled_hazards
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
@@ -367,7 +367,7 @@ def test_the_worked_example_has_the_published_hazard_ratio():
     study, model, _ = fitted("cox", terms, tables, time="days")
     (record,) = study.report(model).records
     assert [round(record[name], 2) for name in ("ratio", "low", "high")] == [0.93, 0.63, 1.37]
-    (pool,) = pooled_hazards(TRADES["study"].load(), "days", "preterm", ["treated"])
+    (pool,) = pooled_hazards(EXAMPLES["study"].load(), "days", "preterm", ["treated"])
     assert record["coefficient"] == pytest.approx(pool.coefficient, rel=1e-11)
     assert record["standard_error"] == pytest.approx(pool.standard_error, rel=1e-10)
 

@@ -55,7 +55,7 @@ def simulated(count, yearly, seed=1):
 def off(people, high, **by):
     """Return how many steps a study has, and how far its curves are from those of the pooled records."""
     study, model = told(people, high, **by)
-    second, most = study.second(model), 0.0
+    second, most = study.result(model), 0.0
     for curve in second.curves:
         group = people[people.group == curve.group.removeprefix("group: ")] if by else people
         pool = lifelines.KaplanMeierFitter().fit(group.day, group.died)
@@ -136,7 +136,7 @@ def test_a_few_deaths_among_many_people_have_a_curve():
     people = simulated(1000, 0.006)
     assert 20 <= people.died.sum() <= 35
     study, model = told(people, 3650)
-    (curve,) = study.second(model).curves
+    (curve,) = study.result(model).curves
     pool = lifelines.KaplanMeierFitter().fit(people.day, people.died)
     assert study.report(model).title.endswith(f" yes until {curve.end[-1]:g} days")  # some die later
     assert curve.survival[-1] == pytest.approx(pool.survival_function_at_times(curve.end[-1]).iloc[0], abs=0.005)
@@ -148,7 +148,7 @@ def test_curve_ends_at_the_last_event_although_many_are_followed_for_longer():
     people = pd.DataFrame({"day": days, "group": "a", "died": np.arange(900) < 90})
     for high in (400, 20_000):  # a generous schema is counted in long parts of the time
         study, model = told(people, high)
-        (curve,) = study.second(model).curves
+        (curve,) = study.result(model).curves
         assert 190 <= curve.end[-1] <= 210
         assert curve.survival[-1] == pytest.approx(0.9, abs=0.002)
 

@@ -124,8 +124,8 @@ def test_only_non_strict_trees_warn_that_single_records_can_be_revealed(tmp_path
     hospital, told = Organisation(tmp_path, SCHEMA), {}
     for strict in (False, True):
         task = hospital.task(f"strict-{strict}", "trees", strict=strict, trees=2)
-        part = hospital.trainer(people(1))._own_part(task)
-        told[strict] = any("The difference of two sums of these trees" in sentence for sentence in part.told)
+        part = hospital.trainer(people(1))._selected_records(task)
+        told[strict] = any("The difference of two sums of these trees" in sentence for sentence in part.notices)
         (reveals,) = analysis_of(task.kind, task.architecture, DataSpec.from_text(task.data)).reveals()
         assert ("can reveal single ones" in reveals) == (not strict)
     assert told == {False: True, True: False}

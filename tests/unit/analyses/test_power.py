@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from studies import statsmodels
 
-from fabric_fl.analyses.stats.power import SEEN, smallest
+from fabric_fl.analyses.stats.power import DETECTABLE_Z, minimum_detectable_effect
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 
@@ -24,7 +24,9 @@ def test_detectable_linear_effect_follows_from_the_ols_standard_error():
     answers = random.normal(5, 3, len(age))
     fit = statsmodels.OLS(answers, statsmodels.add_constant(np.column_stack([therapy, age]))).fit()
 
-    assert smallest("linear", answers, therapy, age[:, None]) == pytest.approx(SEEN * fit.bse[1], rel=0.01)
+    assert minimum_detectable_effect("linear", answers, therapy, age[:, None]) == pytest.approx(
+        DETECTABLE_Z * fit.bse[1], rel=0.01
+    )
 
 
 def test_detectable_logistic_effect_follows_from_the_logit_standard_error():
@@ -32,7 +34,9 @@ def test_detectable_logistic_effect_follows_from_the_logit_standard_error():
     answers = (random.random(len(age)) < 0.3).astype(float)
     fit = statsmodels.Logit(answers, statsmodels.add_constant(np.column_stack([therapy, age]))).fit(disp=0)
 
-    assert smallest("logistic", answers, therapy, age[:, None]) == pytest.approx(SEEN * fit.bse[1], rel=0.01)
+    assert minimum_detectable_effect("logistic", answers, therapy, age[:, None]) == pytest.approx(
+        DETECTABLE_Z * fit.bse[1], rel=0.01
+    )
 
 
 def test_detectable_cox_effect_follows_schoenfelds_formula():
@@ -40,13 +44,13 @@ def test_detectable_cox_effect_follows_schoenfelds_formula():
 
     # 50 events with half of the people treated: (1.96 + 0.84)^2 / (50 / 4) is the square of the logarithm
     expected = math.sqrt((1.959964 + 0.841621) ** 2 / 12.5)
-    assert smallest("cox", events, therapy, np.zeros((200, 0))) == pytest.approx(expected, rel=1e-6)
+    assert minimum_detectable_effect("cox", events, therapy, np.zeros((200, 0))) == pytest.approx(expected, rel=1e-6)
 
 
 def test_detectable_effect_of_a_collinear_column_is_infinite():
     therapy, age, _ = people(100)
 
-    assert smallest("linear", age, therapy, therapy[:, None]) == math.inf
+    assert minimum_detectable_effect("linear", age, therapy, therapy[:, None]) == math.inf
 
 
 @pytest.mark.parametrize("records", [1, 4])
@@ -56,6 +60,6 @@ def test_detectable_poisson_effect_follows_from_the_robust_standard_error(record
     model = statsmodels.GLM(visits, statsmodels.add_constant(therapy), statsmodels.families.Poisson())
     fit = model.fit(cov_type="cluster", cov_kwds={"groups": patients})
 
-    size = smallest("poisson", visits, therapy, np.zeros((len(visits), 0)), patients)
+    size = minimum_detectable_effect("poisson", visits, therapy, np.zeros((len(visits), 0)), patients)
 
-    assert size == pytest.approx(SEEN * fit.bse[1], rel=0.02)
+    assert size == pytest.approx(DETECTABLE_Z * fit.bse[1], rel=0.02)

@@ -7,9 +7,9 @@ from scipy import stats
 from studies import run, statsmodels
 from test_regression_fit import WARDS, apart, last, study_of, wards
 
-from fabric_fl.analyses.regression.diagnostics import area, calibration, time_tests
+from fabric_fl.analyses.regression.diagnostics import area, calibration, proportional_hazards_tests
 from fabric_fl.analyses.regression.fit import fit_of
-from fabric_fl.analyses.regression.likelihood import over_time
+from fabric_fl.analyses.regression.likelihood import schoenfeld_sums
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 
@@ -65,10 +65,10 @@ def test_heterogeneity_between_organisations_matches_cochrans_q():
         values = np.array([own.params[name] for own in estimates])
         weights = np.array([own.bse[name] ** -2 for own in estimates])
         q = weights @ (values - weights @ values / weights.sum()) ** 2
-        assert fit.examined.apart[row] == pytest.approx(
+        assert fit.diagnostics.cochran_q[row] == pytest.approx(
             q, rel=0.15, abs=0.05
         )  # one step leads nearly to the own estimate
-        assert fit.examined.able[row] == 3
+        assert fit.diagnostics.organisations[row] == 3
     assert report.header[-1] == "between organisations"
 
 
@@ -88,7 +88,7 @@ def test_proportional_hazards_score_matches_its_definition():
             slope += moment * (x[case] - mean)
             first += moment * variance
             second += moment**2 * variance
-    made = over_time(x, time, event, x @ beta, time)
+    made = schoenfeld_sums(x, time, event, x @ beta, time)
     for part, expected in zip(made, (slope, first, second), strict=True):
         assert part == pytest.approx(expected, rel=1e-10)
 
@@ -104,7 +104,10 @@ def test_time_varying_hazard_ratio_is_detected_and_noted():
     text += "- {name: died, kind: yes-no}\ntarget: died\n"
     study, tables = study_of("cox", frames, text, columns=["shock"], time="days")
     model, _ = last(study, tables)
-    tests = {name: stats.chi2.sf(value, freedom) for name, value, freedom in time_tests(study, fit_of(study, model))}
+    tests = {
+        name: stats.chi2.sf(value, freedom)
+        for name, value, freedom in proportional_hazards_tests(study, fit_of(study, model))
+    }
 
     assert tests["shock"] < 0.001
     assert tests[""] == pytest.approx(tests["shock"])
@@ -120,11 +123,11 @@ def test_auc_and_calibration_tenths_match_the_individual_records():
 
     assert report.facts["auc"] == pytest.approx(exact, abs=0.01)
     assert report.facts["auc_low"] < exact < report.facts["auc_high"]
-    tenths = calibration(fit.examined.ranges)
+    tenths = calibration(fit.diagnostics.ranges)
     assert sum(tenth.people for tenth in tenths) == 480
     assert sum(tenth.people * tenth.observed for tenth in tenths) == pytest.approx(pooled.died.sum())
     assert all(tenth.low <= tenth.observed <= tenth.high for tenth in tenths)
-    assert all(counts >= 10 or not counts for counts in fit.examined.ranges.sum(axis=1))
+    assert all(counts >= 10 or not counts for counts in fit.diagnostics.ranges.sum(axis=1))
 
 
 def test_auc_matches_an_example_worked_out_by_hand():

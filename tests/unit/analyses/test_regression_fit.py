@@ -14,7 +14,7 @@ from fabric_fl.analyses.legacy.regression import Regression
 from fabric_fl.analyses.registry import read_study
 from fabric_fl.analyses.regression.client import FederatedRegression
 from fabric_fl.analyses.regression.fit import fit_of
-from fabric_fl.analyses.regression.local_sums import added_up
+from fabric_fl.analyses.regression.local_sums import local_likelihood_sums
 from fabric_fl.data.random_rounding import keyed_uniform
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
@@ -292,7 +292,7 @@ def test_group_of_22_patients_keeps_its_row_under_any_random_rounding():
         for site, table in enumerate(tables):
             own = study.at_home(table, keyed_uniform(f"{draw}, {site}".encode()))
             totals = totals + own.totals(own.usable(table))[study.length :]
-        assert study._counted(totals).why[place] == 0
+        assert study._after_counts(totals).why[place] == 0
 
 
 def test_small_level_is_merged_into_the_largest_and_keeps_its_patients():
@@ -569,7 +569,7 @@ def test_a_cox_model_of_418_liver_patients_says_who_lacks_a_value_and_merges_a_s
     fit, report = fit_of(study, model), study.report(model)
     pool = statsmodels.PHReg(known.time, x / scale, known.status, strata=sites[known.index], ties="efron")
     pool = pool.fit(method="newton", tol=1e-14, start_params=fit.values[:7] * scale)  # from zeros it diverges
-    assert (fit.course.records, len(known), rounds) == (276, 276, 8)
+    assert (fit.state.records, len(known), rounds) == (276, 276, 8)
     assert fit.values[:7] * scale == pytest.approx(pool.params, rel=1e-9)
     assert fit.errors[:7] * scale == pytest.approx(pool.bse, rel=1e-6)
     assert lines(report)["edema: 1.0, against 0.0"][1] == "fewer than 20 in all; counted with 0.0"
@@ -599,8 +599,8 @@ def test_diverged_coefficients_still_give_finite_sums(kind, slope):
     frames = [frame.assign(died=frame.died.astype(int)) for frame in wards()] if kind == "poisson" else wards()
     options = {"time": "age"} if kind == "cox" else {}
     study, tables = study_of(kind, frames, text if kind == "poisson" else WARDS, columns=["shock"], **options)
-    course, _ = study.following(run(study, tables, lambda _: True)[0])
+    course, _ = study.next_round(run(study, tables, lambda _: True)[0])
     records = study._records(study.usable(tables[0]), course)
-    made = added_up(records, np.array([slope]), course.scale)
-    assert np.isfinite([*made.matrix.reshape(-1), *made.slope, made.likelihood]).all()
+    made = local_likelihood_sums(records, np.array([slope]), course.scale)
+    assert np.isfinite([*made.matrix.reshape(-1), *made.score, made.likelihood]).all()
     assert made.failed or np.isfinite(slope)

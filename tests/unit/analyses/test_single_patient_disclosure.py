@@ -99,11 +99,11 @@ def totals(name, frame):
 
 
 def of_table_1(study, model, table):
-    alike = study.parts_of(model)[0]
-    counted, there = study._count(table), study._there(alike)
+    alike = study.unpack_model(model)[0]
+    counted, there = study._count(table), study._publishable(alike)
     return {
-        "groups": GroupCounts.of(counted[: study._told]).sizes,
-        "first cells": counted[study._told : -1].astype(float),
+        "groups": GroupCounts.of(counted[: study._group_count_totals]).sizes,
+        "first cells": counted[study._group_count_totals : -1].astype(float),
         "cells": study._add(table, there, alike)[-2 * 64 :],
         "ranks": study._rank(table, there, alike),
     }

@@ -21,7 +21,7 @@ def test_machines_example_reports_the_mean_and_worst_of_all_seeds(tmp_path, monk
     monkeypatch.setattr(
         machines,
         "trial",
-        lambda seed: [machines.Tried(rule, euro, seed) for rule, euro in zip("ab", earned[seed], strict=True)],
+        lambda seed: [machines.PolicyResult(rule, euro, seed) for rule, euro in zip("ab", earned[seed], strict=True)],
     )
     result = CliRunner().invoke(main, ["example", "machines", "--seeds", "2", "--home", str(tmp_path)])
     assert result.exit_code == 0, result.output

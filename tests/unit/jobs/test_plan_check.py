@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from fabric_fl.analyses.registry import new_study
-from fabric_fl.analyses.text.plan_text import planned
+from fabric_fl.analyses.text.plan_text import plan_clauses
 from fabric_fl.data import DataSpec
 from fabric_fl.data.counts import width
 from fabric_fl.tabular.plan_check import PlanError, require_plan
@@ -87,7 +87,7 @@ def test_approval_of_the_initial_counts_also_lists_what_the_analysis_discloses(f
 
 
 def test_plan_text_says_what_leaves_an_organisation(file):
-    told = planned(counted(read_task_file(file()))[0])
+    told = plan_clauses(counted(read_task_file(file()))[0])
 
     assert "no record leaves its organisation, only totals over its records, such as how many had relapse" in told
 

@@ -13,7 +13,7 @@ from studytask import Study
 from fabric_fl.analyses.stats.paired_test import Differences
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.trainer import TrainingTask
-from fabric_fl.tabular.benefit.creation import judging_task
+from fabric_fl.tabular.benefit.creation import ensure_benefit_task
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from fabric_fl.tabular.benefit.task import differences_of
 from fabric_fl.tasks.taskfile import TaskFileError
@@ -61,7 +61,7 @@ def test_benefit_is_the_same_masked_sum_for_every_organisation(release, monkeypa
     sentences = learnt(release)
 
     ledger = release.consortium.ledgers["Org1MSP"]
-    judging = judging_task(ledger, release.consortium.stores["Org1MSP"], ledger.task("release"))
+    judging = ensure_benefit_task(ledger, release.consortium.stores["Org1MSP"], ledger.task("release"))
     me = release.participant(0)
     total = differences_of(TrainingTask.from_spec(judging), me.latest("release-worth").weights)
     me.close()

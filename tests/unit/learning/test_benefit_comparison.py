@@ -10,7 +10,7 @@ from fabric_fl.data import DataSpec, read_schema
 from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_mlp
 from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.tabular.benefit.comparison import compare
-from fabric_fl.tabular.benefit.local_baseline import Ridge, best_alone
+from fabric_fl.tabular.benefit.local_baseline import Ridge, train_local_baseline
 
 BINARY = {"kind": "numpy-mlp", "optimizer": "sgd", "learning_rate": "0.5", "epochs": 2, "batch_size": 8}
 
@@ -114,7 +114,7 @@ def test_local_baseline_is_a_ridge_regression_if_the_network_barely_trains(tmp_p
     of_table = task(data=DataSpec(read_schema(tmp_path / "schema.yaml")).to_text(), learning_rate="0.0001")
     initial = describe_mlp([1, 1]).initial
 
-    own = best_alone(trainer, of_table, "heart", "Org1MSP", initial, 1)
+    own = train_local_baseline(trainer, of_table, "heart", "Org1MSP", initial, 1)
     comparison = compare(trainer, of_table, "heart", 1, initial, own)
 
     assert isinstance(own, Ridge)

@@ -29,10 +29,10 @@ def told(sites, size, columns, unlike):
         common, sums, gains = Ridge.fit(whole, LOSS, 1), Differences(*[0.0] * 11), []
         for (x, y), truth in zip(records, truths, strict=True):
             alone = Ridge.fit(Examples(x[kept:], y[kept:]), LOSS, 1)
-            own, joint = (((y[:kept] - model.answers(x[:kept])[:, 0]) ** 2) for model in (alone, common))
+            own, joint = (((y[:kept] - model.predict(x[:kept])[:, 0]) ** 2) for model in (alone, common))
             sums = sums + Differences.of(own, joint, own)
             new, chance = drawn(truth, 5000)
-            far = [((chance - model.answers(new)[:, 0]) ** 2).mean() for model in (alone, common)]
+            far = [((chance - model.predict(new)[:, 0]) ** 2).mean() for model in (alone, common)]
             gains.append(far[0] - far[1])
         verdicts.append(sums.verdict)
         low, high = sums.interval

@@ -26,13 +26,13 @@ def test_check_model_reports_concordance_calibration_and_excluded_records(tmp_pa
     made, notes = check_model(*trained("logistic"), file)
     assert (made.records, made.cases) == (298, int(patients(9).diabetes[2:].sum()))
     assert made.pairs > 85  # 1/(1 + exp(-x/10)) of ages from 20 to 90
-    assert made.said == pytest.approx(made.seen, abs=8)
+    assert made.said == pytest.approx(made.observed, abs=8)
     assert notes[-1] == "2 of 300 records are excluded, because they lack a value or have one that does not fit."
 
 
 def test_check_model_reports_only_concordance_for_a_cox_model():
     made, _ = check_model(*trained("cox", time="days"), patients(9))
-    assert (made.said, made.seen) == (None, None)
+    assert (made.said, made.observed) == (None, None)
     assert made.pairs > 90  # whoever is older is diabetes earlier
 
 

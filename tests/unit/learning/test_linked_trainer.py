@@ -7,7 +7,7 @@ import dataclasses
 import pytest
 from crossed_task import PARTS, people, write_files
 
-from fabric_fl.analyses.jobs.linked_trainer import CrossingTrainer
+from fabric_fl.analyses.jobs.linked_trainer import LinkedTrainer
 from fabric_fl.learning import DataError, NoData, NumpyTrainer, TrainingTask
 from fabric_fl.tasks.taskfile import read_task_file
 
@@ -28,7 +28,7 @@ def task(tmp_path):
 
 
 def brought(folder, task, name="Insurer"):
-    return CrossingTrainer(NumpyTrainer(folder / f"{name}.csv"), folder / "private").brought(task, name)
+    return LinkedTrainer(NumpyTrainer(folder / f"{name}.csv"), folder / "private").holder_input(task, name)
 
 
 def with_rows(folder, count):
@@ -69,9 +69,9 @@ def test_linked_task_rejects_a_table_that_changed_after_it_began(task, tmp_path)
 
 
 def test_only_parties_that_provide_columns_need_a_table(task, tmp_path):
-    trainer = CrossingTrainer(NoData(), tmp_path / "private")
+    trainer = LinkedTrainer(NoData(), tmp_path / "private")
 
-    assert trainer.brought(task, "University") is None
+    assert trainer.holder_input(task, "University") is None
     with pytest.raises(DataError, match="Telecom provides home for joint, but no table was given"):
-        trainer.brought(task, "Telecom")
+        trainer.holder_input(task, "Telecom")
     assert set(PARTS) == {"Bank", "Insurer", "Telecom"}

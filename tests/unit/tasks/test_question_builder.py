@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from fabric_fl.analyses.questions.builder import task_file, understand
-from fabric_fl.analyses.questions.columns import parsed
+from fabric_fl.analyses.questions.columns import parse_schema
 from fabric_fl.analyses.questions.form import ALONG, NEXT, OFTEN, SOON, WHO, QuestionForm
 from fabric_fl.cli import main
 from fabric_fl.data import DataSpec, ReadingOptions
@@ -198,7 +198,7 @@ def test_a_time_without_a_unit_is_asked_about(table):
 
     assert understand(path, QuestionForm(trial="no")).open[0].text == "In which unit is “time”?"
     assert (
-        parsed(answered(path, QuestionForm(trial="no"), **{"unit.time": "months"}).schema).column("time").unit
+        parse_schema(answered(path, QuestionForm(trial="no"), **{"unit.time": "months"}).schema).column("time").unit
         == "months"
     )
 
@@ -229,7 +229,7 @@ def test_numeric_outcome_codes_are_asked_about_and_kept_out_of_the_schema(table)
 
     told = answered(path, QuestionForm(trial="no"), **{need.field: "2"})
     assert column(told, "Relapse").summary == "yes: 40, no: 80"
-    assert parsed(told.schema).column("Relapse").means_yes == ()  # elsewhere, 1 may mean yes
+    assert parse_schema(told.schema).column("Relapse").means_yes == ()  # elsewhere, 1 may mean yes
 
 
 def test_labels_and_legends_name_the_columns_and_the_own_table_is_still_read(table):
@@ -238,7 +238,7 @@ def test_labels_and_legends_name_the_columns_and_the_own_table_is_still_read(tab
     assert answered(path, QuestionForm(trial="no")).model["columns"][-1] == "Mutation as found"
 
     seen = answered(path, QuestionForm(trial="no"), **{f"label:{header}": "FLT3", "label:Relapse": "Recurrence"})
-    own = build_preview(path, parsed(seen.schema), seen.reading)
+    own = build_preview(path, parse_schema(seen.schema), seen.reading)
 
     assert seen.question == "Does therapy affect the time to recurrence?"
     assert (own.is_ready, own.lines[-2].name, own.lines[-2].summary) == (True, "FLT3", "none: 48, point mutation: 72")
@@ -247,7 +247,7 @@ def test_labels_and_legends_name_the_columns_and_the_own_table_is_still_read(tab
 
 
 def correction_of(first):
-    terms = DataSpec(parsed(first.schema), plan=replace(first.plan, model=first.model))
+    terms = DataSpec(parse_schema(first.schema), plan=replace(first.plan, model=first.model))
     return QuestionForm.from_json(json.loads(json.dumps(asdict(QuestionForm.correcting("earlier", terms)))))
 
 

@@ -94,7 +94,7 @@ def test_the_paper_of_a_withdrawn_result_begins_with_a_warning(release, tmp_path
 
 
 def test_two_columns_with_almost_the_same_information_give_a_note_instead_of_a_table(monkeypatch):
-    monkeypatch.setattr("fabric_fl.analyses.regression.coefficient_table.ALMOST_THE_SAME", 20)
+    monkeypatch.setattr("fabric_fl.analyses.regression.coefficient_table.VIF_LIMIT", 20)
     study, model = committedstudy.study("logistic", columns=["age", "days", "stage"])
 
     table = results_table(study.report(model), "diabetes", name="ratios")

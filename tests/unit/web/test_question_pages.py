@@ -14,7 +14,7 @@ from contract.contract_scenario import ORG1, ORG2
 from served_pages import ATTRIBUTES, ServedPages
 from visitors import Visitor
 
-from fabric_fl.analyses.computation import too_few
+from fabric_fl.analyses.computation import too_few_records_error
 from fabric_fl.analyses.text.related_tasks import context_of
 from fabric_fl.blobs import BlobStore
 from fabric_fl.errors import FabricFLError
@@ -182,7 +182,7 @@ def test_a_model_without_records_does_not_hide_the_other_results_of_the_list(sce
 
     def model(task, number):
         if task.id == "trees":
-            raise too_few("no records are left")
+            raise too_few_records_error("no records are left")
         return pages.acting.model(task, number)
 
     with pages.service.snapshot() as reading:

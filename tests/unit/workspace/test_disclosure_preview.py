@@ -15,7 +15,7 @@ from plants import Fleet, Plant
 from studies import committed
 from studytask import Study
 
-from fabric_fl.analyses.jobs.disclosure_preview import own_part
+from fabric_fl.analyses.jobs.disclosure_preview import select_records
 from fabric_fl.analyses.jobs.model_kind import numbers_of
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.cli.support.dataset import trainer_for
@@ -142,9 +142,9 @@ def test_data_sent_for_each_kind_of_task_match_the_approval(tmp_path, worker, ki
 def require_totals_of_approved_tables(ledger, reader, task, parts):
     """Compute every round's totals again from the approved files: the committed models hold these, and no more."""
     training, models = TrainingTask.from_spec(task), CommittedModels(ledger, reader, task)
-    own = [own_part(training, OwnTable(part.data, part.holdout), part.settings.private) for part in parts]
+    own = [select_records(training, OwnTable(part.data, part.holdout), part.settings.private) for part in parts]
     study, before = own[0].study, None
-    opened = study.written if task.model.kind == "trees" else study.parts_of
+    opened = study.written if task.model.kind == "trees" else study.unpack_model
     for number in range(1, ledger.latest_model(task.id).j + 1):
         expected = committed([each.study for each in own], [each.records for each in own], before)
         before = numbers_of(models.read(number))

@@ -17,8 +17,8 @@ PEOPLE = 260
 @pytest.fixture(autouse=True)
 def few(monkeypatch):
     """Let so few people pass that Python's integers are quick enough."""
-    monkeypatch.setattr(regressions, "LEAST_PEOPLE", 100)
-    monkeypatch.setattr(regressions, "FOR_EACH_SUM", 5)
+    monkeypatch.setattr(regressions, "MIN_PEOPLE", 100)
+    monkeypatch.setattr(regressions, "PEOPLE_PER_SUM", 5)
 
 
 def meeting(owners: tuple[str, ...], *, logistic: bool, numbers: tuple[int, ...] = ()) -> Meeting:

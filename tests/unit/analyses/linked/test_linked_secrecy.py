@@ -15,7 +15,7 @@ from crossed import Meeting, brought, keys
 from soaking import times
 
 from fabric_fl.analyses.linked import mpc, regressions
-from fabric_fl.analyses.linked.mpc import PAIRS, SEATS, others, stream, writers
+from fabric_fl.analyses.linked.mpc import PAIRS, PARTIES, others, stream, writers
 from fabric_fl.analyses.linked.party import Plan
 
 TOLD = ("held", "pairs", "reach")
@@ -28,8 +28,8 @@ YES = np.array([1, 1, 0, 0, 1, 0, 1, 0, 0, 0, 1, 1, 0, 1, 1, 0])
 
 @pytest.fixture(autouse=True)
 def few(monkeypatch):
-    monkeypatch.setattr(regressions, "LEAST_PEOPLE", 1)
-    monkeypatch.setattr(regressions, "FOR_EACH_SUM", 1)
+    monkeypatch.setattr(regressions, "MIN_PEOPLE", 1)
+    monkeypatch.setattr(regressions, "PEOPLE_PER_SUM", 1)
 
 
 def meeting(run: int, *, logistic: bool) -> Meeting:
@@ -74,7 +74,7 @@ def hidden_messages(met: Meeting) -> Iterator[tuple[int, str, bytes]]:
 
 def secrets(met: Meeting) -> list[bytes]:
     """The four keys of a round, as their makers make them."""
-    return [mpc.hashed("fl/cross/key/v1", met.keys[min(others(seat))].private, "5e" * 32, 1, seat) for seat in SEATS]
+    return [mpc.hashed("fl/cross/key/v1", met.keys[min(others(seat))].private, "5e" * 32, 1, seat) for seat in PARTIES]
 
 
 def seen(met: Meeting, seat: int) -> Iterator[tuple[str, bytes]]:
@@ -103,7 +103,7 @@ def test_bytes_that_a_party_sees_are_uniformly_distributed(logistic):
     for run in range(runs):
         met = meeting(run, logistic=logistic)
         met.run()
-        for seat in SEATS:
+        for seat in PARTIES:
             for name, left in seen(met, seat):
                 counts[seat, name] += np.bincount(np.frombuffer(left, np.uint8), minlength=256)
     assert len(counts) > 20

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fabric_fl.analyses.linked.record_linkage import alike
+from fabric_fl.analyses.linked.record_linkage import normalise
 from fabric_fl.analyses.linked.regressions import columns_with, people_for
 
 
@@ -21,12 +21,12 @@ from fabric_fl.analyses.linked.regressions import columns_with, people_for
     ],
 )
 def test_spellings_of_one_identifier_normalise_to_the_same_key(kind, word, spellings, hashed):
-    assert {alike(kind, word, text) for text in spellings} == {hashed}
+    assert {normalise(kind, word, text) for text in spellings} == {hashed}
 
 
 def test_empty_identifier_gives_no_key():
-    assert alike("number", "insured", " 000-0 ") == ""
-    assert alike("name", "family", " ... ") == ""
+    assert normalise("number", "insured", " 000-0 ") == ""
+    assert normalise("name", "family", " ... ") == ""
 
 
 @pytest.mark.parametrize(("columns", "people"), [(1, 1000), (5, 1050), (14, 6000), (25, 17550)])

@@ -1,13 +1,17 @@
 """Several trainers in one process, beside the user's own Keras models."""
 
+import gc
+from concurrent.futures import ThreadPoolExecutor
 from threading import Barrier, Thread
 
 import numpy as np
 import pytest
 from tff_tasks import FEATURES, data, task_of
 
+from fabric_fl.aggregation import ModelBlob
 from fabric_fl.learning import TFFTrainer, describe_keras_model
-from fabric_fl.learning.tff.runtime import libraries
+from fabric_fl.learning.tff import executor, in_process
+from fabric_fl.learning.tff.runtime import libraries, trace_function
 
 pytestmark = pytest.mark.tff
 
@@ -43,6 +47,34 @@ def test_two_trainers_and_plain_keras_work_side_by_side():
         for thread in threads:
             thread.join()
     assert failures == []
+
+
+def test_trainers_of_one_task_trace_it_once_and_get_what_each_gets_alone(monkeypatch):
+    initials = [describe_keras_model(model(3), "binary_crossentropy") for _ in range(2)]
+    task, first = task_of(initials[0]), initials[0].initial
+    other = ModelBlob(first.layout.split(initials[1].initial.tensors.flat()))
+
+    def work(trainer, number):
+        weights = (first, other)[number % 2]
+        scores = [(trainer.evaluate(task, weights), trainer.holdout_gradient(task, weights)) for _ in range(20)]
+        update = trainer.train(task, weights, number).delta.flat().tobytes()
+        return update, {(metrics["loss"], gradient.flat().tobytes()) for metrics, gradient in scores}
+
+    def new_trainer(number):
+        return TFFTrainer(data(40 + 30 * number, seed=number), holdout=data(20 + number, seed=9 + number))
+
+    alone = []
+    for number in range(3):
+        alone.append(work(new_trainer(number), number))
+        gc.collect()  # The next trainer builds its own model.
+    traced = []
+    for module in (executor, in_process):
+        monkeypatch.setattr(module, "trace_function", lambda *given: traced.append(0) or trace_function(*given))
+    with ThreadPoolExecutor(3) as pool:
+        together = list(pool.map(work, [new_trainer(number) for number in range(3)], range(3)))
+
+    assert together == alone
+    assert len(traced) == 3  # training, evaluation and gradient
 
 
 @pytest.mark.parametrize("layers", [(), ("Dropout",)])

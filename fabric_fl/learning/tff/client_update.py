@@ -6,7 +6,7 @@ the same TensorFlow gives the same bits. Unlike TFF, and like Keras, it applies 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -87,7 +87,7 @@ class ClientUpdate:
     def __init__(self, keras_model: Any, task: TrainingTask, like_tff: Any = None) -> None:
         self.variables = list(keras_model.weights)
         self.trained = tuple(keras_model.trainable_variables)
-        self.generators = list(_generators(keras_model))
+        self.generators = _generators(keras_model)
         self._model = keras_model
         self._loss = make_loss(task.loss)
         self._optimizer = make_optimizer(task.optimizer, task.learning_rate, task.settings)
@@ -230,15 +230,16 @@ def make_repeatable(keras_model: Any) -> None:
 
     Keras has a switch for it, which would hold for every model that this process makes.
     """
-    for layer in keras_model._flatten_layers():
-        source = getattr(layer, "_random_generator", None)
-        if source is not None and source._built:
-            source._rng_type, source._built = source.RNG_STATEFUL, False
-            source._maybe_init()
+    for source in random_sources(keras_model):
+        source._rng_type, source._built = source.RNG_STATEFUL, False
+        source._maybe_init()
 
 
-def _generators(keras_model: Any) -> Iterator[Any]:
-    for layer in keras_model._flatten_layers():
-        generator = getattr(getattr(layer, "_random_generator", None), "_generator", None)
-        if generator is not None:
-            yield generator
+def random_sources(keras_model: Any) -> list[Any]:
+    """Return the sources of the layers that draw random numbers in training, such as dropout and noise."""
+    sources = (getattr(layer, "_random_generator", None) for layer in keras_model._flatten_layers())
+    return [source for source in sources if source is not None and source._built]
+
+
+def _generators(keras_model: Any) -> list[Any]:
+    return [source._generator for source in random_sources(keras_model) if source._generator is not None]

@@ -7,6 +7,7 @@ computation itself reads and writes.
 
 from __future__ import annotations
 
+import threading
 import weakref
 from collections import OrderedDict
 from collections.abc import Sequence
@@ -23,6 +24,10 @@ from fabric_fl.learning.tff.client_update import Batches, ClientUpdate, hyper_pa
 from fabric_fl.learning.tff.in_process import Client
 from fabric_fl.learning.tff.runtime import federated, tensorflow, trace_function, without_autograph
 from fabric_fl.learning.trainer import TrainingTask
+
+_computations: weakref.WeakKeyDictionary[Any, dict[Any, Any]] = weakref.WeakKeyDictionary()
+"""The traced loops of each Keras model. They hold no data and no state, so organisations in one process share them."""
+_tracing, _copying = threading.Lock(), threading.Lock()
 
 
 class Executor:
@@ -43,8 +48,7 @@ class Executor:
         self._shapes = [tuple(variable.shape) for variable in keras_model.weights]
         self._written: dict[int, Any] = {}  # The data that each client's checkpoint holds.
         self._write_in(TrainingFolder(private))
-        self._update = ClientUpdate(keras_model, task, spec[:2])
-        self._spec = spec
+        self._task, self._model, self._spec = task, keras_model, tuple(spec)
 
     def _write_in(self, folder: TrainingFolder) -> None:
         self._folder = folder.path
@@ -61,7 +65,11 @@ class Executor:
 
     @cached_property
     def _computation(self) -> Any:
-        return self._build(self._update, self._spec)
+        with _tracing:
+            known, key = _computations.setdefault(self._model, {}), (self._task.setup, self._spec)
+            if key not in known:
+                known[key] = self._build(ClientUpdate(self._model, self._task, self._spec[:2]), self._spec)
+            return known[key]
 
     def train(self, weights: Sequence[Array], clients: Sequence[Client], seed: int) -> list[list[Array]]:
         tf = tensorflow()
@@ -89,7 +97,8 @@ class Executor:
         path = str(self._folder / f"data{index}")
         if self._written.get(index) is not client.data:
             assert isinstance(client.data, tuple)  # streamed ones train in this process
-            _save(path, client.data)
+            with _copying:  # TensorFlow copies the arrays, and never gives back the memory of its peak.
+                _save(path, client.data)
             self._written[index] = client.data
         return path
 

@@ -13,6 +13,7 @@ import subprocess
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import lru_cache
 from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
@@ -50,7 +51,7 @@ def execution() -> Iterator[None]:
             atexit.register(_end)
             _context = framework.SyncExecutionContext(
                 framework.ResourceManagingExecutorFactory(_executor),
-                _compiled_quietly,
+                _compile_once,
                 transform_args=environment.transform_args,
                 transform_result=environment.transform_result,
             )
@@ -71,6 +72,13 @@ def end() -> None:
             end_workers()
 
 
+def _compile_once(computation: Any) -> Any:
+    """Compile a computation, or wait for the thread that does. TFF's own cache lets each of them compile it."""
+    with _compiling:
+        return _compiled_quietly(computation)
+
+
+@lru_cache(maxsize=8)
 def _compiled_quietly(computation: Any) -> Any:
     """Compile a computation as TFF does, but name the processor to its graph optimizer.
 
@@ -82,18 +90,17 @@ def _compiled_quietly(computation: Any) -> Any:
         name="/job:localhost/replica:0/task:0/device:CPU:0", properties={"type": "CPU", "num_cores": os.cpu_count()}
     )
     cluster = import_module("tensorflow.python.grappler.cluster").Cluster(devices=[device])
-    with _compiling:
-        usual, thread = caller.tf_optimizer, threading.get_ident()
+    usual, thread = caller.tf_optimizer, threading.get_ident()
 
-        def optimize(*arguments: Any, **options: Any) -> Any:
-            own = {"cluster": cluster} if threading.get_ident() == thread else {}
-            return usual.OptimizeGraph(*arguments, **(own | options))
+    def optimize(*arguments: Any, **options: Any) -> Any:
+        own = {"cluster": cluster} if threading.get_ident() == thread else {}
+        return usual.OptimizeGraph(*arguments, **(own | options))
 
-        caller.tf_optimizer = SimpleNamespace(OptimizeGraph=optimize)
-        try:
-            return federated("core.backends.native").desugar_and_transform_to_native(computation)
-        finally:
-            caller.tf_optimizer = usual
+    caller.tf_optimizer = SimpleNamespace(OptimizeGraph=optimize)
+    try:
+        return federated("core.backends.native").desugar_and_transform_to_native(computation)
+    finally:
+        caller.tf_optimizer = usual
 
 
 def _executor(cardinalities: Any) -> Any:

@@ -54,9 +54,6 @@ class ClientRunner(Protocol):
 class InProcess:
     """Train and evaluate a Keras model in this process.
 
-    Attributes:
-        draws: Whether a layer draws random numbers in training (dropout, noise).
-
     Args:
         task: The task's training settings.
         keras_model: A newly built model, whose variables are overwritten in training and evaluation.
@@ -74,7 +71,6 @@ class InProcess:
         self._model = keras_model
         self._weights = keras_model.weights
         self._update = ClientUpdate(keras_model, task)
-        self.draws = bool(self._update.generators)
         self._options = {name: tf.constant(value) for name, value in hyper_parameters(task).items()}
         self._interface = interface
         self._weighted = weighted

@@ -148,7 +148,7 @@ def _matches(shape: tuple[int, ...], wanted: Shape) -> bool:
 
 def _cast(values: Array, dtype: np.dtype[Any], name: str) -> npt.NDArray[Any]:
     with np.errstate(over="ignore", invalid="ignore"):
-        cast = values.astype(dtype)
+        cast = values.astype(dtype, copy=False)
     if dtype.kind == "f" and not np.isfinite(cast).all():
         raise DataError(f"the {name} hold values beyond float32", code="FL-DATA-NOT-FINITE")
     if dtype.kind == "i" and np.any(cast != values):

@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Literal
+from weakref import WeakValueDictionary
 
 import numpy as np
 
@@ -21,6 +22,7 @@ from fabric_fl.learning.keras.fingerprint import require_same_outputs
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.scratch_dir import remove_stale_folders
 from fabric_fl.learning.tff import executor_process as tff_service
+from fabric_fl.learning.tff.client_update import random_sources
 from fabric_fl.learning.tff.clients import Clients, client_seed, naming_client
 from fabric_fl.learning.tff.dp_sgd import DPSGDRunner
 from fabric_fl.learning.tff.executor import Executor
@@ -39,17 +41,59 @@ _Tensors = Mapping[str, tuple[Examples, tuple[Any, ...] | Streamed]]
 """Each local client's examples, also in the form that the model takes."""
 
 
+class _TaskModel:
+    """A task's Keras model, whose outputs were checked.
+
+    Attributes:
+        stateless: The architecture for scoring, if the model has state.
+        suits_executor: Whether TFF's executor can train it.
+        lock: Held while the model's variables are used for scoring.
+    """
+
+    def __init__(self, task: TrainingTask, model: ModelBlob) -> None:
+        self.keras = build_keras_model(task.architecture, model)
+        require_same_outputs(task.architecture, self.keras)
+        self.interface = Interface.of(self.keras, task.loss)
+        self.stateless = without_state(task.architecture)
+        # TFF's own model loses masks on the way to the loss, and would learn the padding.
+        is_plain = mask_of(self.keras.outputs[0]) is None and not random_sources(self.keras) and not self.stateless
+        self.suits_executor = is_plain and task.algorithm != SCAFFOLD and task.privacy is None
+        self.lock = threading.Lock()
+        self._scoring: InProcess | None = None
+
+    def scoring(self, task: TrainingTask) -> InProcess:
+        """Return what evaluates the model for all who train it in the executor."""
+        with self.lock:
+            self._scoring = self._scoring or InProcess(task, self.keras, self.interface, weighted=False)
+            return self._scoring
+
+
+_shared: WeakValueDictionary[tuple[TrainingTask, Layout], _TaskModel] = WeakValueDictionary()
+_building = threading.Lock()
+
+
+def _shared_if_possible(task: TrainingTask, model: ModelBlob) -> _TaskModel:
+    """Return the task's model. If the executor trains it, all trainers of this process get the same one.
+
+    Tracing a model takes longer than many rounds of scoring. Training in this process needs separate variables.
+    """
+    with _building:
+        built = _shared.get((task.setup, model.layout)) or _TaskModel(task, model)
+        if built.suits_executor:
+            _shared[task.setup, model.layout] = built
+        return built
+
+
 @dataclass(frozen=True)
 class _Prepared:
     """All that was compiled for a task, and the data as tensors."""
 
-    interface: Interface
+    model: _TaskModel
     scoring: InProcess
     work: ClientRunner
     clients: _Tensors
     data: Clients
     is_streamed: bool
-    is_stateful: bool
 
 
 class TFFTrainer(BaseTrainer):
@@ -126,7 +170,7 @@ class TFFTrainer(BaseTrainer):
             weights = model.tensors.arrays()
             clients, counts = [], []
             for name, (examples, tensors) in prepared.clients.items():
-                if prepared.is_stateful:
+                if prepared.model.stateless:
                     batches = whole_batches(len(examples), task)
                 else:
                     batches = examples.batches(task.batch_size, client_seed(seed, name), task.epochs)
@@ -156,7 +200,9 @@ class TFFTrainer(BaseTrainer):
         """
         with self._lock:
             prepared = self._prepare(task, model)
-            gradients = prepared.scoring.gradient(model.tensors.arrays(), *self._holdout_arrays(prepared))
+            held_out = self._holdout_arrays(prepared)
+            with prepared.model.lock:
+                gradients = prepared.scoring.gradient(model.tensors.arrays(), *held_out)
         return Tensors(dict(zip(model.tensors.names, gradients, strict=True)))
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
@@ -196,36 +242,36 @@ class TFFTrainer(BaseTrainer):
             return self._prepared
         require_kind(task, KIND)
         self._read(task)
-        keras_model = build_keras_model(task.architecture, model)
-        require_same_outputs(task.architecture, keras_model)
-        interface = Interface.of(keras_model, task.loss)
+        built = _shared_if_possible(task, model) if self._path == "executor" else _TaskModel(task, model)
+        interface = built.interface
         require_weighted_classes(self._class_weight, task.loss, interface.classes)
-        stateless = without_state(task.architecture)
-        if stateless is not None:
-            require_batch_size(task, keras_model)
+        if built.stateless is not None:
+            require_batch_size(task, built.keras)
         fitting = self._data.fit(interface.input_shape, task.max_examples, self._private)
         self._data.warn_of_batches(task.batch_size)
         streamed = _needs_streaming(interface, fitting.values())
         if streamed:
             logger.warning("the data take more than a quarter of the memory: batches are read when they are needed")
-        clients = _as_tensors(fitting, interface, streamed=streamed)
+        is_shared = self._path == "executor" and built.suits_executor
+        if is_shared and streamed:
+            built, is_shared = _TaskModel(task, model), False
+        clients = _as_tensors(fitting, interface, streamed=streamed, for_executor=is_shared)
         weighted = any(examples.weights is not None for examples in fitting.values())
-        scoring = in_process = InProcess(task, keras_model, interface, weighted=weighted, streamed=streamed)
-        if stateless is not None:
-            scoring = InProcess(task, build_keras_model(stateless, model), interface, weighted=False)
+        work: ClientRunner
+        if is_shared:
+            scoring = built.scoring(task)
+            work = Executor(task, built.keras, interface.spec(weighted=weighted), self._private)
+        else:
+            scoring = work = InProcess(task, built.keras, interface, weighted=weighted, streamed=streamed)
+        if built.stateless is not None:
+            scoring = InProcess(task, build_keras_model(built.stateless, model), interface, weighted=False)
             _require_whole_batches(fitting, task)
-        # TFF's own model loses masks on the way to the loss, and would learn the padding.
-        has_mask = mask_of(keras_model.outputs[0]) is not None
-        stays_here = in_process.draws or streamed or has_mask or stateless or task.algorithm == SCAFFOLD
-        work: ClientRunner = in_process
         if task.privacy is not None:
-            work = DPSGDRunner(task, keras_model, interface, weighted=weighted)
-        elif self._path == "executor" and not stays_here:
-            work = Executor(task, keras_model, interface.spec(weighted=weighted), self._private)
+            work = DPSGDRunner(task, built.keras, interface, weighted=weighted)
         if self._prepared is not None:
             self._prepared.work.close()
         self._key, self._fitted = (task.setup, model.layout), None
-        self._prepared = _Prepared(interface, scoring, work, clients, self._data, streamed, stateless is not None)
+        self._prepared = _Prepared(built, scoring, work, clients, self._data, streamed)
         return self._prepared
 
     def _for_round(self, task: TrainingTask, model: ModelBlob, seed: int) -> _Prepared:
@@ -233,39 +279,47 @@ class TFFTrainer(BaseTrainer):
         prepared = self._prepare(task, model)
         prepared.work.begin(task)
         if self._data.read_again(seed):
-            fitting = self._data.fit(prepared.interface.input_shape, task.max_examples, self._private)
-            clients = _as_tensors(fitting, prepared.interface, streamed=prepared.is_streamed)
+            interface, for_executor = prepared.model.interface, isinstance(prepared.work, Executor)
+            fitting = self._data.fit(interface.input_shape, task.max_examples, self._private)
+            clients = _as_tensors(fitting, interface, streamed=prepared.is_streamed, for_executor=for_executor)
             prepared = self._prepared = replace(prepared, clients=clients)
         return prepared
 
     def _scored(self, task: TrainingTask, model: ModelBlob) -> tuple[float, Array, Array]:
         with self._lock:
             prepared = self._prepare(task, model)
-            return prepared.scoring.evaluate(model.tensors.arrays(), *self._holdout_arrays(prepared))
+            held_out = self._holdout_arrays(prepared)
+            with prepared.model.lock:
+                return prepared.scoring.evaluate(model.tensors.arrays(), *held_out)
 
     def _holdout_arrays(self, prepared: _Prepared) -> tuple[Any, Array]:
         held_out: Clients = self._held_out()
         if self._fitted is not None:
             return self._fitted
-        clients = held_out.fit(prepared.interface.input_shape, None, self._private).values()
+        interface = prepared.model.interface
+        clients = held_out.fit(interface.input_shape, None, self._private).values()
         if any(examples.weights is not None for examples in clients):
             raise DataError("a holdout cannot have weights", code="FL-DATA-WEIGHTS")
-        if len(clients) == 1 and _needs_streaming(prepared.interface, clients):
+        if len(clients) == 1 and _needs_streaming(interface, clients):
             (examples,) = clients
-            kept = Streamed(examples, prepared.interface)
+            kept = Streamed(examples, interface)
             self._fitted = kept.features, kept.labels()
             return self._fitted
-        x, y = zip(*(prepared.interface.prepare(examples) for examples in clients), strict=True)
+        x, y = zip(*(interface.prepare(examples) for examples in clients), strict=True)
         self._fitted = np.concatenate(x), np.concatenate(y)
         return self._fitted
 
 
-def _as_tensors(clients: Mapping[str, Examples], interface: Interface, *, streamed: bool) -> _Tensors:
+def _as_tensors(
+    clients: Mapping[str, Examples], interface: Interface, *, streamed: bool, for_executor: bool
+) -> _Tensors:
     tensors: dict[str, tuple[Examples, tuple[Any, ...] | Streamed]] = {}
     for name, examples in clients.items():
         with naming_client(name):
             if streamed:
                 tensors[name] = (examples, Streamed(examples, interface))
+            elif for_executor:  # It reads them from a file, so a copy as tensors would only take memory.
+                tensors[name] = (examples, interface.prepare(examples))
             else:
                 tensors[name] = (examples, tuple(map(tensorflow().constant, interface.prepare(examples))))
     return tensors

@@ -8,7 +8,6 @@ References:
 
 from __future__ import annotations
 
-import hashlib
 import hmac
 import json
 import struct
@@ -143,17 +142,3 @@ def group_mean(total: int, num_examples: int, bound: int, e: int) -> int:
 
 def possible(total: int, num_examples: int, members: int, bound: int, e: int) -> bool:
     return abs(total) * 2 ** (e + 1) <= 2 * bound * num_examples + members * 2**e
-
-
-def sketch_seed(task: str, number: int, nonces: Mapping[str, str]) -> bytes:
-    fields = [text.encode() for text in ("fl/sketch/v1", task, str(number), *map(nonces.get, sorted(nonces)))]
-    return hashlib.sha256(b"".join(len(field).to_bytes(8, "big") + field for field in fields)).digest()
-
-
-def sketch(seed: bytes, k: int, values: Sequence[int], first: int = 0) -> list[int]:
-    """R v in unbounded integers, for values that start at weight `first`, a multiple of eight."""
-    halves = (half for number in keystream(seed, first // 2) for half in (number % 2**16, number >> 16))
-    sums = [0] * k
-    for value, half in zip(values, halves, strict=False):
-        sums[half % k] += value if half % (2 * k) < k else -value
-    return sums

@@ -7,7 +7,6 @@ update and the other subtracts it, so the masks cancel in the sum of the whole g
     keystream.py   expands the secrets into masks
     weighting.py   weights, quantises and masks a member's update
     sums.py        the validators' side: sums a group's masked updates into its mean update
-    sketch.py      a few random sums of each update, in tasks that score each member
     self_test.py   a known-answer test that runs before a process masks anything
 
 References:

@@ -1,0 +1,1 @@
+"""Measure what sketches of masked updates pay and what they reveal, beside plain and masked tasks."""

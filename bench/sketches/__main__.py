@@ -1,0 +1,111 @@
+"""`python -m bench.sketches` prints what sketches of masked updates reveal and pay on Fashion-MNIST."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable, Iterator, Mapping
+
+import numpy as np
+from threadpoolctl import threadpool_limits
+
+from bench.sketches import pay
+from bench.sketches.networks import Network
+from bench.sketches.partner import Partner, cosines, known_records, owners_found
+from bench.sketches.sketching import sketch
+from bench.sketches.training import CHEATS, Scenario, train
+
+COLUMNS: Mapping[str, tuple[Scenario, int]] = {
+    "44,426 weights": (Scenario("convolutional"), 2),
+    "the same, equal data": (Scenario("convolutional", is_skewed=False), 1),
+    "1,010,850 weights": (Scenario("dense"), 1),
+}
+"""By heading, the scenario and its number of seeds."""
+
+Figures = dict[str, str]
+
+
+def honest_figures(scenario: Scenario, seed: int) -> Figures:
+    """Return what a partner learns in a task without cheats, and the least payment."""
+    network = Network(scenario.network, seed)
+    run = train(scenario, network, seed)
+    rounds = sketch(run, seed)
+    partner = Partner(run, rounds)
+    at_hand = partner.examples_at_hand()
+    examples = np.vstack([at_hand, partner.trial_examples(network, np.random.default_rng(seed))])
+    best = partner.rebuild(examples)
+    lasting = run.updates.sum(axis=0)[partner.others] - run.means.sum(axis=0)
+    last = run.updates[-1, partner.others] - run.means[-1]
+    rebuilt = {
+        "masked: the opposite of its own difference": cosines(-partner.own.sum(axis=0), lasting),
+        "sketched: the sums only": cosines(partner.rebuild(), lasting),
+        "sketched: with examples at hand": cosines(partner.rebuild(at_hand), lasting),
+        "sketched: with trial training too": cosines(best, lasting),
+        "the same, compared with a wrong member": cosines(best[:, np.newaxis], lasting)[~np.eye(len(best), dtype=bool)],
+        "the same, round 20 from its sketch only": cosines(partner.rebuild(examples, slice(-1, None)), last),
+    }
+    figures = {f"cosine, {method}": f"{values.mean():.2f}" for method, values in rebuilt.items()}
+
+    supposed: Mapping[str, Callable[[int], np.ndarray]] = {
+        "plain": lambda number: run.updates[number, partner.others],
+        "sketched": lambda number: run.means[number] + partner.differences(best, number),
+    }
+    for name, parts in (("training", run.training), ("held-out", run.held_out)):
+        records = known_records([parts[member] for member in partner.others])
+        for kind, updates in supposed.items():
+            losses = [
+                [network.losses(weights - update, records) for update in updates(number)]
+                for number, weights in enumerate(run.models)
+            ]
+            figures[f"owner of a {name} record, {kind}"] = f"{owners_found(np.sum(losses, axis=0)):.0%}"
+
+    payments = {
+        "plain": pay.plain(run, network),
+        "masked": pay.masked(run),
+        "sketched": pay.sketched(run, network, rounds),
+    }
+    return figures | {f"least payment, {kind}": f"{paid.min():.2f}" for kind, paid in payments.items()}
+
+
+def cheating_figures(scenario: Scenario, seed: int) -> Figures:
+    """Return the payments of a task in which the first members cheat."""
+    network = Network(scenario.network, seed)
+    run = train(scenario._replace(cheats=len(CHEATS)), network, seed)
+    rounds = sketch(run, seed)
+    payments = {
+        "plain": pay.plain(run, network),
+        "masked": pay.masked(run),
+        "sketched": pay.sketched(run, network, rounds),
+        "sketched, no gradient": pay.sketched_without_gradient(run, network, rounds),
+    }
+    members = {cheat: [index] for index, cheat in enumerate(CHEATS)}
+    members["least paid honest member"] = list(range(len(CHEATS), scenario.members))
+    return {
+        f"{name}, {kind}": f"{paid[indices].min():.2f}"
+        for name, indices in members.items()
+        for kind, paid in payments.items()
+    }
+
+
+PARTS: Mapping[str, Callable[[Scenario, int], Figures]] = {"honest": honest_figures, "cheats": cheating_figures}
+
+
+def table(measure: Callable[[Scenario, int], Figures]) -> Iterator[str]:
+    """Yield a table in Markdown. A cell has one figure for each seed."""
+    columns = [[measure(scenario, seed) for seed in range(seeds)] for scenario, seeds in COLUMNS.values()]
+    yield f"| | {' | '.join(COLUMNS)} |"
+    yield f"|---|{'--:|' * len(COLUMNS)}"
+    for row in columns[0][0]:
+        yield f"| {row} | {' | '.join(', '.join(figures[row] for figures in column) for column in columns)} |"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m bench.sketches", description=__doc__)
+    parser.add_argument("part", nargs="?", choices=PARTS, help="the only table to measure")
+    part = parser.parse_args().part
+    with threadpool_limits(1):
+        for name in [part] if part else PARTS:
+            print(*table(PARTS[name]), "", sep="\n")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,105 @@
+"""Scores of the rule `merit` for single members of a masked group, estimated from the sketches of their updates.
+
+A scorer knows b vectors in full, the rows of B: this round's mean update, the last one, and the model. Of a member's
+update u it knows only the sketch R u. It fits R u = c (R B) + r by least squares, and estimates the product with any
+vector v as
+
+    u.v = c (B v) + k / (k - b) * r.(R v)
+
+The error is about |v| * |u - mean| / sqrt(k). The part of an update that lies in B has no error, so an exact copy of
+the last mean update has nothing new. The gradient is measured halfway along the mean update.
+The rest follows `fabric_fl.scoring.gains`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import chain
+
+import numpy as np
+from scipy import sparse
+from scipy.linalg import block_diag
+
+from fabric_fl.aggregation import ModelBlob
+from fabric_fl.aggregation.tensors import Array
+from fabric_fl.scoring.gains import Loss, Measured, clipped_movements, finite_scores, without_known
+from fabric_fl.scoring.updates import Float32, Float64, Updates
+
+_STEP = 0.02
+"""The distance between the two ends of a finite difference, as a fraction of the median update's L2 norm."""
+
+_RANK_TOLERANCE = 1e-4
+"""Singular values below this fraction of the largest are rounding errors from linearly dependent vectors."""
+
+
+class SketchedMovements:
+    """Estimates of the clipped updates d_i and their new parts, as coefficients of a few directions.
+
+    The directions are the rows of B, and then each member's rest, k / (k - b) * R^T r.
+
+    Args:
+        matrix: The round's matrix R.
+        sketches: R u for each member's update u, the initial minus the final weights, `[members, k]`.
+        means: This round's mean update, and then the last one if there is one, each `[weights]`.
+        base: The model that this round's updates were made from.
+    """
+
+    def __init__(self, matrix: sparse.csc_matrix, sketches: Float64, means: Sequence[Float32], base: ModelBlob) -> None:
+        self._matrix, self._layout = matrix, base.layout
+        self._rows = np.stack([*means, base.tensors.flat()], dtype=np.float32)
+        self._middle = self._rows[-1] - np.float32(0.5) * self._rows[0]
+        (count, k), rows = sketches.shape, len(self._rows)
+        fitted, rests, rank = _fit(sketches, np.array([matrix @ row.astype(np.float64) for row in self._rows]))
+        self._rests = rests * k / (k - rank)
+
+        # Least squares leaves each rest orthogonal to B, so the estimated products between the two are zero.
+        among_directions = block_diag(Updates.of(self._rows).products(), self._rests @ rests.T)
+        updates, known = np.hstack([fitted, np.eye(count)]), np.eye(rows, rows + count)[1:]
+        vectors = np.vstack([updates, known])
+        products = vectors @ among_directions @ vectors.T
+        whole = clipped_movements(products, count)[:count]
+        self._whole = whole @ vectors
+        self._new = without_known(whole, products, range(count, len(vectors))) @ vectors
+        self._step = _STEP * float(np.median(np.sqrt(products.diagonal()[:count])))
+
+    def halfway(self) -> ModelBlob:
+        """Return the model at which the gradient is measured."""
+        return self._model(self._middle)
+
+    def scores_by_slope(self, gradient: Array) -> Measured | None:
+        """Return the scores from the gradient at `halfway`, `[weights]`."""
+        along_rests = self._rests @ (self._matrix @ gradient.astype(np.float64))
+        return self._scores(np.append(Updates.of(self._rows).along(gradient), along_rests))
+
+    def scores_by_losses(self, loss: Loss) -> Measured | None:
+        """Return the scores without a gradient: the loss is measured twice along every direction."""
+        return self._scores(np.array([self._difference(loss, direction) for direction in self._directions()]))
+
+    def _scores(self, slopes: Float64) -> Measured | None:
+        return finite_scores(-(self._whole @ slopes), -(self._new @ slopes))
+
+    def _directions(self) -> Iterator[Float32]:
+        return chain(self._rows, (self._matrix.T @ rest.astype(np.float32) for rest in self._rests))
+
+    def _difference(self, loss: Loss, direction: Float32) -> float:
+        """Return the loss's slope along a direction, from a central difference.
+
+        The step is small because a rest is about sqrt(weights / k) times as long as the update that it stands for.
+        """
+        length = float(np.sqrt(np.einsum("i,i", direction, direction, dtype=np.float64)))
+        if not length:
+            return 0.0
+        half = direction * np.float32(0.5 * self._step / length)
+        return (loss(self._model(self._middle + half)) - loss(self._model(self._middle - half))) * length / self._step
+
+    def _model(self, weights: Float32) -> ModelBlob:
+        return ModelBlob(self._layout.split(weights))
+
+
+def _fit(sketches: Float64, basis: Float64) -> tuple[Float64, Float64, int]:
+    """Return the coefficients of each sketch in the basis by least squares, the residuals, and the basis's rank."""
+    lengths = np.linalg.norm(basis, axis=1)
+    scale = np.divide(1.0, lengths, out=np.zeros(len(lengths)), where=lengths > 0)
+    solution, _, rank, _ = np.linalg.lstsq(basis.T * scale, sketches.T, rcond=_RANK_TOLERANCE)
+    coefficients = solution.T * scale
+    return coefficients, sketches - coefficients @ basis, int(rank)

@@ -1,0 +1,109 @@
+"""What one member of a run can learn about the others from their sketches.
+
+A member's *difference* is its update minus the mean update. The partner knows R times each difference, and has examples
+of what differences look like. It takes the most likely difference under a Gaussian prior: half of the prior's variance
+lies along the examples, and half is spread over the weights in proportion to the examples' squares.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import numpy as np
+from scipy import sparse
+
+from bench.fashion.data import CLASSES, CONCENTRATION, Examples
+from bench.sketches.sketching import K, Sketched
+from bench.sketches.training import Run
+
+if TYPE_CHECKING:
+    from bench.sketches.networks import Network
+
+TRIAL_ROUNDS, TRIALS = (4, 11, 19), 12
+"""The rounds, counted from 0, whose models the partner trains on trial, and how often it trains each."""
+
+RECORDS = 100
+"""How many records of each member the partner knows, at most."""
+
+_PASSING = 0.5  # the share of a difference's variance that the partner expects to change from round to round
+
+
+class Partner:
+    """The member of median size. It uses only its own images and updates, the models, the means and the sketches.
+
+    Attributes:
+        others: The indices of the other members.
+        own: Its own differences, `[rounds, weights]`.
+    """
+
+    def __init__(self, run: Run, rounds: Sequence[Sketched]) -> None:
+        index = int(np.argsort(run.sizes)[len(run.sizes) // 2])
+        self.others = [member for member in range(len(run.sizes)) if member != index]
+        self.own: np.ndarray = run.updates[:, index] - run.means
+        self._images, self._sizes, self._models, self._means = run.training[index], run.sizes, run.models, run.means
+        self._matrices = [each.matrix for each in rounds]
+        seen = zip(rounds, run.means, strict=True)
+        self._sums = np.array([each.sketches[self.others] - each.matrix @ mean for each, mean in seen])
+
+    def examples_at_hand(self) -> np.ndarray:
+        """Return the examples that cost no work: its own differences and the mean updates."""
+        return np.vstack([self.own, self._means])
+
+    def trial_examples(self, network: Network, random: np.random.Generator) -> np.ndarray:
+        """Return the differences of imagined members, whose images it draws from its own with random class shares."""
+        x, y = self._images
+        counts, size = np.bincount(y, minlength=CLASSES), int(np.mean(self._sizes))
+        examples = []
+        for number in np.repeat(TRIAL_ROUNDS, TRIALS):
+            chances = random.dirichlet([CONCENTRATION] * CLASSES)[y] / counts[y]
+            rows = random.choice(len(y), size, p=chances / chances.sum())
+            update = network.update(self._models[number], Examples(x[rows], y[rows]), random)
+            examples.append(update - self._means[number])
+        return np.array(examples)
+
+    def rebuild(self, examples: np.ndarray | None = None, rounds: slice = slice(None)) -> np.ndarray:
+        """Return the direction of each other member's difference over these rounds, `[others, weights]`.
+
+        Without examples, all directions are equally likely.
+        """
+        matrix = sparse.vstack(self._matrices[rounds], format="csr")
+        sums = np.hstack(list(unit(self._sums[rounds]))).T
+        if examples is None:
+            return unit((matrix.T @ sums).T)
+        directions = unit(examples) / np.float32(len(examples) ** 0.5)
+        variances = (directions**2).sum(axis=0)
+        along = matrix @ directions.T
+        covariance = (along @ along.T + (matrix.multiply(variances) @ matrix.T).toarray()) / 2
+        solved = np.linalg.solve(covariance + _PASSING / K * np.eye(len(sums)), sums)
+        return unit(solved.T @ along @ directions + (matrix.T @ solved).T * variances)
+
+    def differences(self, directions: np.ndarray, number: int) -> np.ndarray:
+        """Return an estimate of a round's differences: these directions, as long as the round's sketches."""
+        return np.asarray(directions * np.linalg.norm(self._sums[number], axis=1, keepdims=True), np.float32)
+
+
+def cosines(rebuilt: np.ndarray, true: np.ndarray) -> np.ndarray:
+    return np.asarray((unit(rebuilt) * unit(true)).sum(axis=-1))
+
+
+def unit(vectors: np.ndarray) -> np.ndarray:
+    return np.asarray(vectors / np.linalg.norm(vectors, axis=-1, keepdims=True))
+
+
+def known_records(parts: Sequence[Examples]) -> Examples:
+    """Return equally many of each member's examples, one member after another."""
+    count = min(RECORDS, *(len(part.y) for part in parts))
+    return Examples(*(np.concatenate([array[:count] for array in arrays]) for arrays in zip(*parts, strict=True)))
+
+
+def owners_found(losses: np.ndarray) -> float:
+    """Return how often a record's owner has a lower loss than one other member. A tie counts half.
+
+    Args:
+        losses: The total loss of `known_records` under each member's supposed models, `[members, records]`.
+    """
+    members = len(losses)
+    by_owner = losses.reshape(members, members, -1)  # [supposed member, owner, record]
+    wins = (np.sign(by_owner - np.einsum("iir->ir", by_owner)) + 1) / 2
+    return float(wins[~np.eye(members, dtype=bool)].mean())

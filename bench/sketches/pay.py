@@ -1,0 +1,82 @@
+"""What a run pays under the rule `merit` if its updates are plain, masked or sketched; the contract settles it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+import numpy as np
+
+from bench.fashion.data import Examples
+from bench.pay.batches import settlements, task_of
+from bench.pay.simulation import BUDGET, F
+from bench.sketches.estimate import SketchedMovements
+from bench.sketches.sketching import Sketched
+from bench.sketches.training import Run
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.scoring.gains import Measured, Movements
+from fabric_fl.scoring.updates import Updates
+
+if TYPE_CHECKING:
+    from bench.sketches.networks import Network
+
+
+def plain(run: Run, network: Network) -> np.ndarray:
+    """Return each member's payment in a plain task; 1 is an equal share."""
+    return _settle(run, [_by_gradient(movements, run, network) for movements in _plain_movements(run)])
+
+
+def masked(run: Run) -> np.ndarray:
+    """Return each member's payment in one masked group, which the contract does not score."""
+    members = len(run.sizes)
+    return _settle(run, [[([0.0], [0.0])] * members] * len(run.means), group_size=members)
+
+
+def sketched(run: Run, network: Network, rounds: Sequence[Sketched]) -> np.ndarray:
+    """Return each member's payment if scorers estimate from sketches, with their gradients."""
+    return _settle(run, [_by_gradient(movements, run, network) for movements in _sketched_movements(run, rounds)])
+
+
+def sketched_without_gradient(run: Run, network: Network, rounds: Sequence[Sketched]) -> np.ndarray:
+    """Return each member's payment if scorers estimate from sketches, with finite differences of their losses."""
+
+    def scores(movements: SketchedMovements, held_out: Examples) -> Measured | None:
+        return movements.scores_by_losses(lambda model: float(network.losses(model.tensors.flat(), held_out).mean()))
+
+    return _settle(run, [[scores(each, part) for part in run.held_out] for each in _sketched_movements(run, rounds)])
+
+
+def _plain_movements(run: Run) -> Iterator[Movements]:
+    for number, weights in enumerate(run.models):
+        rows = np.rint(np.concatenate(_this_and_last(run.updates, number)) * 2.0**F)
+        yield Movements(Updates.of(rows), len(run.sizes), F, _model(weights), model_is_known=True)
+
+
+def _sketched_movements(run: Run, rounds: Sequence[Sketched]) -> Iterator[SketchedMovements]:
+    for number, (weights, (matrix, sketches)) in enumerate(zip(run.models, rounds, strict=True)):
+        yield SketchedMovements(matrix, sketches, _this_and_last(run.means, number), _model(weights))
+
+
+def _this_and_last(by_round: np.ndarray, number: int) -> list[np.ndarray]:
+    return [by_round[number], by_round[number - 1]] if number else [by_round[0]]
+
+
+def _model(weights: np.ndarray) -> ModelBlob:
+    return ModelBlob(Tensors.in_order([("weights", weights)]))
+
+
+def _by_gradient(movements: Movements | SketchedMovements, run: Run, network: Network) -> list[Measured | None]:
+    halfway = movements.halfway().tensors.flat()
+    return [movements.scores_by_slope(network.gradient(halfway, part)) for part in run.held_out]
+
+
+def _settle(run: Run, scores: Sequence[Sequence[Measured | None]], group_size: int = 1) -> np.ndarray:
+    """Return the payments for scores in units of the loss, `[round, scorer, helped or new, update]`."""
+    members, rounds = len(run.sizes), len(scores)
+    task = task_of("merit", members, rounds)
+    units = np.tile(np.arange(0, members, group_size), (rounds, 1))
+    millionths = np.rint(1e6 * np.array(scores, np.float64)).astype(np.int64).swapaxes(1, 2)
+    records = np.array([len(part.y) for part in run.held_out])
+    settled = settlements(task, units, millionths, records, group_size)
+    paid = [[settlement.payments.get(name, 0) for name in task.trainers] for settlement, _ in settled]
+    return np.asarray(np.sum(paid, axis=0) * members / BUDGET)

@@ -11,6 +11,9 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.registry import import_object
 from fl_chaincode.records import Task
 
+APPROVALS_FOLDER = Path("desk", "approvals")
+"""The folder with each question's approval requests and decisions, relative to the organisation's folder."""
+
 
 class ApprovalsUnavailableError(FabricFLError):
     """A job needs to check approvals, and the code that does so cannot be loaded."""
@@ -40,7 +43,7 @@ class ApprovalPolicy:
         Raises:
             ApprovalMissing: It names the approver and the reason.
         """
-        if self.profile is not None and (self.profile / "desk" / "approvals" / question).exists():
+        if self.profile is not None and (self.profile / APPROVALS_FOLDER / question).exists():
             _load("require_no_refusal")(self.profile, question)
 
     def digest_for(self, task: Task, table: Any, given: str | None, notify: Callable[[str], None]) -> str | None:

@@ -24,6 +24,7 @@ from typing import Any
 from fabric_fl.data import ReadingOptions
 from fabric_fl.data.options import reading_of
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.approval_policy import APPROVALS_FOLDER
 from fabric_fl.workspace.approval_text import ApprovalDigests, Statement, plan_digest
 from fabric_fl.workspace.export_match import TableSketch
 from fabric_fl.workspace.folder import Workspace
@@ -265,9 +266,8 @@ class Approvals:
         Raises:
             ApprovalMissing: It names the approver and the reason.
         """
-        has_decisions = (
-            self._workspace.profile / "desk" / "approvals" / task
-        ).exists()  # a job creates no folders here
+        # `Workspace.approvals` would create the folder, which a job must not do.
+        has_decisions = (self._workspace.profile / APPROVALS_FOLDER / task).exists()
         if has_decisions and (no := self.refusal(task)) is not None:
             raise ApprovalMissing(
                 f"{no.who} has {no.what} the approval of {task}: {no.why}",

@@ -22,6 +22,7 @@ import numpy as np
 from fabric_fl._text import count_of
 from fabric_fl.analyses import encoding
 from fabric_fl.analyses.computation import STEP, Model, Study, require_records, too_few_records_error
+from fabric_fl.analyses.multiround import Reader
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.design_matrix import (
     Factor,
@@ -47,6 +48,7 @@ from fabric_fl.analyses.regression.likelihood import (
     glm_sums,
     normal_likelihood,
 )
+from fabric_fl.analyses.regression.stages import symmetric, triangle_size
 from fabric_fl.analyses.report import Report, equals_p, measured, p_value, ratio
 from fabric_fl.analyses.stats.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
 from fabric_fl.analyses.stats.sweep import DEPENDENT, FOLLOWS, MIN_PIVOT, sweep
@@ -217,10 +219,10 @@ class Regression(Study):
         """
         numbers = encoding.from_steps(encoding.totals(model, self.organisations, self.width), _BITS)
         columns, linked = len(self.predictors), self._linked
-        reader = _Reader(numbers)
-        full_information = reader.triangle(linked)
+        reader = Reader(numbers)
+        full_information = symmetric(reader.take(triangle_size(linked)), linked)
         right_side, score = reader.take(columns), reader.take(linked)
-        spread = reader.triangle(columns) if self.robust else None
+        spread = symmetric(reader.take(triangle_size(columns)), columns) if self.robust else None
         count, likelihood, constant, total, squares = reader.take(_SCALARS).tolist()
         records = round(count)
         if not records:
@@ -349,26 +351,6 @@ class Regression(Study):
             return {self.target.name: np.exp(predicted) * time}
         yes = 0.5 * (1 + np.tanh(0.5 * predicted))
         return {"yes": yes, "no": 1 - yes}
-
-
-class _Reader:
-    """Reads consecutive slices of a vector."""
-
-    def __init__(self, numbers: Float64) -> None:
-        self._numbers = numbers
-        self._place = 0
-
-    def take(self, count: int) -> Float64:
-        numbers = self._numbers[self._place : self._place + count]
-        self._place += count
-        return numbers
-
-    def triangle(self, columns: int) -> Float64:
-        """Return the symmetric matrix whose upper triangle comes next, by rows."""
-        matrix = np.zeros((columns, columns))
-        upper = np.triu_indices(columns)
-        matrix[upper] = self.take(len(upper[0]))
-        return matrix + np.triu(matrix, 1).T
 
 
 def _link_test_p(whole: Float64, score: Float64, inverse: Float64) -> float:

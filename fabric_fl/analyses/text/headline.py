@@ -7,22 +7,21 @@ from dataclasses import replace
 
 from fabric_fl.analyses.presentation import Analysis, Context
 from fabric_fl.analyses.presentation import Headline as Headline  # noqa: PLC0414 - pages import it from here
-from fabric_fl.analyses.registry import analysis_of, planned_analysis
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.labels import as_words
 from fabric_fl.data.spec import DataSpec
+from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.reporting.model_quality import Outcome, commonest_outcome, terms_of
-from fabric_fl.tasks.taskgroup import COUNTS
 from fl_chaincode.records import Task
 
 
 def analysis_in(task: Task) -> Analysis | None:
     """Return the analysis that a task computes, or that its initial counts are for; None for other tasks."""
-    terms = terms_of(task.data)
-    if terms is None:
+    describe, terms = kind_of(task.model.kind).analysis, terms_of(task.data)
+    if not describe or terms is None:
         return None
-    describe = planned_analysis if task.model.kind == COUNTS else analysis_of
-    return describe(task.model.kind, task.model.architecture, terms)
+    analysis: Analysis | None = import_object(describe)(task.model.kind, task.model.architecture, terms)
+    return analysis
 
 
 def headline(task: Task, report: Report | None, context: Context | None = None) -> Headline | None:

@@ -14,6 +14,7 @@ from studytask import Study
 
 from fabric_fl.analyses.presentation import Analysis, Context, Picture, Undescribed
 from fabric_fl.analyses.registry import analysis_class, analysis_of, study_class
+from fabric_fl.analyses.text.headline import analysis_in
 from fabric_fl.analyses.text.plan_text import plan_clauses
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.learning import registry
@@ -153,3 +154,15 @@ def test_plugin_study_without_an_analysis_class_uses_its_reports_title(welch, mo
     assert isinstance(mine, Undescribed)
     assert mine.answer(report, Context()).sentence == f"{report.title.rstrip('.')}."
     assert analysis_of("keras", "{}", analysis.terms) is None
+
+
+def test_analysis_in_uses_the_function_that_the_kind_names(monkeypatch):
+    made, _ = study("summary")
+    model = types.SimpleNamespace(kind="mine", architecture="{}")
+    task = types.SimpleNamespace(model=model, data=made.terms.to_text())
+    monkeypatch.setitem(registry.KINDS, "mine", registry.Kind())
+    assert analysis_in(task) is None
+
+    monkeypatch.setitem(sys.modules, "fl_mine", types.SimpleNamespace(describe=lambda *given: given[:2]))
+    monkeypatch.setitem(registry.KINDS, "mine", registry.Kind(analysis="fl_mine:describe"))
+    assert analysis_in(task) == ("mine", "{}")

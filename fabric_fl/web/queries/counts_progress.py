@@ -34,15 +34,15 @@ class BeingCounted:
     has_ended: bool = False
 
 
-def counts_for(snapshot: Snapshot, task: str) -> str | None:
+def counts_for(reading: Snapshot, task: str) -> str | None:
     """Return the name of the question whose initial counts this task collects; None for any other task."""
-    record = find_record(snapshot, Task, task)
+    record = find_record(reading, Task, task)
     return None if record is None or follows_result(record) or name_of(record) == task else name_of(record)
 
 
-def as_people_see(snapshot: Snapshot, lines: Iterable[TaskLine]) -> tuple[TaskLine, ...]:
+def as_people_see(reading: Snapshot, lines: Iterable[TaskLine]) -> tuple[TaskLine, ...]:
     """Return one line for each question, with its name and state."""
-    ledger = mirrored_ledger(snapshot)
+    ledger = mirrored_ledger(reading)
     questions = ((line, Question.of(ledger, line.id)) for line in lines)
     return tuple(
         replace(line, id=question.name, state=question.state)
@@ -51,9 +51,9 @@ def as_people_see(snapshot: Snapshot, lines: Iterable[TaskLine]) -> tuple[TaskLi
     )
 
 
-def being_counted(snapshot: Snapshot, caller: Caller, task: str) -> BeingCounted | None:
+def being_counted(reading: Snapshot, caller: Caller, task: str) -> BeingCounted | None:
     """Return how far a question's initial counts are; None if it has none, or its own task exists."""
-    ledger = mirrored_ledger(snapshot, caller)
+    ledger = mirrored_ledger(reading, caller)
     question = Question(ledger, task)
     if question.task is not None or question.counts is None:
         return None

@@ -40,16 +40,16 @@ class Findings:
 
 
 @until_next_settlement
-def recent_findings(snapshot: Snapshot, name: str) -> Findings:
+def recent_findings(reading: Snapshot, name: str) -> Findings:
     """Return the findings about a task.
 
     Raises:
         LedgerRefused: There is no such task.
     """
-    ledger = mirrored_ledger(snapshot)
+    ledger = mirrored_ledger(reading)
     task = ledger.task(name)
     settled = [scored.settlement for scored in ledger.scores(name).rounds if scored.settlement is not None]
     count = max(_FEWEST_ROUNDS, _SCORES // (task.k * len(task.validators)))
     read = settled[-count:]
-    openings = (opening for settlement in read for opening in records_under(snapshot, Opening, name, settlement.round))
+    openings = (opening for settlement in read for opening in records_under(reading, Opening, name, settlement.round))
     return Findings.of(score_findings(task, read, openings), count if len(settled) > count else None)

@@ -34,15 +34,15 @@ class LatestPayment:
     other: str
 
 
-def latest_payments(snapshot: Snapshot, msp_id: str, limit: int) -> list[LatestPayment]:
+def latest_payments(reading: Snapshot, msp_id: str, limit: int) -> list[LatestPayment]:
     """Return the latest payments, the newest first. An order or an offer counts once it is settled."""
-    payments = [*islice(_from_tasks(snapshot, msp_id), limit), *islice(_from_trades(snapshot, msp_id), limit)]
+    payments = [*islice(_from_tasks(reading, msp_id), limit), *islice(_from_trades(reading, msp_id), limit)]
     return sorted(payments, key=lambda payment: -payment.block)[:limit]
 
 
-def _from_tasks(snapshot: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
+def _from_tasks(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
     """Yield what each task has paid, beginning with the task that was active last."""
-    rows = snapshot.rows(
+    rows = reading.rows(
         "SELECT created.task FROM call AS created JOIN record ON record.key = ? || '/' || created.task"
         " WHERE function = 'tasks:Create' AND json_extract(record.value, '$.budget') > 0"
         " ORDER BY (SELECT block FROM call WHERE task = created.task ORDER BY round DESC, block DESC LIMIT 1) DESC"
@@ -50,15 +50,15 @@ def _from_tasks(snapshot: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
         *(Task.PREFIX, _TASKS),
     )
     for (task,) in rows:
-        settlements = (scored.settlement for scored in mirrored_ledger(snapshot).scores(task).rounds)
+        settlements = (scored.settlement for scored in mirrored_ledger(reading).scores(task).rounds)
         paid = {each.round: each.payments[msp_id] for each in settlements if each and each.payments.get(msp_id)}
         if paid:
-            ((block,),) = snapshot.rows("SELECT max(block) FROM call WHERE task = ? AND round = ?", task, max(paid))
+            ((block,),) = reading.rows("SELECT max(block) FROM call WHERE task = ? AND round = ?", task, max(paid))
             yield LatestPayment(block, "task", sum(paid.values()), task)
 
 
-def _from_trades(snapshot: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
-    rows = snapshot.rows(
+def _from_trades(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
+    rows = reading.rows(
         "SELECT block, key, value FROM trade JOIN record USING (key) ORDER BY block DESC, position DESC LIMIT ?",
         _TRADES,
     )

@@ -35,35 +35,35 @@ class Market:
     offers: tuple[dict[str, Any], ...]
 
 
-def market(snapshot: Snapshot) -> Market:
+def market(reading: Snapshot) -> Market:
     """Return the token balances, prices, orders and offers."""
-    balances = {participant.msp_id: 0 for participant in records_under(snapshot, Participant)}
+    balances = {participant.msp_id: 0 for participant in records_under(reading, Participant)}
     balances |= dict(
-        snapshot.rows(
+        reading.rows(
             "SELECT json_extract(value, '$.owner'), sum(json_extract(value, '$.amount')) FROM record"
             " WHERE key >= ? AND key < ? GROUP BY 1",
             *key_range(Entry),
         )
     )
-    supply = find_record(snapshot, Supply)
+    supply = find_record(reading, Supply)
     return Market(
         supply=supply.supply if supply else 0,
         balances=balances,
-        locked=_sum(snapshot, Escrow) + _sum(snapshot, Lock),
-        issues=tuple(issue for issue in json_under(snapshot, Issue) if not issue["issued"]),
-        prices=tuple(json_under(snapshot, PriceList)),
-        orders=_open_first(snapshot, Order, ("placed", "placed")),
-        offers=_open_first(snapshot, Offer, ("open", "taken")),
+        locked=_sum(reading, Escrow) + _sum(reading, Lock),
+        issues=tuple(issue for issue in json_under(reading, Issue) if not issue["issued"]),
+        prices=tuple(json_under(reading, PriceList)),
+        orders=_open_first(reading, Order, ("placed", "placed")),
+        offers=_open_first(reading, Offer, ("open", "taken")),
     )
 
 
-def _sum(snapshot: Snapshot, kind: type[Record]) -> int:
+def _sum(reading: Snapshot, kind: type[Record]) -> int:
     query = "SELECT coalesce(sum(json_extract(value, '$.amount')), 0) FROM record WHERE key >= ? AND key < ?"
-    return int(snapshot.rows(query, *key_range(kind))[0][0])
+    return int(reading.rows(query, *key_range(kind))[0][0])
 
 
-def _open_first(snapshot: Snapshot, kind: type[Record], states: tuple[str, str]) -> tuple[dict[str, Any], ...]:
-    rows = snapshot.rows(
+def _open_first(reading: Snapshot, kind: type[Record], states: tuple[str, str]) -> tuple[dict[str, Any], ...]:
+    rows = reading.rows(
         "SELECT value FROM record WHERE key >= ? AND key < ?"
         " ORDER BY json_extract(value, '$.status') NOT IN (?, ?), key LIMIT ?",
         *(*key_range(kind), *states, _SHOWN),

@@ -16,13 +16,13 @@ _MIN_ROUNDS, _MAX_ROUNDS = 30, 200
 
 
 @until_next_settlement
-def measurements(snapshot: Snapshot, task: str) -> dict[int, RoundMetrics]:
+def measurements(reading: Snapshot, task: str) -> dict[int, RoundMetrics]:
     """Return the metrics by round: of all settled rounds, or in a long task of evenly spaced ones up to the newest.
 
     Raises:
         LedgerRefused: There is no such task.
     """
-    rounds = mirrored_ledger(snapshot).scores(task).rounds
+    rounds = mirrored_ledger(reading).scores(task).rounds
     settled = [scored.settlement for scored in rounds if scored.settlement and scored.settlement.metrics]
     if not settled:
         return {}
@@ -30,7 +30,7 @@ def measurements(snapshot: Snapshot, task: str) -> dict[int, RoundMetrics]:
     if len(settled) > count:
         settled = [settled[place * (len(settled) - 1) // (count - 1)] for place in range(count)]
     # The index of metrics is much quicker to read than the openings, which also have a score for each update.
-    rows = snapshot.rows(
+    rows = reading.rows(
         "SELECT round, msp_id, name, value FROM metric WHERE task = ? AND name IN (SELECT value FROM json_each(?))"
         " AND msp_id IN (SELECT value FROM json_each(?)) AND round IN (SELECT value FROM json_each(?))",
         task,

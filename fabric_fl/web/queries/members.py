@@ -50,48 +50,48 @@ class MemberList:
     motions: tuple[dict[str, Any], ...]
 
 
-def names(snapshot: Snapshot) -> dict[str, str]:
+def names(reading: Snapshot) -> dict[str, str]:
     """Return what each organisation is called: its registered name, with its MSP id where two share one."""
-    return distinct({record.msp_id: record.name for record in records_under(snapshot, Participant)})
+    return distinct({record.msp_id: record.name for record in records_under(reading, Participant)})
 
 
-def members(snapshot: Snapshot) -> MemberList:
+def members(reading: Snapshot) -> MemberList:
     """Return the registered organisations and the open motions."""
-    voting = voters(snapshot)
+    voting = voters(reading)
     declared: dict[str, list[dict[str, Any]]] = {}
-    for declaration in json_under(snapshot, Declaration):
+    for declaration in json_under(reading, Declaration):
         declared.setdefault(declaration["participant"], []).append(declaration)
     listed = tuple(
         _member(participant, voting, tuple(declared.get(participant.msp_id, ())))
-        for participant in records_under(snapshot, Participant)
+        for participant in records_under(reading, Participant)
     )
     known = {participant.msp_id for participant in listed}
     return MemberList(
         participants=listed,
         unregistered=tuple(organisation for organisation in voting if organisation not in known),
         majority=len(voting) // 2 + 1,
-        motions=tuple(motion for motion in json_under(snapshot, Motion) if not motion["carried"] and motion["votes"]),
+        motions=tuple(motion for motion in json_under(reading, Motion) if not motion["carried"] and motion["votes"]),
     )
 
 
-def member(snapshot: Snapshot, msp_id: str) -> Member:
+def member(reading: Snapshot, msp_id: str) -> Member:
     """Return all about one organisation.
 
     Raises:
         LedgerRefused: It is not registered.
     """
-    record = require_record(snapshot, Participant, msp_id)
-    voting = voters(snapshot)
-    ledger = mirrored_ledger(snapshot)
-    trained = (task.id for task in records_under(snapshot, Task) if msp_id in task.trainers)
+    record = require_record(reading, Participant, msp_id)
+    voting = voters(reading)
+    ledger = mirrored_ledger(reading)
+    trained = (task.id for task in records_under(reading, Task) if msp_id in task.trainers)
     parts = {task: ledger.scores(task).participants[msp_id] for task in trained}
     tasks = tuple({"task": task, **part.to_json()} for task, part in parts.items() if part.selected)
-    return _member(record, voting, tuple(json_under(snapshot, Declaration, msp_id)), tasks)
+    return _member(record, voting, tuple(json_under(reading, Declaration, msp_id)), tasks)
 
 
-def voters(snapshot: Snapshot) -> tuple[str, ...]:
+def voters(reading: Snapshot) -> tuple[str, ...]:
     """Return the MSP IDs of the consortium's voting members."""
-    consortium = find_record(snapshot, Consortium)
+    consortium = find_record(reading, Consortium)
     return consortium.organisations if consortium else ()
 
 

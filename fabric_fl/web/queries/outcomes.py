@@ -33,40 +33,40 @@ class TaskOutcome:
     worse: tuple[str, ...]
 
 
-def task_outcome(snapshot: Snapshot, task: dict[str, Any]) -> TaskOutcome | None:
+def task_outcome(reading: Snapshot, task: dict[str, Any]) -> TaskOutcome | None:
     """Return the quality of a task's models; None for an analysis, or before any was measured."""
     spec = typed(Task, task)
-    return None if kind_of(spec.model.kind).is_analysis else _outcome(snapshot, spec.id)
+    return None if kind_of(spec.model.kind).is_analysis else _outcome(reading, spec.id)
 
 
 @until_next_settlement
-def _outcome(snapshot: Snapshot, name: str) -> TaskOutcome | None:
-    spec = require_record(snapshot, Task, name)
-    settled = medians(snapshot, name)
+def _outcome(reading: Snapshot, name: str) -> TaskOutcome | None:
+    spec = require_record(reading, Task, name)
+    settled = medians(reading, name)
     result = outcome(spec.model.loss, spec.data, settled)
     if result is None:
         return None
-    number, newest = (require_record(snapshot, Round, name, round_).j for round_ in (result.best, result.last))
-    first, last = _losses(snapshot, name, min(settled)), _losses(snapshot, name, result.last)
+    number, newest = (require_record(reading, Round, name, round_).j for round_ in (result.best, result.last))
+    first, last = _losses(reading, name, min(settled)), _losses(reading, name, result.last)
     members = dict.fromkeys((*spec.validators, *spec.trainers))
     worse = tuple(msp_id for msp_id in members if msp_id in first and msp_id in last and last[msp_id] > first[msp_id])
     return TaskOutcome(result, number, newest - number, worse)
 
 
-def number_to_use(snapshot: Snapshot, task: dict[str, Any]) -> int:
+def number_to_use(reading: Snapshot, task: dict[str, Any]) -> int:
     """Return the number of the model that people should use, as `reporting.best_model.number_to_use` does."""
-    return best_model.number_to_use(mirrored_ledger(snapshot), task["id"])
+    return best_model.number_to_use(mirrored_ledger(reading), task["id"])
 
 
-def medians(snapshot: Snapshot, task: str) -> dict[int, dict[str, int]]:
+def medians(reading: Snapshot, task: str) -> dict[int, dict[str, int]]:
     """Return a task's metrics in millionths, by round: the medians of what the validators measured."""
-    rounds = mirrored_ledger(snapshot).scores(task).rounds
+    rounds = mirrored_ledger(reading).scores(task).rounds
     return {each.round: dict(each.settlement.metrics) for each in rounds if each.settlement and each.settlement.metrics}
 
 
-def _losses(snapshot: Snapshot, task: str, round_: int) -> dict[str, float]:
+def _losses(reading: Snapshot, task: str, round_: int) -> dict[str, float]:
     """Return the loss that each validator measured, of those whose opening came before the round was settled."""
-    scorers = require_record(snapshot, Settlement, task, round_).scorers
-    openings = records_under(snapshot, Opening, task, round_)
+    scorers = require_record(reading, Settlement, task, round_).scorers
+    openings = records_under(reading, Opening, task, round_)
     opened = {each.organisation: metric_values(each.metrics) for each in openings if each.organisation in scorers}
     return {msp_id: metrics["loss"] for msp_id, metrics in opened.items() if "loss" in metrics}

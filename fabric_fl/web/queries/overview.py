@@ -63,12 +63,12 @@ class Overview:
 
 
 def overview(
-    snapshot: Snapshot, caller: Caller, following: MirrorProgress, findings: Sequence[Finding] = ()
+    reading: Snapshot, caller: Caller, following: MirrorProgress, findings: Sequence[Finding] = ()
 ) -> Overview:
     """Return the overall status, as the caller's organisation sees it."""
-    ledger = mirrored_ledger(snapshot, caller)
+    ledger = mirrored_ledger(reading, caller)
     tasks = []
-    for task in running(snapshot, _TASKS):
+    for task in running(reading, _TASKS):
         status = ledger.status(task)
         tasks.append(
             RunningTask(
@@ -90,5 +90,5 @@ def overview(
         tasks=tuple(tasks),
         participants=sum(participant.status == ACTIVE for participant in participants),
         suspended=tuple(participant.msp_id for participant in participants if participant.status != ACTIVE),
-        duties=duties(snapshot, caller),
+        duties=duties(reading, caller),
     )

@@ -147,55 +147,55 @@ def _span(rounds: Sequence[PaidRound]) -> PaidSpan:
     return PaidSpan(rounds[-1].number, rounds[0].number, newest["share"], parts, tuple(newest["scorers"]))
 
 
-def explained(snapshot: Snapshot, caller: Caller, task: str, msp_id: str) -> tuple[str, ...] | None:
+def explained(reading: Snapshot, caller: Caller, task: str, msp_id: str) -> tuple[str, ...] | None:
     """Return sentences that explain an organisation's payments; None without scoring, or beyond 30 rounds.
 
     Raises:
         LedgerRefused: There is no such task.
     """
-    ledger = mirrored_ledger(snapshot, caller)
+    ledger = mirrored_ledger(reading, caller)
     record = ledger.task(task)
-    settled = len(snapshot.newest(*key_range(Settlement, task), _EXPLAINED + 1))
+    settled = len(reading.newest(*key_range(Settlement, task), _EXPLAINED + 1))
     if record.scoring.rule == "none" or settled > _EXPLAINED:
         return None
     return tuple(explain(record, msp_id, tuple(pay_rounds(ledger, record, msp_id))))
 
 
 @until_next_settlement
-def recent_contributions(snapshot: Snapshot, task: str) -> Contributions:
+def recent_contributions(reading: Snapshot, task: str) -> Contributions:
     """Return the contributions in a task's newest rounds. Its payments cover only those; `pay` has the totals.
 
     Raises:
         LedgerRefused: There is no such task.
     """
-    ledger = mirrored_ledger(snapshot)
+    ledger = mirrored_ledger(reading)
     settled = [scored.settlement for scored in ledger.scores(task).rounds if scored.settlement is not None]
     return contributions(ledger.task(task), settled[-_DRAWN:])
 
 
-def unpaid(snapshot: Snapshot, task: str) -> int:
+def unpaid(reading: Snapshot, task: str) -> int:
     """Return what is left of a task's reward budget."""
-    escrow = find_record(snapshot, Escrow, task)
+    escrow = find_record(reading, Escrow, task)
     return escrow.amount if escrow else 0
 
 
-def pay(snapshot: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> Pay:
+def pay(reading: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> Pay:
     """Return each organisation's totals, and one page of settled rounds: the newest, or those before `before`.
 
     Raises:
         LedgerRefused: There is no such task.
     """
-    spec = require_json(snapshot, Task, task)
+    spec = require_json(reading, Task, task)
     specification = typed(Task, spec)
     start, end = key_range(Settlement, task)
-    settled = snapshot.newest(start, Settlement.key_of(task, before) if before else end, limit + 1)
-    board = mirrored_ledger(snapshot).scores(task)
+    settled = reading.newest(start, Settlement.key_of(task, before) if before else end, limit + 1)
+    board = mirrored_ledger(reading).scores(task)
     included = {scored.round: scored.included or () for scored in board.rounds}
     rounds = tuple(_paid(specification, settlement, included[settlement["round"]]) for settlement in settled[:limit])
     return Pay(
         task=task,
         budget=specification.budget,
-        unpaid=unpaid(snapshot, task),
+        unpaid=unpaid(reading, task),
         scoring=spec["scoring"],
         shares=_shares(specification, board),
         rounds=rounds,

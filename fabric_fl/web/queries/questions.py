@@ -72,11 +72,11 @@ class QuestionLine:
     answered_ms: int | None
 
 
-def questions(snapshot: Snapshot) -> Iterator[Question]:
+def questions(reading: Snapshot) -> Iterator[Question]:
     """Yield all questions, the one that was asked last first."""
-    ledger = mirrored_ledger(snapshot)
+    ledger = mirrored_ledger(reading)
     query = "SELECT task FROM call WHERE function = 'tasks:Create' ORDER BY block DESC, position DESC"
-    for task in dict.fromkeys(task for (task,) in snapshot.rows(query)):
+    for task in dict.fromkeys(task for (task,) in reading.rows(query)):
         question = Question.of(ledger, task)
         if question.exists and question.tasks[0].id == task:
             yield question
@@ -87,9 +87,9 @@ def is_training(question: Question) -> bool:
     return question.task is not None and _trains(question.task.model.kind)
 
 
-def training_tasks(snapshot: Snapshot) -> list[str]:
+def training_tasks(reading: Snapshot) -> list[str]:
     """Return the IDs of the training tasks: those that are running, then the others; the newest first in both."""
-    rows = snapshot.rows(
+    rows = reading.rows(
         "SELECT call.task, json_extract(task.value, '$.model.kind') FROM call"
         " JOIN record AS task ON task.key = ? || '/' || call.task"
         " JOIN record AS head ON head.key = ? || '/' || call.task WHERE function = 'tasks:Create'"
@@ -103,7 +103,7 @@ def _trains(kind: str) -> bool:
     return kind not in (COUNTS, BENEFIT) and not kind_of(kind).results
 
 
-def question_line(snapshot: Snapshot, ledger: FLLedger, question: Question, validity: Validity) -> QuestionLine:
+def question_line(reading: Snapshot, ledger: FLLedger, question: Question, validity: Validity) -> QuestionLine:
     """Return what every page says about a question.
 
     Raises:
@@ -120,17 +120,17 @@ def question_line(snapshot: Snapshot, ledger: FLLedger, question: Question, vali
         until=plan.until,
         progress=_progress(ledger, question, plan),
         validity=validity,
-        asked_ms=times_of(snapshot, question.tasks[0].id)[0],
-        answered_ms=times_of(snapshot, question.name)[1],
+        asked_ms=times_of(reading, question.tasks[0].id)[0],
+        answered_ms=times_of(reading, question.name)[1],
     )
 
 
-def times_of(snapshot: Snapshot, task: str) -> tuple[int | None, int | None]:
+def times_of(reading: Snapshot, task: str) -> tuple[int | None, int | None]:
     """Return when a task was created and when its newest model was committed, in milliseconds since 1970."""
-    ended = snapshot.rows(
+    ended = reading.rows(
         "SELECT time_ms FROM call WHERE task = ? AND function = 'rounds:Commit' ORDER BY round DESC LIMIT 1", task
     )
-    return mirrored_ledger(snapshot).created_ms(task) or None, ended[0][0] if ended else None
+    return mirrored_ledger(reading).created_ms(task) or None, ended[0][0] if ended else None
 
 
 def _progress(ledger: FLLedger, question: Question, plan: Plan) -> Progress:

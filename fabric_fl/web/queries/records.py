@@ -18,42 +18,42 @@ from fl_chaincode.state import key_range
 R = TypeVar("R", bound=Record)
 
 
-def find_record(snapshot: Snapshot, kind: type[R], *key: str | int) -> R | None:
+def find_record(reading: Snapshot, kind: type[R], *key: str | int) -> R | None:
     """Return one record, or None."""
-    value = snapshot.get(kind.key_of(*key))
+    value = reading.get(kind.key_of(*key))
     return None if value is None else decoded(kind, value)
 
 
-def require_record(snapshot: Snapshot, kind: type[R], *key: str | int) -> R:
+def require_record(reading: Snapshot, kind: type[R], *key: str | int) -> R:
     """Return one record.
 
     Raises:
         LedgerRefused: FL-RECORD-UNKNOWN where there is none.
     """
-    record = find_record(snapshot, kind, *key)
+    record = find_record(reading, kind, *key)
     if record is None:
         raise _unknown(kind, key)
     return record
 
 
-def records_under(snapshot: Snapshot, kind: type[R], *beginning: str | int) -> Iterator[R]:
+def records_under(reading: Snapshot, kind: type[R], *beginning: str | int) -> Iterator[R]:
     """Yield the records whose keys begin with these parts, in the order of their keys."""
-    return (decoded(kind, value) for _, value in snapshot.scan(*key_range(kind, *beginning)))
+    return (decoded(kind, value) for _, value in reading.scan(*key_range(kind, *beginning)))
 
 
-def find_json(snapshot: Snapshot, kind: type[Record], *key: str | int) -> dict[str, Any] | None:
+def find_json(reading: Snapshot, kind: type[Record], *key: str | int) -> dict[str, Any] | None:
     """Return the JSON of one record, or None."""
-    value = snapshot.get(kind.key_of(*key))
+    value = reading.get(kind.key_of(*key))
     return None if value is None else dict(json.loads(value))
 
 
-def require_json(snapshot: Snapshot, kind: type[Record], *key: str | int) -> dict[str, Any]:
+def require_json(reading: Snapshot, kind: type[Record], *key: str | int) -> dict[str, Any]:
     """Return the JSON of one record.
 
     Raises:
         LedgerRefused: FL-RECORD-UNKNOWN where there is none.
     """
-    record = find_json(snapshot, kind, *key)
+    record = find_json(reading, kind, *key)
     if record is None:
         raise _unknown(kind, key)
     return record
@@ -63,7 +63,7 @@ def _unknown(kind: type[Record], key: Iterable[str | int]) -> LedgerRefused:
     return LedgerRefused("FL-RECORD-UNKNOWN", f"there is no {kind.PREFIX} {' '.join(map(str, key))}")
 
 
-def json_under(snapshot: Snapshot, kind: type[Record], *beginning: str | int) -> Iterator[dict[str, Any]]:
+def json_under(reading: Snapshot, kind: type[Record], *beginning: str | int) -> Iterator[dict[str, Any]]:
     """Yield the JSON of the records whose keys begin with these parts, in the order of their keys."""
-    for _, value in snapshot.scan(*key_range(kind, *beginning)):
+    for _, value in reading.scan(*key_range(kind, *beginning)):
         yield json.loads(value)

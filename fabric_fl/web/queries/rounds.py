@@ -129,52 +129,52 @@ class RoundReport:
     refusals: tuple[str, ...] = ()
 
 
-def round_lines(snapshot: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> tuple[RoundLine, ...]:
+def round_lines(reading: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> tuple[RoundLine, ...]:
     """Return a task's newest rounds, or the newest before one of them."""
     start, end = key_range(Round, task)
-    lines = snapshot.newest(start, Round.key_of(task, before) if before else end, limit)
-    return tuple(_line(snapshot, task, _current_round(snapshot, line)) for line in lines)
+    lines = reading.newest(start, Round.key_of(task, before) if before else end, limit)
+    return tuple(_line(reading, task, _current_round(reading, line)) for line in lines)
 
 
-def _current_round(snapshot: Snapshot, record: dict[str, Any]) -> Round:
+def _current_round(reading: Snapshot, record: dict[str, Any]) -> Round:
     """Return a round as the contract reports it: a record that says open is sealed once all updates are in."""
     round_ = typed(Round, record)
-    return mirrored_ledger(snapshot).status(round_.task).round if round_.status == OPEN else round_
+    return mirrored_ledger(reading).status(round_.task).round if round_.status == OPEN else round_
 
 
-def round_report(snapshot: Snapshot, task: str, number: int) -> RoundReport:
+def round_report(reading: Snapshot, task: str, number: int) -> RoundReport:
     """Return the full report of a round.
 
     Raises:
         LedgerRefused: There is no such task or round.
     """
-    specification = typed(Task, require_json(snapshot, Task, task))
-    record = require_json(snapshot, Round, task, number)
-    round_ = _current_round(snapshot, record)
-    model = find_json(snapshot, Model, task, round_.j) if round_.status == COMMITTED else None
+    specification = typed(Task, require_json(reading, Task, task))
+    record = require_json(reading, Round, task, number)
+    round_ = _current_round(reading, record)
+    model = find_json(reading, Model, task, round_.j) if round_.status == COMMITTED else None
     committed = typed(Model, model) if model else None
-    settlement = find_json(snapshot, Settlement, task, number)
+    settlement = find_json(reading, Settlement, task, number)
     settled = typed(Settlement, settlement) if settlement else None
     attestations = {
-        attestation.organisation: attestation for attestation in records_under(snapshot, Attestation, task, number)
+        attestation.organisation: attestation for attestation in records_under(reading, Attestation, task, number)
     }
     results: dict[str, tuple[str, ...]] = {}
     for msp_id, attestation in attestations.items():
         if attestation.attempt == round_.attempt:
             results[attestation.result] = (*results.get(attestation.result, ()), msp_id)
-    calls = snapshot.rows(
+    calls = reading.rows(
         "SELECT id, block, function, msp_id, name, endorsers, time_ms FROM call WHERE task = ? AND round = ?"
         " ORDER BY block, position LIMIT ?",
         *(task, number, _CALLS + 1),
     )
-    last = snapshot.newest(*key_range(Round, task), 1)
+    last = reading.newest(*key_range(Round, task), 1)
     return RoundReport(
         task=task,
         number=number,
         status=round_.status,
-        parts=_parts(snapshot, specification, round_, committed, settled, attestations),
+        parts=_parts(reading, specification, round_, committed, settled, attestations),
         results=results,
-        votes=tuple(json_under(snapshot, Vote, task, number)),
+        votes=tuple(json_under(reading, Vote, task, number)),
         transactions=tuple(
             Transaction(id_, block, function, msp_id, name, tuple(endorsers.split(",")), time_ms)
             for id_, block, function, msp_id, name, endorsers, time_ms in calls[:_CALLS]
@@ -189,7 +189,7 @@ def round_report(snapshot: Snapshot, task: str, number: int) -> RoundReport:
 
 
 def _parts(
-    snapshot: Snapshot,
+    reading: Snapshot,
     specification: Task,
     round_: Round,
     model: Model | None,
@@ -197,8 +197,8 @@ def _parts(
     attestations: dict[str, Attestation],
 ) -> tuple[Part, ...]:
     task, number = round_.task, round_.number
-    updates = {update.participant: update for update in records_under(snapshot, Update, task, number)}
-    reveals = {reveal.participant: reveal for reveal in records_under(snapshot, Reveal, task, number)}
+    updates = {update.participant: update for update in records_under(reading, Update, task, number)}
+    reveals = {reveal.participant: reveal for reveal in records_under(reading, Reveal, task, number)}
     round_scores = scores_of_round(specification, settlement) if settlement else {}
     payments = split_round(specification, settlement, model.included) if settlement and model else {}
 
@@ -235,11 +235,11 @@ def _outcome(msp_id: str, round_: Round, model: Model | None) -> str:
     return "missed" if msp_id in round_.missed else ""
 
 
-def _line(snapshot: Snapshot, task: str, round_: Round) -> RoundLine:
+def _line(reading: Snapshot, task: str, round_: Round) -> RoundLine:
     number = round_.number
-    model = find_record(snapshot, Model, task, round_.j) if round_.status == COMMITTED else None
-    settlement = find_record(snapshot, Settlement, task, number)
-    ((first, last),) = snapshot.rows(
+    model = find_record(reading, Model, task, round_.j) if round_.status == COMMITTED else None
+    settlement = find_record(reading, Settlement, task, number)
+    ((first, last),) = reading.rows(
         "SELECT min(time_ms), max(CASE WHEN function IN ('rounds:Commit', 'rounds:Abort') THEN time_ms END)"
         " FROM call WHERE task = ? AND round = ?",
         *(task, number),
@@ -255,14 +255,14 @@ def _line(snapshot: Snapshot, task: str, round_: Round) -> RoundLine:
         metrics=dict(settlement.metrics) if settlement else {},
         ended_ms=last,
         seconds=(last - first) / 1000 if last and first else None,
-        checks={} if model is None else _checks(snapshot, round_, model),
+        checks={} if model is None else _checks(reading, round_, model),
     )
 
 
-def _checks(snapshot: Snapshot, round_: Round, model: Model) -> dict[str, bool | None]:
+def _checks(reading: Snapshot, round_: Round, model: Model) -> dict[str, bool | None]:
     results = {
         attestation["organisation"]: attestation["result"] == model.result
-        for attestation in json_under(snapshot, Attestation, round_.task, round_.number)
+        for attestation in json_under(reading, Attestation, round_.task, round_.number)
         if attestation["attempt"] == model.attempt
     }
     return {**dict.fromkeys(round_.validators), **results}

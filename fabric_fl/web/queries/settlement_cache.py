@@ -22,14 +22,14 @@ def until_next_settlement(compute: Callable[[Snapshot, str], T]) -> Callable[[Sn
     cache: dict[tuple[str, str], tuple[object, T]] = {}
 
     @wraps(compute)
-    def cached(snapshot: Snapshot, task: str) -> T:
-        ledger = mirrored_ledger(snapshot)
+    def cached(reading: Snapshot, task: str) -> T:
+        ledger = mirrored_ledger(reading)
         # This compares quickly, because unchanged records are the same objects at each reading.
         source = ledger.task(task), [scored.settlement for scored in ledger.scores(task).rounds if scored.settlement]
-        key = snapshot.rows("SELECT file FROM pragma_database_list")[0][0], task
+        key = reading.rows("SELECT file FROM pragma_database_list")[0][0], task
         entry = cache.pop(key, None)
         if entry is None or entry[0] != source:
-            entry = source, compute(snapshot, task)
+            entry = source, compute(reading, task)
         cache[key] = entry
         for oldest in list(cache)[:-_TASKS]:
             cache.pop(oldest, None)

@@ -97,27 +97,27 @@ class TaskReport:
     declined: tuple[str, ...] = ()
 
 
-def task_list(snapshot: Snapshot, before: int | None = None, limit: int = PAGE) -> TaskList:
+def task_list(reading: Snapshot, before: int | None = None, limit: int = PAGE) -> TaskList:
     """Return the tasks that were created last, or last before a block."""
-    created = snapshot.rows(
+    created = reading.rows(
         "SELECT block, task, time_ms FROM call WHERE function = 'tasks:Create' AND block < ?"
         " ORDER BY block DESC, position DESC LIMIT ?",
-        *(before if before is not None else snapshot.height + 1, limit + 1),
+        *(before if before is not None else reading.height + 1, limit + 1),
     )
     shown = created[:limit]
     if len(created) > limit:  # a block is never divided between two pages
         shown = [curve for curve in shown if curve[0] != created[limit][0]] or shown
-    lines = tuple(_line(snapshot, task, time_ms) for _, task, time_ms in shown)
+    lines = tuple(_line(reading, task, time_ms) for _, task, time_ms in shown)
     return TaskList(lines, shown[-1][0] if len(created) > len(shown) else None)
 
 
-def has_ended(snapshot: Snapshot, task: str) -> bool:
+def has_ended(reading: Snapshot, task: str) -> bool:
     """Return whether a question needs no more data: all of its tasks have ended, and none is still to be created."""
-    return Question(mirrored_ledger(snapshot), task).has_ended
+    return Question(mirrored_ledger(reading), task).has_ended
 
 
 def task_report(
-    snapshot: Snapshot,
+    reading: Snapshot,
     caller: Caller,
     task: str,
     before: int | None = None,
@@ -132,28 +132,28 @@ def task_report(
     Raises:
         LedgerRefused: There is no such task.
     """
-    ledger = mirrored_ledger(snapshot, caller)
+    ledger = mirrored_ledger(reading, caller)
     status = ledger.status(task)
-    rounds = round_lines(snapshot, task, before, limit)
+    rounds = round_lines(reading, task, before, limit)
     return TaskReport(
-        task=require_json(snapshot, Task, task),
-        head=require_json(snapshot, Head, task),
+        task=require_json(reading, Task, task),
+        head=require_json(reading, Head, task),
         state=status.state,
         waits=waits_or_stop(ledger, status),
         ending=status.ending and not status.finished,
         cancel_wanted_by=status.cancel_wanted_by,
-        seconds_left=None if status.finished else _seconds_left(snapshot, task, status.task.rounds - status.head.j),
-        unpaid=unpaid(snapshot, task),
-        curves=curves(snapshot, task) if with_curves else (),
+        seconds_left=None if status.finished else _seconds_left(reading, task, status.task.rounds - status.head.j),
+        unpaid=unpaid(reading, task),
+        curves=curves(reading, task) if with_curves else (),
         rounds=rounds,
         older=rounds[-1].number if rounds and rounds[-1].number > 1 else None,
         declined=declined(ledger, status),
     )
 
 
-def curves(snapshot: Snapshot, task: str) -> tuple[Curve, ...]:
+def curves(reading: Snapshot, task: str) -> tuple[Curve, ...]:
     """Return each metric over the rounds: the median, then the organisations' own, of those who shared most."""
-    series = snapshot.rows(
+    series = reading.rows(
         "SELECT name, msp_id, count(*), max(round) FROM metric WHERE task = ? GROUP BY name, msp_id"
         " ORDER BY name, msp_id != '', count(*) DESC, msp_id",
         task,
@@ -164,25 +164,25 @@ def curves(snapshot: Snapshot, task: str) -> tuple[Curve, ...]:
         if len(of_metric) <= _LINES:
             of_metric.append((msp_id, count))
     return tuple(
-        Curve(name, msp_id, _points(snapshot, task, name, msp_id, count))
+        Curve(name, msp_id, _points(reading, task, name, msp_id, count))
         for name, lines in chosen.items()
         for msp_id, count in lines
     )
 
 
-def _points(snapshot: Snapshot, task: str, name: str, msp_id: str, count: int) -> tuple[tuple[int, int], ...]:
+def _points(reading: Snapshot, task: str, name: str, msp_id: str, count: int) -> tuple[tuple[int, int], ...]:
     every = -(-count // _MAX_POINTS)
-    rows = snapshot.rows(
+    rows = reading.rows(
         "SELECT round, value FROM metric WHERE task = ? AND name = ? AND msp_id = ? ORDER BY round", task, name, msp_id
     )
     # the newest is always among them
     return tuple((round_, value) for round_, value in rows[::-1][::every][::-1])
 
 
-def _line(snapshot: Snapshot, task: str, created_ms: int) -> TaskLine:
-    spec, head = require_record(snapshot, Task, task), require_record(snapshot, Head, task)
-    newest = snapshot.rows("SELECT max(round) FROM metric WHERE task = ? AND msp_id = ?", task, MEDIAN)[0][0]
-    settlement = find_record(snapshot, Settlement, task, newest) if newest else None
+def _line(reading: Snapshot, task: str, created_ms: int) -> TaskLine:
+    spec, head = require_record(reading, Task, task), require_record(reading, Head, task)
+    newest = reading.rows("SELECT max(round) FROM metric WHERE task = ? AND msp_id = ?", task, MEDIAN)[0][0]
+    settlement = find_record(reading, Settlement, task, newest) if newest else None
     return TaskLine(
         id=task,
         state=head.status,
@@ -195,9 +195,9 @@ def _line(snapshot: Snapshot, task: str, created_ms: int) -> TaskLine:
     )
 
 
-def running(snapshot: Snapshot, limit: int) -> list[str]:
+def running(reading: Snapshot, limit: int) -> list[str]:
     """Return the tasks that are not over, the newest first."""
-    rows = snapshot.rows(
+    rows = reading.rows(
         "SELECT call.task FROM call JOIN record ON record.key = ? || '/' || call.task"
         " WHERE function = 'tasks:Create' AND json_extract(record.value, '$.status') = ?"
         " ORDER BY block DESC, position DESC LIMIT ?",
@@ -206,10 +206,10 @@ def running(snapshot: Snapshot, limit: int) -> list[str]:
     return [task for (task,) in rows]
 
 
-def _seconds_left(snapshot: Snapshot, task: str, models: int) -> float | None:
+def _seconds_left(reading: Snapshot, task: str, models: int) -> float | None:
     times: list[int] = [
         time_ms
-        for (time_ms,) in snapshot.rows(
+        for (time_ms,) in reading.rows(
             "SELECT max(time_ms) FROM call WHERE task = ? AND function = 'rounds:Commit' GROUP BY round"
             " ORDER BY round DESC LIMIT ?",
             *(task, _PACE_ROUNDS + 1),

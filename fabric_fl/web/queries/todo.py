@@ -16,25 +16,23 @@ from fl_chaincode.records import Decline, Task
 __all__ = ["Duty", "Step", "command_line", "duties", "steps"]
 
 
-def steps(snapshot: Snapshot, caller: Caller) -> tuple[Step, ...]:
+def steps(reading: Snapshot, caller: Caller) -> tuple[Step, ...]:
     """Return the recommended next steps, each with its actor, reason and command."""
 
     def quiet_s(task: str) -> float | None:
-        ((last,),) = snapshot.rows(  # of the newest round: a task may have thousands
+        ((last,),) = reading.rows(  # of the newest round: a task may have thousands
             "SELECT max(time_ms) FROM call WHERE task = ? AND round IS (SELECT max(round) FROM call WHERE task = ?)",
             *(task, task),
         )
         return None if last is None else time.time() - last / 1000
 
-    return next_steps(mirrored_ledger(snapshot, caller), caller.msp_id, quiet_s=quiet_s)
+    return next_steps(mirrored_ledger(reading, caller), caller.msp_id, quiet_s=quiet_s)
 
 
-def duties(snapshot: Snapshot, caller: Caller) -> tuple[Duty, ...]:
+def duties(reading: Snapshot, caller: Caller) -> tuple[Duty, ...]:
     """Return what the caller's organisation is to do: first what a person decides."""
-    ledger, me = mirrored_ledger(snapshot, caller), caller.msp_id
+    ledger, me = mirrored_ledger(reading, caller), caller.msp_id
     declined = {(decline.task, decline.participant) for decline in ledger.records(Decline)}
     actions = actions_to_offer(ledger.todo(), me, who_left(ledger), declined)
-    listed = [
-        duty_of(action, find_json(snapshot, Task, action.task) if action.task else None, me) for action in actions
-    ]
+    listed = [duty_of(action, find_json(reading, Task, action.task) if action.task else None, me) for action in actions]
     return tuple(sorted(listed, key=lambda duty: (duty.who != "person", duty.when != "now")))

@@ -31,7 +31,7 @@ from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.learning.tff.client_update import descend
 from fabric_fl.learning.tff.runtime import WORKER, libraries
 from fabric_fl.tabular.benefit.comparison import compare
-from fabric_fl.tabular.benefit.local_baseline import trainer_alone
+from fabric_fl.tabular.benefit.local_baseline import local_trainer
 
 pytestmark = pytest.mark.tff
 
@@ -375,7 +375,7 @@ def test_a_local_comparison_model_is_trained_without_another_process(description
     task = task_of(description)
     update = shared_trainer.train(task, description.initial, 1).delta
     running = workers()
-    own = trainer_alone("keras", data(), data(20, seed=9))
+    own = local_trainer("keras", data(), data(20, seed=9))
     alone = own.train(task, description.initial, 1).delta
     own.close()
 

@@ -31,7 +31,7 @@ from fabric_fl.learning.registry import part_of
 from fabric_fl.models import CommittedModels
 from fabric_fl.network import Consortium
 from fabric_fl.reporting.payments import split_payments
-from fabric_fl.tabular.benefit.local_baseline import trainer_alone
+from fabric_fl.tabular.benefit.local_baseline import local_trainer
 
 Notify = Callable[[str], None]
 Processes = dict[Path, subprocess.Popen[str]]
@@ -314,7 +314,7 @@ def require_running(processes: Processes) -> None:
 
 
 def _local_model_loss(file: Path, task: TrainingTask, name: str, member: str, initial: ModelBlob) -> float:
-    with closing(trainer_alone(task.kind, file, HOLDOUT)) as trainer:
+    with closing(local_trainer(task.kind, file, HOLDOUT)) as trainer:
         return trainer.evaluate(task, train_local_model(trainer, task, name, member, initial, times=1))["loss"]
 
 

@@ -37,7 +37,7 @@ _MAX_STEP = 4.0  # The largest change of a coefficient in one Newton step.
 _JITTER = 1e-9  # This keeps the matrix invertible if columns are collinear.
 
 
-def trainer_alone(kind: str, data: Any, holdout: Any) -> Trainer:
+def local_trainer(kind: str, data: Any, holdout: Any) -> Trainer:
     """Make a trainer whose models stay with its organisation. The arguments are those of `make_trainer`."""
     trainer = make_trainer(kind, data, holdout)
     if (stay_in_process := abilities(trainer).stay_in_process) is not None:
@@ -118,7 +118,7 @@ def _better_ridge(
     try:
         for fold in range(_FOLDS):
             rest, left = examples.only((folds != fold) & (folds < _FOLDS)), examples.only(folds == fold)
-            other = trainer_alone(task.kind, (rest.x, rest.y), (left.x, left.y))
+            other = local_trainer(task.kind, (rest.x, rest.y), (left.x, left.y))
             try:
                 model = train_local_model(other, task, name, msp_id, initial, times)
                 predict = abilities(other).holdout_answers

@@ -23,7 +23,7 @@ from typing import Any
 import numpy as np
 
 from bench.results import Result
-from bench.usage import peak
+from bench.usage import peak_memory
 from fabric_fl.aggregation import (
     ModelBlob,
     RoundInputs,
@@ -207,7 +207,7 @@ def _paths(round_: RoundInputs) -> list[Path]:
 
 def memory(round_: RoundInputs, size: int, cores: int) -> dict[str, float]:
     aggregate(round_, round_.model.path.parent)
-    return {"peak": peak() / (size * 1_000_000)}
+    return {"peak": peak_memory() / (size * 1_000_000)}
 
 
 def quantising(round_: None, size: int, cores: int) -> dict[str, float]:

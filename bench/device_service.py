@@ -7,7 +7,7 @@ import sys
 import time
 from pathlib import Path
 
-from bench.usage import peak
+from bench.usage import peak_memory
 from fabric_fl.devices import DeviceTrainer
 from fabric_fl.learning import TrainingTask, describe_mlp
 
@@ -22,7 +22,7 @@ def main() -> None:
         began, before = time.monotonic(), time.process_time()
         trainer.train(task, described.initial, json.loads(line)["seed"])
         usage = {"seconds": time.monotonic() - began, "processor": time.process_time() - before}
-        print(json.dumps(usage | {"peak_mb": peak() / 1e6}), flush=True)
+        print(json.dumps(usage | {"peak_mb": peak_memory() / 1e6}), flush=True)
     trainer.close()
 
 

@@ -16,7 +16,7 @@ import numpy as np
 
 from bench.child import Child
 from bench.results import Result
-from bench.usage import peak
+from bench.usage import peak_memory
 from fabric_fl.devices.enrolment import add_device
 from fl_device.client import Busy, Device, Identity
 from fl_device.data import OwnData
@@ -94,7 +94,7 @@ def _measured(folder: Path, label: str, devices: int, widths: list[int]) -> list
         with own, ThreadPoolExecutor(AT_ONCE) as side_by_side:
             list(side_by_side.map(take_part, list(side_by_side.map(device_of, names))))
             taken = service.receive()
-            of_one = peak(own.pid)
+            of_one = peak_memory(own.pid)
             own.terminate()
     each = 1000 * taken["processor"] / devices
     note = f"{devices} devices, {AT_ONCE} at once, in {taken['seconds']:.0f} s"

@@ -15,7 +15,7 @@ from statistics import median
 
 from bench.clients import latency, throughput, until_committed
 from bench.results import Result
-from bench.usage import processor
+from bench.usage import processor_seconds
 from fabric_fl import network
 from fabric_fl.ledger import FLLedger
 from fabric_fl.network import Consortium
@@ -84,9 +84,9 @@ def _transaction_ms(command: Sequence[str] | None) -> float:
         pids = [running.pid(name) for name in running.processes]
         for number in range(2 * CALLS):
             if number == CALLS:  # by then all is imported, connected and cached
-                before = processor(*pids)
+                before = processor_seconds(*pids)
             ledger.register("Organisation 1", f"measured for the {number + 1}. time")
-        return 1000 * (processor(*pids) - before) / CALLS
+        return 1000 * (processor_seconds(*pids) - before) / CALLS
 
 
 def _fabric_metrics(devnet: Costs, fabric: Costs | None) -> Iterator[Result]:

@@ -21,7 +21,7 @@ import numpy as np
 
 from bench.contract_calls import specification
 from bench.results import Result
-from bench.usage import peak
+from bench.usage import peak_memory
 from fabric_fl import Participant
 from fabric_fl.aggregation import write
 from fabric_fl.blobs import BlobStore
@@ -122,7 +122,7 @@ def main() -> None:
         data = (np.load(folder / "x.npy"), np.load(folder / "y.npy"))
     with Participant.connect(organisation, trainer=NumpyTrainer(data)) as me:
         model = me.run(TASK)
-    print(json.dumps({"digest": model.digest, "peak": peak() / 1e6, "processor time": time.process_time()}))
+    print(json.dumps({"digest": model.digest, "peak": peak_memory() / 1e6, "processor time": time.process_time()}))
 
 
 if __name__ == "__main__":

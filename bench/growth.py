@@ -25,7 +25,7 @@ from bench import many
 from bench.child import Child
 from bench.results import Result
 from bench.rounds import WARM_UP, organisations
-from bench.usage import peak, processor
+from bench.usage import peak_memory, processor_seconds
 from bench.workload import SIZES
 from fabric_fl.analyses.registry import study_class
 from fabric_fl.data import DataSpec, Table, read_schema, read_table
@@ -103,9 +103,9 @@ def _costs(count: int) -> tuple[_Cost, _Cost]:
             running.run("warm", model, blob, WARM_UP + 1)
             network = int((folder / "network" / "supervisord.pid").read_text())
             for turn, in_two_steps in enumerate((False, True, True, False)):
-                before = processor(network), running.processor()
+                before = processor_seconds(network), running.processor()
                 timing = running.run(f"turn-{turn}", model, blob, rounds, in_two_steps=in_two_steps)
-                after = processor(network), running.processor()
+                after = processor_seconds(network), running.processor()
                 theirs, ours = ((b - a) / rounds / count for a, b in zip(before, after, strict=True))
                 costs[in_two_steps].append(_Cost(theirs, ours, median(timing.seconds)))
     sealed, two_steps = (_Cost(*map(mean, zip(*costs[kind], strict=True))) for kind in (False, True))
@@ -155,7 +155,7 @@ def main() -> None:
             read = RecordHashes.of_table(studies.hasher, table, [column.name for column in schema.columns])
             studies.begin("a", "a", read.take(studies.choose("a", read, schema.least).taken), schema.least)
             round_of_analysis(table)()
-        print(json.dumps({"seconds": time.process_time() - began, "bytes": peak()}))
+        print(json.dumps({"seconds": time.process_time() - began, "bytes": peak_memory()}))
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ import numpy as np
 
 from bench.contract_calls import specification
 from bench.results import Result
-from bench.usage import peak, processor
+from bench.usage import peak_memory, processor_seconds
 from fabric_fl import Participant
 from fabric_fl.aggregation import AggregationWorker, write
 from fabric_fl.blobs import BlobStore
@@ -120,12 +120,12 @@ def _organisations(count: int) -> Iterator[Callable[[str, int], RoundUsage]]:
             chosen = (
                 network.msp_ids if validators == count else drawn_validators(task, network.msp_ids, network.msp_ids)
             )
-            before = processor(os.getpid())
+            before = processor_seconds(os.getpid())
             seconds, moved = _run(task, chosen, participants, stores, described, folder)
-            taken = processor(os.getpid()) - before
+            taken = processor_seconds(os.getpid()) - before
             note = f"{count} trainers, {len(chosen)} validators, a model of {_size(described, folder) / 1e3:.0f} kB"
             print(f"{note}: {moved / 1e6:.1f} MB and {seconds:.0f} s a round", file=sys.stderr, flush=True)
-            return RoundUsage(moved, taken, peak(), note)
+            return RoundUsage(moved, taken, peak_memory(), note)
 
         yield run
 

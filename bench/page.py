@@ -19,7 +19,7 @@ from pathlib import Path
 from bench.child import Child
 from bench.results import Result
 from bench.rounds import WARM_UP, organisations
-from bench.usage import peak, processor
+from bench.usage import peak_memory, processor_seconds
 from bench.workload import SIZES
 
 READERS = 200
@@ -45,11 +45,11 @@ def measure() -> list[Result]:
                 with urllib.request.urlopen(f"{url}/tasks/first") as task:  # reads the template before the clock runs
                     task.read()
                 roots = os.getpid(), int((home / "supervisord.pid").read_text())
-                before = processor(*roots), processor(page), processor(readers.pid)
+                before = processor_seconds(*roots), processor_seconds(page), processor_seconds(readers.pid)
                 running.run("read", model, blob, rounds)
-                taken = processor(*roots), processor(page), processor(readers.pid)
+                taken = processor_seconds(*roots), processor_seconds(page), processor_seconds(readers.pid)
                 seen = readers.ask(read=True)
-                memory = peak(page)
+                memory = peak_memory(page)
     everything, of_page, of_readers = ((after - first) / rounds for first, after in zip(before, taken, strict=True))
     round_ = everything - of_page - of_readers
     note = f"processor time a round: {1000 * of_page:.0f} ms of the page, {1000 * round_:.0f} ms of all else"

@@ -10,7 +10,7 @@ from statistics import median
 from typing import Any
 
 from bench.child import Child
-from bench.usage import processor
+from bench.usage import processor_seconds
 from bench.workload import EXAMPLES, ORGANISATIONS, TRAINING
 from fabric_fl import network
 from fabric_fl.blobs import BlobStore
@@ -61,7 +61,7 @@ class Organisations:
 
     def processor(self) -> float:
         """Return the seconds of processor time that the participants have taken."""
-        return processor(*(child.pid for child in self._children))
+        return processor_seconds(*(child.pid for child in self._children))
 
     def run(
         self,

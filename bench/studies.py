@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from bench.results import Result
-from bench.usage import processor
+from bench.usage import processor_seconds
 from fabric_fl.cli.examples.run import require_running, started
 from fabric_fl.cli.support.session import open_session
 
@@ -35,7 +35,7 @@ def measure() -> list[Result]:
             while session.ledger.latest_model(running.task).j < models:
                 require_running(processes)
                 time.sleep(_POLL_S)
-            return time.monotonic(), processor(os.getpid(), network)
+            return time.monotonic(), processor_seconds(os.getpid(), network)
 
         began, taken = reached(1)
         ended, all_taken = reached(ROUNDS)

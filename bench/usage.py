@@ -8,7 +8,7 @@ from pathlib import Path
 _TICKS = os.sysconf("SC_CLK_TCK")
 
 
-def peak(pid: int | str = "self") -> int:
+def peak_memory(pid: int | str = "self") -> int:
     """Return a process's peak resident memory in bytes.
 
     `getrusage` would also count what its parent had when it was started.
@@ -17,7 +17,7 @@ def peak(pid: int | str = "self") -> int:
     return 1024 * int(status.partition("VmHWM:")[2].split()[0])
 
 
-def processor(*roots: int) -> float:
+def processor_seconds(*roots: int) -> float:
     """Return the seconds of processor time that these processes and all that they started have taken."""
     parents, taken = {}, {}
     for file in Path("/proc").glob("[0-9]*/stat"):

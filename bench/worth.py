@@ -124,7 +124,9 @@ def training_task(case: Case, name: str) -> TrainingTask:
     )
 
 
-def together(trainers: Sequence[NumpyTrainer], task: TrainingTask, initial: ModelBlob, folder: Path) -> ModelBlob:
+def train_federated(
+    trainers: Sequence[NumpyTrainer], task: TrainingTask, initial: ModelBlob, folder: Path
+) -> ModelBlob:
     """Return the common model after all rounds, each summed as validators do it."""
     model = initial
     for number in range(1, ROUNDS + 1):
@@ -153,7 +155,7 @@ def simulated(case: Case, seed: int) -> tuple[Differences, float, list[str]]:
     trainers = [NumpyTrainer(table, 0.2) for table in patients.tables]
     initial = describe_mlp([case.columns, 1]).initial
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as folder:
-        common = together(trainers, task, initial, Path(folder))
+        common = train_federated(trainers, task, initial, Path(folder))
     local_models = [
         train_local_baseline(trainer, task, task.id, f"Org{site + 1}MSP", initial, ROUNDS)
         for site, trainer in enumerate(trainers)
@@ -166,7 +168,7 @@ def simulated(case: Case, seed: int) -> tuple[Differences, float, list[str]]:
     return total, patients.gain(task, common, local_models), [sums.verdict for sums in each]
 
 
-def holds(sums: Differences, gain: float) -> bool:
+def covers(sums: Differences, gain: float) -> bool:
     """Return whether the confidence interval of the mean difference covers the true gain."""
     low, high = (end / sums.people for end in sums.interval)
     return low <= gain <= high
@@ -180,7 +182,7 @@ def in_process(tasks: int = 100) -> None:
         for seed in range(tasks):
             sums, gain, each = simulated(case, seed)
             verdicts[sums.verdict] += 1
-            held += holds(sums, gain)
+            held += covers(sums, gain)
             single.update(each)
         decisive = single["common"] + single["own"]
         print(
@@ -204,7 +206,7 @@ def on_a_network(seeds: int = 1) -> None:
                     for seed in range(seeds if case.sites == sites else 0):
                         sentence, sums, gain = run(case, seed, f"task-{number}-{seed}", profiles, folder)
                         true = f"{100 * gain * sums.people / sums.own:+.1f} %"
-                        inside = "within" if holds(sums, gain) else "outside"
+                        inside = "within" if covers(sums, gain) else "outside"
                         print(f"| {case.name} | {sentence} | {true}, {inside} the interval |", flush=True)
             finally:
                 lifecycle.down(home, wipe=True)

@@ -15,7 +15,7 @@ import fabric_fl as fl
 from demo import interrupt
 from demo.answer import answer
 from demo.enrol import enrol
-from demo.report import Story, ledger_facts
+from demo.report import DemoRun, ledger_facts
 from fabric_fl import network as networks
 from fabric_fl.cli.examples.run import (
     BUDGET,
@@ -33,7 +33,7 @@ from fabric_fl.learning.tff.runtime import federated
 TASK = "hospital"
 
 
-def run(home: Path, *, masked: bool) -> Story:
+def run(home: Path, *, masked: bool) -> DemoRun:
     """Run the task on a network in `home`, and return what happened."""
     if (home / ".network").exists():
         raise ExampleError(f"there is a network in {home} already", remedy="Name another folder with --home.")
@@ -70,7 +70,7 @@ def run(home: Path, *, masked: bool) -> Story:
             outcomes = example.compared({me.profile: me.evaluate(result.committed)["loss"] for me in network.values()})
             expected = answer(creator, result.committed, [site for site, _ in files.values()])
             facts = ledger_facts(creator, result, example)
-            return Story(engine, result, outcomes, expected, facts, _verdict(audit))
+            return DemoRun(engine, result, outcomes, expected, facts, _verdict(audit))
 
 
 @contextmanager

@@ -17,7 +17,7 @@ from hlf.gateway import connect
 
 
 @dataclass(frozen=True)
-class Story:
+class DemoRun:
     """The results of one run of the demo.
 
     Attributes:
@@ -35,7 +35,7 @@ class Story:
     replay: dict[str, int | bool]
 
 
-def final_lines(story: Story) -> Iterator[str]:
+def final_lines(story: DemoRun) -> Iterator[str]:
     """Yield the lines that the demo prints when the task has ended."""
     result, rows = story.result, []
     for outcome in story.outcomes:
@@ -61,7 +61,7 @@ def final_lines(story: Story) -> Iterator[str]:
     yield from result.scores.findings
 
 
-def write(story: Story, folder: Path, seconds: float) -> tuple[Path, Path]:
+def write(story: DemoRun, folder: Path, seconds: float) -> tuple[Path, Path]:
     """Write report.json and the picture, and return their paths."""
     folder.mkdir(parents=True, exist_ok=True)
     report, picture = folder / "report.json", folder / "answer.png"

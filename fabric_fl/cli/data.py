@@ -497,10 +497,10 @@ def sent(profile: Path, out: Output) -> None:
     """List everything that your organisation has sent, when, and who could read it."""
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.ledger.display_names import named
-    from fabric_fl.reporting.disclosure_log import by_history, departed, format_span
+    from fabric_fl.reporting.disclosure_log import by_history, disclosures, format_span
 
     with open_session(profile) as session:
-        sent = departed(session.ledger, session.msp_id, by_history(session.ledger))
+        sent = disclosures(session.ledger, session.msp_id, by_history(session.ledger))
         names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
     lines = []
     for each in sent:

@@ -346,13 +346,13 @@ def _take_part(
 ) -> CommittedModel:
     """Print who will read this organisation's updates, check any required approval, and take part."""
     from fabric_fl.ledger.masked_weights import MaskedTasks
-    from fabric_fl.reporting.validators import trust
+    from fabric_fl.reporting.validators import trust_notice
     from fabric_fl.reporting.visibility import who_reads
 
     record = me.ledger.task(task)
     if me.msp_id in record.trainers:
         readers = "; ".join(who_reads(record, me.msp_id, MaskedTasks(me.ledger) if record.masking else None))
-        lines.say(f"{task}: {readers}. {trust(record)}")
+        lines.say(f"{task}: {readers}. {trust_notice(record)}")
     decision = permission.require(record, partial(_load, me, record))
     approval = None if decision is None else decision.asked.digest
     return me.run(task, accept=accept, without_noise=without_noise, approval=approval)

@@ -118,13 +118,13 @@ def _print_notes(notes: Iterable[str]) -> None:
 
 
 def _print_created(created: Task, out: Output, noise: str = "", read: Iterable[str] = ()) -> None:
-    from fabric_fl.reporting.validators import trust
+    from fabric_fl.reporting.validators import trust_notice
     from fabric_fl.reporting.visibility import who_reads
 
     readers = "; ".join(read or who_reads(created))
     begins = "starts when these have joined:" if created.joined else "is open for"
     text = f"Task {created.id} {begins} {', '.join(created.trainers)}. In this task, {readers}."
-    text += f" {trust(created)}. {noise}"
+    text += f" {trust_notice(created)}. {noise}"
     out.text(text.rstrip(), created.to_json())
 
 
@@ -441,7 +441,7 @@ def _summary_lines(
     """Yield a task's summary: its progress, what it waits for, its best model, who reads updates, and its rules."""
     from fabric_fl.reporting.masking_notice import privacy
     from fabric_fl.reporting.task_text import sentences
-    from fabric_fl.reporting.validators import trust
+    from fabric_fl.reporting.validators import trust_notice
 
     task, head = status.task, status.head
     progress = f"{task.id} is {status.state}: {head.j} of {task.rounds} models are committed"
@@ -453,7 +453,7 @@ def _summary_lines(
     if head.stopped == "privacy":
         yield "It ended because too little privacy budget is left."
     yield "Its " + privacy(task) + "."
-    yield trust(task) + "."
+    yield trust_notice(task) + "."
     if noise:
         yield noise
     yield ""

@@ -32,7 +32,7 @@ CALLS: Mapping[type[Record], tuple[str, ...]] = {
 }
 """For each record type that discloses something, the contract calls that write it."""
 DISCLOSING_CALLS = (*chain.from_iterable(CALLS.values()), "attestations:Submit")
-"""Calls that carry something about an organisation or its data; `departed` lists what they have written."""
+"""Calls that carry something about an organisation or its data; `disclosures` lists what they have written."""
 OTHER_CALLS = (
     *("consortium", "tasks", "masks", "rounds", "validators", "tokens", "prices", "orders", "offers", "updates:Submit"),
     *("declarations:Revoke", "privacy:Recall", "privacy:PayAgain", "participants"),
@@ -63,7 +63,7 @@ class Disclosure:
     when: tuple[Span | None, ...]
 
 
-def departed(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure, ...]:
+def disclosures(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure, ...]:
     """Return an organisation's disclosures: one for each task, and last its information about itself.
 
     Args:

@@ -11,7 +11,7 @@ _MANY = 9
 """With more validators there is a warning: each of them reads every update."""
 
 
-def trust(task: Task) -> str:
+def trust_notice(task: Task) -> str:
     """Return in a sentence who checks a task, and how many of them could commit a wrong model."""
     count = len(task.validators)
     return organisations(task.validators) + f" check{'s' * (count == 1)} it: {quorum_risk(task.q, count)}"

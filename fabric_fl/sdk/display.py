@@ -37,3 +37,7 @@ def aligned(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]
     return [
         "  ".join([first.ljust(widths[0]), *map(str.rjust, others, widths[1:])]) for first, *others in (headings, *rows)
     ]
+
+
+Printed = PrintableTable
+"""The earlier name, which released programs use."""

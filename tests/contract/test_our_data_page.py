@@ -13,7 +13,7 @@ from test_decision_buttons import Visitor
 
 from fabric_fl.data import ReadingOptions
 from fabric_fl.ledger.mirror import mirrored_ledger
-from fabric_fl.reporting.disclosure_log import DISCLOSING_CALLS, OTHER_CALLS, departed, format_span
+from fabric_fl.reporting.disclosure_log import DISCLOSING_CALLS, OTHER_CALLS, disclosures, format_span
 from fabric_fl.tasks.declarations import plain_digest
 from fabric_fl.workspace.approval_text import ApprovalDigests
 from fabric_fl.workspace.approvals import Approvals, PendingDeclaration
@@ -68,7 +68,7 @@ def test_the_disclosure_log_classifies_every_function_that_writes():
 
 def test_the_disclosure_log_lists_everything_sent_and_who_could_read_it(pages, scenario):
     with pages.service.snapshot() as reading:
-        gone = departed(mirrored_ledger(reading, Caller(ORG1)), ORG1, lambda records: (len(records), 0))
+        gone = disclosures(mirrored_ledger(reading, Caller(ORG1)), ORG1, lambda records: (len(records), 0))
 
     assert [each.task for each in gone] == [TASK, ""]
     assert gone[0].what[0] == "2 updates of the model, each with the number of its records"

@@ -11,7 +11,7 @@ from starlette.routing import Route
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import StatementLine, likelihood_factor, meaning, statement
-from fabric_fl.reporting.disclosure_log import CALLS, Disclosure, Span, departed
+from fabric_fl.reporting.disclosure_log import CALLS, Disclosure, Span, disclosures
 from fabric_fl.web.auth.roles import for_role, request_roles
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages
@@ -117,7 +117,7 @@ def data_routes(
             keeps=organisation.private is not None,
             declarations=ledger.declarations(me),
             purposes=sorted(trained),
-            departed=departed(ledger, me, when),
+            departed=disclosures(ledger, me, when),
             budgets=[(budget, statement(ledger, budget, first), meaning(budget)) for budget in ledger.budgets(me)],
             epsilons=[(epsilon, likelihood_factor(epsilon)) for epsilon in _EPSILONS],
         )

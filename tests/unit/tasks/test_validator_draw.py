@@ -6,7 +6,7 @@ import pytest
 from specifications import specification
 
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.reporting.validators import traffic_warning, trust
+from fabric_fl.reporting.validators import traffic_warning, trust_notice
 from fabric_fl.tasks.resolve import resolve
 from fabric_fl.tasks.taskfile import read_task_file
 from fabric_fl.tasks.validator_draw import drawn_validators
@@ -56,7 +56,9 @@ def task():
 
 def test_trust_sentence_says_how_many_validators_could_commit_a_wrong_model(task):
     def told(count, quorum):
-        return trust(dataclasses.replace(task, validators=tuple(MEMBERS[:count]), q=quorum)).partition("MSP check")[2]
+        return trust_notice(dataclasses.replace(task, validators=tuple(MEMBERS[:count]), q=quorum)).partition(
+            "MSP check"
+        )[2]
 
     assert told(7, 4) == " it: any four of these seven together can commit a wrong model"
     assert told(64, 33) == " it: any 33 of these 64 together can commit a wrong model"

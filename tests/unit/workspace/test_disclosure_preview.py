@@ -23,7 +23,7 @@ from fabric_fl.coordinator import counted, create_task, read_task_file
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.learning import LogTrainer, TrainingTask
 from fabric_fl.models import CommittedModels
-from fabric_fl.reporting.disclosure_log import departed
+from fabric_fl.reporting.disclosure_log import disclosures
 from fabric_fl.reporting.linked_notice import ANY_TWO
 from fabric_fl.reporting.visibility import who_reads
 from fabric_fl.tabular.local_table import OwnTable
@@ -59,7 +59,7 @@ ANNOUNCED = {
     "measurement": "how well each model does on your held-out records",
     "with encrypted values": "Encrypted messages",
 }
-"""For what `departed` lists, the words with which an approval must have announced it."""
+"""For what `disclosures` lists, the words with which an approval must have announced it."""
 
 
 def patients():
@@ -76,7 +76,7 @@ def part_of(msp_id, private, table, holdout=None):
 def compare(kind, pages, ledger, chain, store):
     """Check that the pages announce what the ledger has of this organisation, and that its store has no more."""
     announced = [sentence for page in pages for sentence in page.leaves]
-    gone = [(each.task, what) for each in departed(ledger, ME, lambda _: None) if each.task for what in each.what]
+    gone = [(each.task, what) for each in disclosures(ledger, ME, lambda _: None) if each.task for what in each.what]
     blobs = {file.name: file.stat().st_size for file in store.rglob("*") if file.is_file() and len(file.name) == 64}
     print(f"\n## {kind}", "Approved:", *announced, "Left:", *(f"{task}: {what}" for task, what in gone), sep="\n")
     print(f"Store: {len(blobs)} blobs, {sum(blobs.values())} bytes")

@@ -288,18 +288,18 @@ class OwnFlow:
             return f"All {self.analysed:,} of your patients are analysed."
         return f"{self.analysed:,} of your {self.available:,} patients are analysed. Excluded: {reasons}."
 
-    def totals(self, uniform: KeyedUniform) -> list[int]:
+    def totals(self, chance: KeyedUniform) -> list[int]:
         """Return what the organisation adds to the others' counts: `Flow.size` numbers."""
         pooled = [each for each in self.exclusions if each.people < DEFAULT_MIN_COUNT and each.reason not in _PLANNED]
         small = sum(each.people for each in pooled)
         counts = [
-            0 if each in pooled else _rounded(each.people, f"{each.reason} {each.column}", uniform)
+            0 if each in pooled else _rounded(each.people, f"{each.reason} {each.column}", chance)
             for each in self.exclusions
         ]
         # The outcome of fewer than ten excluded people would describe them, however it is rounded.
         with_outcome = self.excluded_with_outcome if _lost(self.exclusions) >= DEFAULT_MIN_COUNT else 0
-        outcome = _rounded(with_outcome, "with outcome", uniform)
-        return [self.analysed, self.records, outcome, *counts, _rounded(small, SEVERAL, uniform)]
+        outcome = _rounded(with_outcome, "with outcome", chance)
+        return [self.analysed, self.records, outcome, *counts, _rounded(small, SEVERAL, chance)]
 
 
 def _lost(exclusions: Sequence[Exclusion]) -> int:

@@ -41,7 +41,7 @@ from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.wallet import Wallet
 from fabric_fl.models import CommittedModel
 from fabric_fl.reporting.best_model import number_to_use
-from fabric_fl.reporting.history import history_rows
+from fabric_fl.reporting.history import history_row
 from fabric_fl.sdk import inference
 from fabric_fl.sdk.connection import open_organisation
 from fabric_fl.sdk.creation import Creator
@@ -636,12 +636,14 @@ class Participant:
     def _round_caller(self, task: str, on_round: OnRound) -> RoundCaller:
         from fabric_fl.sdk.rounds import RoundCaller
 
-        def history() -> list[dict[str, Any]]:
-            rows = history_rows(self.ledger, task)
+        def row(number: int) -> dict[str, Any]:
+            rows = [history_row(self.ledger, task, number)]
             self._add_local_metrics(self.ledger.task(task), rows)
-            return rows
+            return rows[0]
 
-        retried = partial(self._member.outage.call_with_retry, history)
+        def retried(number: int) -> dict[str, Any]:
+            return self._member.outage.call_with_retry(partial(row, number))
+
         return RoundCaller(task, on_round, retried, lambda number: self.module(self.model(task, number)))
 
     def _result(self, model: CommittedModel) -> Result:

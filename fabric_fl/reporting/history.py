@@ -8,14 +8,15 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from fabric_fl.aggregation.millionths import examples_in, metric_values
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import distinct
-from fl_chaincode.records import Opening, Settlement
+from fl_chaincode.records import Model, Opening, Settlement
+from fl_chaincode.responses import ScoredRound
 
 MEAN = "mean over the validators, weighted by their held-out records"
 MEDIAN = "median of the validators"
@@ -120,10 +121,33 @@ def history_rows(ledger: FLLedger, task: str) -> list[dict[str, Any]]:
         LedgerRefused: There is no such task.
     """
     scored_rounds = ledger.scores(task).rounds
+    measured = read_round_metrics(ledger, task, (scored.settlement for scored in scored_rounds if scored.settlement))
+    return rows_of(ledger, scored_rounds, ledger.models(task), measured)
+
+
+def history_row(ledger: FLLedger, task: str, number: int) -> dict[str, Any]:
+    """Return the row of one committed model, for which this reads no other round.
+
+    Raises:
+        LedgerRefused: There is no such task or model.
+    """
+    model = ledger.model(task, number)
+    of_round: dict[str, str | int] = {"task": task, "round": model.round}
+    settlements = list(ledger.records(Settlement, of_round))
+    scored = ScoredRound(model.round, number, ledger.round(task, model.round).included, next(iter(settlements), None))
+    return rows_of(ledger, [scored], [model], round_metrics(settlements, ledger.records(Opening, of_round)))[0]
+
+
+def rows_of(
+    ledger: FLLedger,
+    scored_rounds: Sequence[ScoredRound],
+    models: Iterable[Model],
+    measured: Mapping[int, RoundMetrics],
+) -> list[dict[str, Any]]:
+    """Return `history_rows` of rounds whose models and metrics were already read."""
     names = {member.msp_id: member.name for member in ledger.participants()}
     keys = distinct(names)  # Two organisations may have registered the same name.
-    digests = {model.j: model.digest for model in ledger.models(task)}
-    measured = read_round_metrics(ledger, task, (scored.settlement for scored in scored_rounds if scored.settlement))
+    digests = {model.j: model.digest for model in models}
     rows = []
     for scored in scored_rounds:
         row: dict[str, Any] = {"model": scored.j, "round": scored.round}

@@ -17,17 +17,19 @@ from fabric_fl.ledger.display_names import distinct, listed, named
 from fabric_fl.models import CommittedModel
 from fabric_fl.notebook import plot_contributions, plot_history
 from fabric_fl.reporting.contributions import Contributions, contributions
-from fabric_fl.reporting.history import history_rows, metric_text, metrics_of_row
+from fabric_fl.reporting.history import metric_text, metrics_of_row, round_metrics, rows_of
 from fabric_fl.reporting.payments import Payment, is_checking_uneven, split_payments
-from fabric_fl.reporting.score_findings import IdleRounds, read_score_findings
+from fabric_fl.reporting.score_findings import IdleRounds, score_findings
 from fabric_fl.sdk.display import PrintableTable
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.native_model import module_builder
+from fl_chaincode.records import Opening
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
     from fl_chaincode.records import Task
+    from fl_chaincode.responses import ScoredRound
 
 __all__ = ["History", "Result", "Score", "Scores"]
 
@@ -166,8 +168,13 @@ class Result:
     @classmethod
     def read(cls, ledger: FLLedger, model: CommittedModel, build: Callable[[], Any]) -> Result:
         """Read the scores and the history of a model's task. `build` returns the model in its own library."""
-        rows = [row for row in history_rows(ledger, model.task.id) if row["model"] <= model.number]
-        return cls(model, _scores(ledger, model.task), History(rows, model.task), build)
+        task, rounds = model.task, ledger.scores(model.task.id).rounds
+        settled = [scored.settlement for scored in rounds if scored.settlement is not None]
+        is_measured = any(settlement.metrics or settlement.scores for settlement in settled)
+        openings = list(ledger.records(Opening, {"task": task.id})) if is_measured else []
+        earlier = [scored for scored in rounds if scored.j <= model.number]
+        rows = rows_of(ledger, earlier, ledger.models(task.id), round_metrics(settled, openings))
+        return cls(model, _scores(ledger, task, rounds, openings), History(rows, task), build)
 
     @classmethod
     def of_model_only(cls, model: CommittedModel, build: Callable[[], Any]) -> Result:
@@ -230,10 +237,9 @@ def _history_cells(row: Mapping[str, Any]) -> dict[str, str]:
     return cells | {"trainers": ", ".join(row["trainers"]), "digest": row["digest"][:12]}
 
 
-def _scores(ledger: FLLedger, task: Task) -> Scores:
-    rounds = ledger.scores(task.id).rounds
+def _scores(ledger: FLLedger, task: Task, rounds: Sequence[ScoredRound], openings: Sequence[Opening]) -> Scores:
     settled = [scored.settlement for scored in rounds if scored.settlement is not None]
-    contributed, findings = contributions(task, settled), read_score_findings(ledger, task, settled)
+    contributed, findings = contributions(task, settled), score_findings(task, settled, openings)
     names = {member.msp_id: member.name for member in ledger.participants()}
     scores = [
         Score(

@@ -49,7 +49,7 @@ class RoundCaller:
     Args:
         task: ID of the task.
         on_round: The caller's function.
-        history: Returns the task's history as it is now.
+        row: Returns a model's row of the history, by its number.
         load: Returns a model by its number.
     """
 
@@ -57,10 +57,10 @@ class RoundCaller:
         self,
         task: str,
         on_round: OnRound,
-        history: Callable[[], Sequence[Mapping[str, Any]]],
+        row: Callable[[int], Mapping[str, Any]],
         load: Callable[[int], Any],
     ) -> None:
-        self._task, self._on_round, self._history, self._load = task, require_function(on_round), history, load
+        self._task, self._on_round, self._row, self._load = task, require_function(on_round), row, load
         self._called: int | None = None  # the last model; None in a process that only helps to train
         self._oldest = 0  # the first model within the task's horizon
 
@@ -70,8 +70,8 @@ class RoundCaller:
             self._called = self._called or 0
             self._oldest = status.head.j - status.task.horizon_rounds
             settled = min((unsettled.round.j - 1 for unsettled in status.unsettled), default=status.head.j)
-            if settled > self._called:
-                self.report([row for row in self._history() if row["model"] <= settled])
+            while self._called < settled:
+                self.report([self._row(self._called + 1)])
 
     def report(self, history: Sequence[Mapping[str, Any]]) -> None:
         """Report the models of a history that were not reported yet."""

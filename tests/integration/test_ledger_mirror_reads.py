@@ -12,8 +12,9 @@ import pytest
 from devnet_tasks import three_organisations
 from waiting import wait_for
 
-from fabric_fl.ledger.mirror import Mirror
+from fabric_fl.ledger.mirror import Mirror, cached_ledger
 from fabric_fl.ledger.mirror.cached_ledger import followed_ledger
+from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
 from hlf.gateway.retry import RetryingContract
 
@@ -72,6 +73,15 @@ def test_the_copy_answers_as_the_peer_does_and_knows_what_was_just_written(tasks
         send(tasks.ledgers[SECOND], task)  # Without a stream of events, the job has not heard of this.
         wait_for(lambda: len(tasks.ledgers[FIRST].status(task).submitted) == 2)
         assert ledger.status(task) == tasks.ledgers[FIRST].status(task)
+
+
+def test_the_status_is_computed_once_for_each_block(tasks, task, asked, tmp_path, monkeypatch):
+    computed = []
+    with following(tasks, Mirror(tmp_path / "copy")) as ledger:
+        wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
+        monkeypatch.setattr(cached_ledger, "dispatch", lambda *given: computed.append(0) or dispatch(*given))
+        assert [ledger.status(task).submitted for _ in range(3)] == [()] * 3
+        assert computed == []
 
 
 def test_the_peer_answers_if_the_copy_has_stopped(tasks, task, asked, tmp_path):

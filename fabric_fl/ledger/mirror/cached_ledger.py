@@ -61,6 +61,7 @@ class _FollowedContract:
         self._is_live = False  # Only a new block shows that the copy is of this ledger, and not from before a restore.
         self._heard = 0  # The ledger's height by its events.
         self._answered: int | None = None  # The height of the copy's last answer; None if the peer knows better.
+        self._status: tuple[object, bytes] = (None, b"")  # The copy's last answer, after its height and arguments.
 
     def note(self, following: MirrorProgress) -> None:
         """Record the mirror's progress."""
@@ -106,8 +107,11 @@ class _FollowedContract:
         with self._mirror.reading() as reading:
             if reading.height < needed:  # Another process has begun the file anew.
                 return None
+            question = (reading.height, args)
+            if self._answered is None or self._status[0] != question:  # A waiting job asks every second.
+                self._status = question, dispatch(MirrorState(reading), self._caller, _STATUS, args).payload
             self._answered = needed
-            return dispatch(MirrorState(reading), self._caller, _STATUS, args).payload
+            return self._status[1]
 
 
 class _Events:

@@ -1,0 +1,72 @@
+"""How much of the ledger a job and its result read, as a task gets longer. The work is counted, not timed."""
+
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
+
+import pytest
+from organisations import ORGANISATIONS, TASK, Consortium
+
+from fabric_fl.aggregation import AggregationWorker
+from fl_chaincode import memory
+from fl_chaincode.records import Model, Opening, Round, Settlement
+
+ROUNDS = 12
+OF_A_ROUND = tuple(f"{kind.PREFIX}/{TASK}/" for kind in (Round, Model, Settlement, Opening))
+
+
+@pytest.fixture(scope="module", params=[{}, {"masking": {"groups": 1}}], ids=["plain", "masked"])
+def played(request, tmp_path_factory):
+    """A finished task, the reported rounds, and each call of the contract with the rounds' records that it read."""
+    consortium, calls, reported = Consortium(tmp_path_factory.mktemp("long"), worker=AggregationWorker()), [], []
+    dispatch, scan = memory.dispatch, memory.MemoryState.scan
+
+    def scanned(state, start, end):
+        for key, value in scan(state, start, end):
+            state.reads[key] = state._committed[key][1]
+            yield key, value
+
+    def counted(state, caller, function, *others):
+        outcome = dispatch(state, caller, function, *others)
+        calls.append((len(reported), function, [key for key in state.reads if key.startswith(OF_A_ROUND)]))
+        return outcome
+
+    def job(msp_id):
+        with consortium.participant(msp_id, keep="horizon") as me:
+            return me.train(TASK, on_round=reported.append if msp_id == ORGANISATIONS[0] else lambda _: None)
+
+    with pytest.MonkeyPatch.context() as patch, consortium._worker, ThreadPoolExecutor(3) as pool:
+        fields = {"rounds": ROUNDS, "k": 3, "min_updates": 3, "patience_s": 600, "horizon_rounds": 2}
+        consortium.create_task(**fields, scoring={"rule": "merit"}, start="joined", **request.param)
+        patch.setattr(memory.MemoryState, "scan", scanned)
+        patch.setattr(memory, "dispatch", counted)
+        results = list(pool.map(job, ORGANISATIONS))
+        yield SimpleNamespace(consortium=consortium, calls=calls, reported=reported, result=results[0])
+
+
+def test_no_call_of_a_running_job_reads_more_than_the_latest_rounds(played):
+    rounds_read = Counter()
+    for reported, function, keys in played.calls:
+        if reported < ROUNDS - 4:  # At the end, each job reads its result.
+            rounds_read[function] = max(rounds_read[function], len({key.split("/")[2] for key in keys}))
+
+    assert "tasks:Status" in rounds_read
+    assert {function: count for function, count in rounds_read.items() if count > 4} == {}
+
+
+def test_on_round_gets_the_numbers_of_the_history(played):
+    rows = played.result.history
+
+    assert [round_.number for round_ in played.reported] == list(range(1, ROUNDS + 1))
+    assert [round_.metrics["loss"] for round_ in played.reported] == [row["loss"] for row in rows]
+
+
+def test_a_result_reads_each_round_once(played):
+    played.calls.clear()
+    with played.consortium.participant(ORGANISATIONS[0]) as me:
+        me.result(TASK)
+    read = Counter(key for _, _, keys in played.calls for key in keys if not key.startswith(Model.PREFIX))
+
+    assert len(read) == ROUNDS * (2 + len(ORGANISATIONS))
+    assert set(read.values()) == {1}
+    assert len(played.calls) <= 10

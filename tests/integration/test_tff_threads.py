@@ -10,7 +10,7 @@ from tff_tasks import FEATURES, data, task_of
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.learning import TFFTrainer, describe_keras_model
-from fabric_fl.learning.tff import executor, in_process
+from fabric_fl.learning.tff import executor, executor_process, in_process
 from fabric_fl.learning.tff.runtime import libraries, trace_function
 
 pytestmark = pytest.mark.tff
@@ -75,6 +75,22 @@ def test_trainers_of_one_task_trace_it_once_and_get_what_each_gets_alone(monkeyp
 
     assert together == alone
     assert len(traced) == 3  # training, evaluation and gradient
+
+
+def test_trainers_go_on_together_after_the_executor_was_ended():
+    described = describe_keras_model(model(3), "binary_crossentropy")
+    task, trainers, barrier = task_of(described), [TFFTrainer(data()) for _ in range(4)], Barrier(4)
+
+    def train(trainer):
+        barrier.wait()
+        return trainer.train(task, described.initial, 1).delta.flat().tobytes()
+
+    updates = set()
+    with ThreadPoolExecutor(4) as pool:
+        for _ in range(2):
+            updates |= set(pool.map(train, trainers))
+            executor_process.end()
+    assert len(updates) == 1
 
 
 @pytest.mark.parametrize("layers", [(), ("Dropout",)])

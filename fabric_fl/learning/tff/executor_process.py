@@ -24,6 +24,7 @@ import grpc
 from fabric_fl.learning.errors import LearningError
 from fabric_fl.learning.tff.runtime import WORKER, end_workers, federated, libraries
 from hlf.osutil import child_process
+from hlf.osutil.portability import cores
 
 _OPTIONS = [
     ("grpc.enable_http_proxy", 0),
@@ -37,31 +38,38 @@ _lock = threading.Lock()
 _compiling = threading.Lock()
 _worker: subprocess.Popen[bytes] | None = None
 _stub: Any = None
-_context: Any = None
+_idle: list[Any] = []
+"""Execution contexts that no thread is using. A context waits for each result before it starts another computation."""
+_turns = threading.Semaphore(cores() + 1)  # That keeps all cores busy, and each further computation takes memory.
 _running = 0
 
 
 @contextmanager
 def execution() -> Iterator[None]:
     """Have TFF's computations run in this process's worker, in the thread that enters the context."""
-    global _context, _running  # noqa: PLW0603 -- one worker a process: each takes 93 MB
-    framework, environment = federated("core.framework"), federated("core.environments.tensorflow")
-    with _lock:
-        if _context is None:
-            atexit.register(_end)
-            _context = framework.SyncExecutionContext(
-                framework.ResourceManagingExecutorFactory(_executor),
-                _compile_once,
-                transform_args=environment.transform_args,
-                transform_result=environment.transform_result,
-            )
-        _running += 1
-    try:
-        with framework.get_context_stack().install(_context):
-            yield
-    finally:
+    global _running  # noqa: PLW0603 -- one worker a process: each takes 93 MB
+    with _turns:
         with _lock:
-            _running -= 1
+            context = _idle.pop() if _idle else _new_context()
+            _running += 1
+        try:
+            with federated("core.framework").get_context_stack().install(context):
+                yield
+        finally:
+            with _lock:
+                _running -= 1
+                _idle.append(context)
+
+
+def _new_context() -> Any:
+    framework, environment = federated("core.framework"), federated("core.environments.tensorflow")
+    atexit.register(_end)
+    return framework.SyncExecutionContext(
+        framework.ResourceManagingExecutorFactory(_executor),
+        _compile_once,
+        transform_args=environment.transform_args,
+        transform_result=environment.transform_result,
+    )
 
 
 def end() -> None:
@@ -73,7 +81,7 @@ def end() -> None:
 
 
 def _compile_once(computation: Any) -> Any:
-    """Compile a computation, or wait for the thread that does. TFF's own cache lets each of them compile it."""
+    """Compile a computation, or wait for the thread that does. TFF's own cache is for one context."""
     with _compiling:
         return _compiled_quietly(computation)
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from fabric_fl._text import count_of
 from fabric_fl.errors import FabricFLError
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web.charts.line_charts import COLOURS, Plot, comparison_plots
@@ -44,7 +45,7 @@ def compare_page(view: View, names: Sequence[str]) -> ComparePage:
     names = tuple(dict.fromkeys(names))
     remedy = f"Under Training tasks, tick 2 to {COLOURS} tasks and choose Compare."
     if not 2 <= len(names) <= COLOURS:
-        chosen = f"{len(names)} task{'' if len(names) == 1 else 's'}"
+        chosen = count_of(len(names), "task")
         raise FabricFLError(f"you have chosen {chosen} to compare", code="FL-PAGE", remedy=remedy)
     tasks = [view.ledger.task(name) for name in names]
     for task in tasks:

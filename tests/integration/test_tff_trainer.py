@@ -405,7 +405,8 @@ def test_a_trainer_works_on_after_tff_traced_a_model_of_its_own(description, sha
     """TFF traces in a graph, which breaks every Keras model made before; compiled functions are not touched."""
     trainer, task = shared_trainer, task_of(description)
     before = digest_of(trainer.train(task, description.initial, 7))
-    TFFTrainer(data(), path="executor").train(task, description.initial, 7)
+    other_task = task_of(description, batch_size=3)  # Trainers of the same task would share one trace.
+    TFFTrainer(data(), path="executor").train(other_task, description.initial, 7)
     assert digest_of(trainer.train(task, description.initial, 7)) == before
     assert trainer.evaluate(task, description.initial)["loss"] > 0
 

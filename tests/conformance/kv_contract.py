@@ -34,6 +34,14 @@ class KeyValues:
     def do_Delete(self, stub, key):
         stub.del_state(key)
 
+    def do_WriteEach(self, stub, key, *values):
+        """Write each value to the key in turn; an empty one deletes it."""
+        for value in values:
+            if value:
+                stub.put_state(key, value.encode())
+            else:
+                stub.del_state(key)
+
     def do_Swap(self, stub, key, value):
         """Write, then read: the answer is what was there before."""
         stub.put_state(key, value.encode())

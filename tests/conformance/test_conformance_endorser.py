@@ -98,6 +98,16 @@ def test_the_write_set_lists_each_written_key_in_order(network, key):
     assert [write.key for write in rwset.writes] == [f"{key}0000{number}" for number in (1, 2, 3)]
 
 
+@pytest.mark.parametrize(
+    ("values", "value", "is_delete"),
+    [(("b", "c", "a"), b"a", False), (("a", ""), b"", True), (("", "a"), b"a", False)],
+    ids=["three writes", "write and delete", "delete and write"],
+)
+def test_the_write_set_holds_only_the_last_write_of_a_key(network, key, values, value, is_delete):
+    rwset = Layers(Invocation(network, "WriteEach", key, *values).transaction()).namespace()
+    assert [(write.key, write.value, write.is_delete) for write in rwset.writes] == [(key, value, is_delete)]
+
+
 def test_a_refusal_of_the_chaincode_is_not_endorsed(network, peer):
     response = Invocation(network, "Refuse", "404", "no").process(peer)
     assert (response.response.status, response.response.message) == (404, "no")

@@ -108,7 +108,7 @@ def test_over_time_every_other_organisation_is_asked(trial):
 
 def test_an_organisation_that_the_policy_does_not_want_is_not_among_the_endorsers(trial):
     rule = "OR('Org2MSP.peer', 'Org3MSP.peer')"
-    assert Gateway(trial, all_rules(put()), {CHAINCODE: rule}).endorse() != ["Org1MSP"]
+    assert Gateway(trial, all_rules(put()), {CHAINCODE: rule}).endorse() in (["Org2MSP"], ["Org3MSP"])
 
 
 def test_the_policies_of_called_chaincodes_count_too(trial):

@@ -145,6 +145,27 @@ def test_hanging_server_times_out_once_and_is_not_asked_repeatedly(tmp_path, mon
     assert asked < 5  # and not 21 times
 
 
+@pytest.fixture
+def without_dns(monkeypatch):
+    """Look up no name: inside.example is the loopback interface, and all other names are unknown."""
+    resolve = socket.getaddrinfo
+
+    def resolve_locally(host, *arguments, **options):
+        if host not in ("127.0.0.1", "inside.example"):
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return resolve("127.0.0.1", *arguments, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve_locally)
+
+
+@pytest.mark.usefixtures("without_dns")
+def test_unknown_host_name_is_named_as_the_cause(tmp_path, monkeypatch):
+    monkeypatch.setenv("no_proxy", "*")
+    with pytest.raises(BlobUnreachableError, match="host name is not known"):
+        BlobStore("http://blobs.example/blobs", cache=tmp_path).path(DIGEST, len(BLOB))
+
+
+@pytest.mark.usefixtures("without_dns")
 def test_proxy_is_bypassed_for_loopback_and_no_proxy_hosts(tmp_path, monkeypatch):
     with serving() as proxy, serving() as server:
         monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{proxy.server_port}")
@@ -155,10 +176,11 @@ def test_proxy_is_bypassed_for_loopback_and_no_proxy_hosts(tmp_path, monkeypatch
         assert BlobStore("http://blobs.example/blobs", cache=tmp_path / "b").read(DIGEST, len(BLOB)) == BLOB
         assert f"http://blobs.example/blobs/{DIGEST}" in proxy.asked
 
-        asked = len(proxy.asked)
-        with pytest.raises(BlobUnreachableError, match="host name is not known"):
-            BlobStore("http://inside.example/blobs", cache=tmp_path / "c").path(DIGEST, len(BLOB))
-        assert len(proxy.asked) == asked
+        proxy.asked.clear()
+        server.asked.clear()
+        assert BlobStore(url(server, host="inside.example"), cache=tmp_path / "c").read(DIGEST, len(BLOB)) == BLOB
+        assert proxy.asked == []
+        assert f"/blobs/{DIGEST}" in server.asked
 
 
 def test_credentials_of_a_url_reach_the_server(tmp_path):

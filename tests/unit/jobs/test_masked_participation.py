@@ -264,17 +264,11 @@ def test_members_of_one_group_are_paid_equally_and_metrics_are_published(consort
     settlements = [round_.settlement for round_ in board.rounds if round_.settlement is not None]
     assert len(settlements) == 2
     assert all(settlement.scores == {} and "loss" in settlement.metrics for settlement in settlements)
-    training = {
-        settlement.payments[who] - checked(settlement.payments[who])
-        for settlement in settlements
-        for who in ORGANISATIONS
-    }
-    assert training == {112, 113} or len(training) == 1
-
-
-def checked(paid: int) -> int:
-    """What is paid for checking and scoring in time: a third of a quarter of 450."""
-    return 37 if paid > 120 else 0
+    # Of a round's 450 tokens, 112 pay for checking. The other 338 are divided equally, to the last token.
+    training, checking = {"Org1MSP": 113, "Org2MSP": 113, "Org3MSP": 112}, 112 // 3
+    for settlement in settlements:
+        in_time = set(consortium.ledgers["Org1MSP"].model(TASK, settlement.j).attested_by) & set(settlement.scorers)
+        assert settlement.payments == {who: paid + checking * (who in in_time) for who, paid in training.items()}
 
 
 def test_masking_keys_are_deleted_at_the_next_start_only_for_ended_tasks(consortium: Consortium) -> None:

@@ -57,7 +57,7 @@ def verdict(pages, **changes) -> str:
 def test_the_form_says_what_the_contract_would_say(pages):
     assert "It would create this task." in verdict(pages)
     assert "FL-TASK-QUORUM" in verdict(pages, q="1")
-    assert "q" in verdict(pages, q="two")
+    assert "specification.q must be an integer" in verdict(pages, q="two")
     assert "FL-ARGUMENT-INVALID" in verdict(pages, id="Sepsis 2026")
     assert "FL-MODEL-OPTION" in verdict(pages, inputs="0")
     assert "FL-TASK-FORM" in verdict(pages, inputs="1000000", hidden="100000")

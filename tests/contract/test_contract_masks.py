@@ -160,7 +160,7 @@ def test_only_whole_groups_count_and_are_selected():
     assert (sorted(scenario.round(3)["selected"]), scenario.round(3)["groups"]) == (first, [first])
 
 
-def test_deal_makes_even_groups_that_depend_on_the_task():
+def test_assign_groups_makes_even_groups_that_depend_on_the_task():
     for count in range(3, 17):
         people = [f"Org{number}MSP" for number in range(count)]
         for groups in range(1, count // 3 + 1):

@@ -76,7 +76,7 @@ def test_calling_another_chaincode_times_out_instead_of_deadlocking(trial):
     assert answer.message == "the peer did not answer INVOKE_CHAINCODE within 1 s"
 
 
-def test_is_inside_holds_only_if_every_endorser_runs_the_chaincode_in_process():
+def test_is_in_process_holds_only_if_every_endorser_runs_the_chaincode_in_process():
     definition = ChaincodeDefinition(CHAINCODE, "1.0", 1, b"")
     servers = {"Org1MSP": INSIDE, "Org2MSP": INSIDE, "Org3MSP": ChaincodeServer("127.0.0.1:9")}
     configured = ConfiguredChaincode(definition, servers)

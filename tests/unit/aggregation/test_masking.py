@@ -211,7 +211,7 @@ def test_mask_keystream_continues_across_tensor_boundaries(monkeypatch, rule):
         assert weighing.mask(delta, mask) == expected
 
 
-def test_exchange_mask_equals_masking_the_update_for_the_new_round():
+def test_exchanging_the_mask_equals_masking_the_update_for_the_new_round():
     people = members(3, (10, 20, 30))
     first, second = (MaskedRound.of(people, number=number) for number in (1, 2))
     delta = Tensors.in_order([("k", np.arange(5, dtype=np.float32))])

@@ -25,7 +25,7 @@ from fabric_fl.data.labels import as_words, event_of, had_none
         ("", ""),
     ],
 )
-def test_spoken_gives_a_column_name_as_it_reads_in_a_sentence(name, said):
+def test_as_words_gives_a_column_name_as_it_reads_in_a_sentence(name, said):
     assert as_words(name) == said
 
 

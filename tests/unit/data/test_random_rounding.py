@@ -21,7 +21,7 @@ def test_same_key_and_label_always_round_the_same_way():
     assert len({round_to_base_3(7, "smokers", chance) for _ in range(10)}) == 1
 
 
-def test_nobody_or_three_gives_zero_only_for_an_empty_group():
+def test_round_keeping_nonzero_gives_zero_only_for_an_empty_group():
     assert [round_keeping_nonzero(size, "smokers", keyed_uniform(b"own")) for size in range(4)] == [0, 3, 3, 3]
 
 

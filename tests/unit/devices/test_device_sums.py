@@ -23,7 +23,7 @@ def test_the_mean_is_that_of_weighted_updates() -> None:
 
 
 @given(st.lists(st.integers(-LARGEST, LARGEST), min_size=1, max_size=6))
-def test_length_class_is_the_exact_bit_length_of_the_norm(values: list[int]) -> None:
+def test_norm_class_is_the_exact_bit_length_of_the_norm(values: list[int]) -> None:
     squares = sum(value * value for value in values)
 
     class_ = norm_class(np.array(values, np.int32))

@@ -95,7 +95,7 @@ def test_trainer_that_cannot_add_noise_is_rejected_by_a_task_with_noise(declared
         me.run(TASK)
 
 
-def test_least_noise_is_the_smallest_at_which_all_rounds_fit_the_budget(declared: Consortium) -> None:
+def test_calibrated_noise_is_the_smallest_at_which_all_rounds_fit_the_budget(declared: Consortium) -> None:
     assert calibrate_noise("3", "0.00001", 1, 5, 6) == "8.198"
     assert calibrate_noise("100", "0.001", 1, 1, 1) != "0.01"
     with pytest.raises(FabricFLError, match="FL-PRIVACY-SPEC"):

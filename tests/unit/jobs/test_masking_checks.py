@@ -155,7 +155,7 @@ def with_a_fourth_one(joined: Consortium) -> dict[str, Any]:
     return task_specification(joined.folder, joined.stores["Org1MSP"], **MASKED | changes)
 
 
-def test_require_hidden_names_the_exposed_member_and_a_safe_set_of_trainers(joined: Consortium) -> None:
+def test_exposure_error_names_the_exposed_member_and_a_safe_set_of_trainers(joined: Consortium) -> None:
     ledger = joined.ledgers["Org1MSP"]
     joined.chain.client("Org4MSP").register("Org4MSP")
     spec = with_a_fourth_one(joined)

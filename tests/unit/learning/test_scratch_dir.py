@@ -18,7 +18,7 @@ os.kill(os.getpid(), 9)
 """
 
 
-def test_clear_left_behind_removes_a_killed_processs_folder_and_keeps_those_in_use(tmp_path: Path) -> None:
+def test_cleanup_removes_the_folder_of_a_killed_process_and_keeps_those_in_use(tmp_path: Path) -> None:
     private = tmp_path / "private"
     remove_stale_folders(private)
     used = TrainingFolder(private)

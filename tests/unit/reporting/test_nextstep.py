@@ -241,7 +241,7 @@ def test_next_steps_also_work_on_the_ledger_mirror(tmp_path):
         assert [step.who for step in steps(reading, caller("Org1MSP"))] == [("Org2MSP", "Org3MSP")]
 
 
-def test_quiet_on_measures_the_time_since_the_last_update(clients):
+def test_idle_seconds_measures_the_time_since_the_last_update(clients):
     create(clients, start=None)
     clients["Org2MSP"].submit_update("t1", 1, "a" * 64)
     assert idle_seconds(clients["Org1MSP"], "t1") > 0

@@ -56,14 +56,14 @@ class Case:
         sites: How many organisations there are.
         size: How many patients each has.
         columns: Number of predictors.
-        apart: The standard deviation of each organisation's true coefficients around the shared ones.
+        heterogeneity: The standard deviation of each organisation's true coefficients around the shared ones.
     """
 
     name: str
     sites: int
     size: int
     columns: int
-    apart: float = 0.0
+    heterogeneity: float = 0.0
 
     @property
     def schema(self) -> str:
@@ -92,7 +92,9 @@ class Patients:
     def __init__(self, case: Case, seed: int) -> None:
         self._random = np.random.default_rng(seed)
         shared = self._random.normal(size=case.columns + 1) * 0.35
-        self._truths = [shared + case.apart * self._random.normal(size=case.columns + 1) for _ in range(case.sites)]
+        self._truths = [
+            shared + case.heterogeneity * self._random.normal(size=case.columns + 1) for _ in range(case.sites)
+        ]
         self.tables = [self.drawn(site, case.size)[0] for site in range(case.sites)]
 
     def drawn(self, site: int, count: int) -> tuple[pd.DataFrame, Array]:
@@ -103,10 +105,10 @@ class Patients:
         frame = pd.DataFrame(x, columns=[f"x{number}" for number in range(x.shape[1])])
         return frame.assign(ill=np.where(self._random.random(count) < risk, "yes", "no")), risk
 
-    def gain(self, task: TrainingTask, common: ModelBlob, alone: Sequence[ModelBlob | Ridge]) -> float:
+    def gain(self, task: TrainingTask, common: ModelBlob, local_models: Sequence[ModelBlob | Ridge]) -> float:
         """Return how much lower the common model's squared error against the true risk is than the own models'."""
         gains = []
-        for site, own in enumerate(alone):
+        for site, own in enumerate(local_models):
             new, risk = self.drawn(site, NEW)
             predictions = HoldoutPredictions.of(NumpyTrainer(self.tables[site], new), task, common, own)
             errors = [((part[:, 0] - risk) ** 2).mean() for part in (predictions.own, predictions.common)]

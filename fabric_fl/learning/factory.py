@@ -13,9 +13,9 @@ import numpy as np
 from fabric_fl.data import DataSpec
 from fabric_fl.learning.errors import DataError, OptionError
 from fabric_fl.learning.no_data import NoData
+from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
 from fabric_fl.learning.registry import import_object, kind_of, make_trainer, require_trainer
 from fabric_fl.learning.trainer import Trainer
-from fabric_fl.learning.way_out import OWN_CODE_HINT
 from fl_chaincode.records import Task
 
 if TYPE_CHECKING:

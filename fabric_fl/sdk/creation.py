@@ -11,9 +11,9 @@ from typing import Any
 from fabric_fl._waivers import Accept
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.learning import ModelDescription
+from fabric_fl.learning.own_code_hint import offering_own_code
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.tff.unwrap import is_from
-from fabric_fl.learning.way_out import offering_own_code
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.create import checked_draft, create_task

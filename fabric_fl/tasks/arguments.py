@@ -17,9 +17,9 @@ import numpy as np
 from fabric_fl.learning import ModelDescription, ModelError
 from fabric_fl.learning.framework_names import loss_name, metric_names, optimizer_fields
 from fabric_fl.learning.metrics import is_known
+from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
 from fabric_fl.learning.tff.model import describe_keras_model
 from fabric_fl.learning.tff.unwrap import Unwrapped, is_from, require_no_process, unwrapped
-from fabric_fl.learning.way_out import OWN_CODE_HINT
 from fabric_fl.tasks.taskfields import ARGUMENTS, FIELDS, LEDGER_NAMES, PARTS, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import OPTIONAL_FEATURES, TaskDraft, TaskFileError, read_task
 from fabric_fl.tasks.warm_start import Fetch

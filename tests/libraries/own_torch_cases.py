@@ -17,8 +17,8 @@ from fabric_fl.learning import DataError, ModelError, TorchTrainer, TrainerError
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.learning.own_code.examples import count_examples, split
+from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
 from fabric_fl.learning.torch.model import describe_torch_model
-from fabric_fl.learning.way_out import OWN_CODE_HINT
 
 X = torch.randn(48, 4, generator=torch.Generator().manual_seed(0))
 Y = (X[:, 0] > 0).long()

@@ -13,9 +13,9 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
 from fabric_fl.learning.torch.runtime import pytorch
 from fabric_fl.learning.torch.sampling import loader_like, sampled_examples
-from fabric_fl.learning.way_out import OWN_CODE_HINT
 
 _REMEDY_EXAMPLE = "Correct it, or leave it out of the data set."
 _REMEDY_PADDING = "For texts of different lengths, give a DataLoader with a `collate_fn` that pads them."

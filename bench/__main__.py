@@ -54,6 +54,7 @@ def main() -> None:
         for part in given.parts or [part for part in possible() if given.all or part in results.MAIN]:
             _announce(part)
             results.save(part, PARTS[part]())
+            results.write_costs()
     print(results.table())
 
 

@@ -12,11 +12,13 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
+from bench import costs
+
 FILE = Path(__file__).with_name("results.json")
 ROOT = Path(__file__).parent.parent
 PAGE = FILE.with_name("README.md")
-_WRITTEN = tuple(f":!{path.relative_to(ROOT)}" for path in (FILE, PAGE))  # Earlier parts of a run change these files.
-_MARKS = ("<!-- bench -->\n", "<!-- /bench -->")
+MANUAL = ROOT / "docs" / "measured.md"
+_WRITTEN = (":!*results.json", ":!*.md", ":!docs/pictures")  # Earlier parts of a run change these files.
 MAIN = ("rounds", "rounds on Fabric", "organisations on Fabric", "scoring", "masked rounds", "page", "waiting")
 """The parts that `make bench` measures."""
 _SHOWN = (  # the rows of the page
@@ -76,14 +78,28 @@ def save(part: str, results: Sequence[Result]) -> None:
     A ratio must divide values from the same run of one part, because the machine's load differs between parts.
     """
     parts = json.loads(FILE.read_text()) if FILE.exists() else {}
-    record = {**_run_conditions(), "results": [result.to_json() for result in results]}
+    record = {**run_conditions(), "results": [result.to_json() for result in results]}
     FILE.write_text(json.dumps({**parts, part: record}, indent=2) + "\n")
-    text = PAGE.read_text()
-    before, after = text.partition(_MARKS[0])[0], text.partition(_MARKS[1])[2]
-    PAGE.write_text(before + table_block() + after)
+    replace_block(PAGE, "bench", tables())
 
 
-def _run_conditions() -> dict[str, Any]:
+def write_costs() -> None:
+    """Bring the manual's tables up to date with the saved results."""
+    replace_block(MANUAL, "costs", costs.text(json.loads(FILE.read_text())))
+
+
+def block(name: str, text: str) -> str:
+    """Return generated text between the marks that it has in a page."""
+    return "\n".join(filter(None, (f"<!-- {name} -->", text, f"<!-- /{name} -->")))
+
+
+def replace_block(page: Path, name: str, text: str) -> None:
+    start, end = block(name, "").splitlines()
+    before, rest = page.read_text().split(start)
+    page.write_text(before + block(name, text) + rest.partition(end)[2])
+
+
+def run_conditions() -> dict[str, Any]:
     """Which code was measured, and how fast the machine was then: SHA-256 of 100 MB on one core, the best of five."""
     block, seconds = bytes(100_000_000), []
     for _ in range(5):
@@ -104,16 +120,16 @@ def _git(*arguments: str) -> str:
     return finished.stdout.strip()
 
 
-def table_block() -> str:
-    """Return the page's tables, with the marks around them: the main parts, and then the others."""
+def tables() -> str:
+    """Return the page's tables: the main parts, and then the others."""
     parts = json.loads(FILE.read_text())
     main = [part for name, part in parts.items() if name in MAIN]
-    tables = [
+    paragraphs = [
         _table(main, _SHOWN),
         "From other runs:",
         _table([each for each in parts.values() if each not in main], _SHOWN),
     ]
-    return _MARKS[0] + "\n\n".join(tables) + f"\n{_MARKS[1]}"
+    return "\n\n".join(paragraphs)
 
 
 def table() -> str:

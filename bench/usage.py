@@ -1,8 +1,9 @@
-"""Read the peak memory and the processor time of processes from /proc."""
+"""Read the memory and the processor time of processes from /proc."""
 
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 _TICKS = os.sysconf("SC_CLK_TCK")
@@ -17,8 +18,22 @@ def peak_memory(pid: int | str = "self") -> int:
     return 1024 * int(status.partition("VmHWM:")[2].split()[0])
 
 
+def current_memory(*pids: int) -> int:
+    """Return the bytes that these processes hold in memory now. Pages that processes share are divided among them."""
+    total = 0
+    for pid in pids:
+        with suppress(OSError, IndexError):  # It has just ended.
+            total += 1024 * int(Path(f"/proc/{pid}/smaps_rollup").read_text().partition("Pss:")[2].split()[0])
+    return total
+
+
 def processor_seconds(*roots: int) -> float:
     """Return the seconds of processor time that these processes and all that they started have taken."""
+    return sum(family(*roots).values())
+
+
+def family(*roots: int) -> dict[int, float]:
+    """Return the seconds of processor time of these processes and of all that they started, by process ID."""
     parents, taken = {}, {}
     for file in Path("/proc").glob("[0-9]*/stat"):
         try:
@@ -32,4 +47,4 @@ def processor_seconds(*roots: int) -> float:
     while todo:
         pids |= todo
         todo = {pid for pid, parent in parents.items() if parent in todo} - pids
-    return sum(taken.get(pid, 0.0) for pid in pids)
+    return {pid: taken.get(pid, 0.0) for pid in pids}

@@ -82,41 +82,10 @@ def test_only_a_built_in_network_bounds_an_update_as_the_readme_says():
     assert "Only the built-in networks bound an update." in text_of("README.md")
 
 
-def measured():
-    parts = json.loads((ROOT / "bench" / "results.json").read_text()).values()
-    return {result["name"]: result for part in parts for result in part["results"]}
-
-
-def milliseconds(name):
-    return [int(number) for number in re.findall(r"(\d+) ms", measured()[name]["note"])]
-
-
-@pytest.mark.parametrize(
-    ("said", "name"),
-    [
-        *((f"| {size} MB | {{}} ms | {{}} ms |", f"round / TFF round, {size} MB") for size in (0.1, 1, 10, 100)),
-        ("with scores, 0.1 MB | {} ms", "round with scoring / TFF round, 0.1 MB"),
-        ("masked, 10 MB | {} ms", "masked round / plain round, 10 MB"),
-        ("Fabric, 0.1 MB | {} ms", "Fabric: round / its 3 transactions, 0.1 MB"),
-        ("every 0.5 s | {} ms", "Fabric, a block every 0.5 s: round / its 3 transactions, 0.1 MB"),
-        ("8 organisations | {} ms", "Fabric, 8 organisations: duration of a round, sealed / in two steps"),
-        ("takes {} ms, and {} ms in", "mask an update of 100 MB for 5 organisations / Flower's SecAgg+ client"),
-        ("{} ms with the extra `polars`; pandas only reads them, in {} ms", "read 1,000,000 rows / pandas.read_csv"),
-    ],
-)
-def test_the_times_of_the_manual_are_the_measured_ones(said, name):
-    assert said.format(*milliseconds(name)) in text_of("docs/measured.md")
-
-
-def test_the_other_figures_of_speed_are_the_measured_ones():
-    small, large = (milliseconds(f"round / TFF round, {size} MB")[0] / 1000 for size in (0.1, 100))
-    fabric = milliseconds("Fabric: round / its 3 transactions, 0.1 MB")[0] / 1000
-    each = measured()["devnet: processor time of a round for each of 64 organisations"]["value"]
+def test_the_longest_outage_is_the_measured_one():
     killed = (ROOT / "bench" / "README.md").read_text().partition("<!-- chaos -->")[2].partition("<!--")[0]
     slowest = max(map(float, re.findall(r"^\| \S+ \| ([\d.]+) s", killed, re.MULTILINE)))
 
-    assert f"{small:.1f} s on devnet and {fabric:.1f} s on Fabric; with 100 MB, {large:.0f} s" in text_of("README.md")
-    assert f"each needs {each:g} ms" in text_of("docs/measured.md")
     assert f"endorsed again within {slowest} s" in text_of("docs/measured.md")
 
 

@@ -1,0 +1,98 @@
+"""`python -m bench.fashion`: do the runs that are not saved yet, and write their tables and pictures."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import signal
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+from bench.fashion import data, report
+from bench.fashion.meter import measure
+from bench.fashion.runs import SERIES, Run
+from bench.growth import has_fabric
+from bench.masking import FLOWER
+from bench.results import run_conditions
+
+_SIZES = ("rounds", "organisations", "images", "folder")
+_DISTURBING = 0.1
+
+
+def main() -> None:
+    parser = _parser()
+    given = parser.parse_args()
+    sizes = {name: value for name in _SIZES if (value := getattr(given, name)) is not None}
+    if sizes and given.results == report.FILE:
+        parser.error("the manual shows only runs of the full size; name another file with --results")
+    runs = [replace(run, **sizes) for run in SERIES[given.series]]
+    if unknown := set(given.only) - (names := {run.name for run in runs}):
+        parser.error(f"no such run: {', '.join(sorted(unknown))}; there are {', '.join(sorted(names))}")
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Clean up as after Ctrl-C.
+    saved = report.read(given.results)
+    for run in runs:
+        is_saved = saved.get(run.key, {}).get("settings") == run.settings
+        if given.report or not _is_chosen(run, given) or (is_saved and not given.again):
+            continue
+        if lacking := _lacking(run, given.before):
+            print(f"skipping {run.key}: {lacking}", file=sys.stderr)
+            continue
+        print(f"measuring {run.key} …", file=sys.stderr, flush=True)
+        conditions = {} if run.is_earlier else run_conditions()
+        measured = measure(run, os.environ.get(FLOWER), given.before)
+        report.save(given.results, run.key, {"settings": run.settings, **conditions, **measured})
+        if (others := measured["other_processor_seconds"]) > _DISTURBING * measured["processor_seconds"]:
+            print(
+                f"other programs took {others:.0f} s of processor time meanwhile; repeat it with --again",
+                file=sys.stderr,
+            )
+    print(report.write(given.results))
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="python -m bench.fashion", description="Measure a job on Fashion-MNIST.")
+    add = parser.add_argument
+    add("series", nargs="?", choices=SERIES, default="comparison", help="frameworks (default), or algorithms")
+    add("--only", nargs="+", default=[], metavar="RUN", help="do only the runs with these names")
+    add("--seed", type=int, help="do only the runs with this seed")
+    add("--split", choices=data.SPLITS, help="do only the runs on this split")
+    add("--again", action="store_true", help="repeat runs that are saved")
+    add("--report", action="store_true", help="write the tables and pictures, and measure nothing")
+    add("--before", type=_absolute, metavar="CHECKOUT", help="the earlier version, for the run `before`")
+    add(
+        "--results",
+        type=_absolute,
+        default=report.FILE,
+        metavar="FILE",
+        help="save a trial here, and its pictures beside",
+    )
+    add("--rounds", type=int, help="for a trial")
+    add("--organisations", type=int, help="for a trial")
+    add("--images", type=int, help="for a trial: use only so many of the training images")
+    add("--folder", type=lambda path: str(_absolute(path)), help=f"for a trial: instead of {data.FOLDER}")
+    return parser
+
+
+def _absolute(path: str) -> Path:
+    return Path(path).resolve()
+
+
+def _is_chosen(run: Run, given: argparse.Namespace) -> bool:
+    return (
+        run.name in (given.only or [run.name]) and given.seed in (None, run.seed) and given.split in (None, run.split)
+    )
+
+
+def _lacking(run: Run, before: Path | None) -> str | None:
+    if run.program == "flower" and FLOWER not in os.environ:
+        return f"{FLOWER} names no Python with flwr[simulation] and TensorFlow"
+    if run.engine == "fabric" and not has_fabric():
+        return "Fabric's peer is not on PATH or in FABRIC_BIN"
+    if run.is_earlier and (before is None or not (before / "fabric_fl").is_dir()):
+        return "--before names no checkout of fabric-fl"
+    return None
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,101 @@
+"""The job in Flower's simulation. It runs in an environment with `flwr[simulation]` and TensorFlow.
+
+Flower gets what a careful user would give it: one Ray actor with one thread for each core, actors that keep their
+images and their compiled model, and a server that loads neither the images nor TensorFlow.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable
+from functools import cache
+from typing import Any
+
+import numpy as np
+from flwr.app import ArrayRecord, Context, Message, MetricRecord, RecordDict
+from flwr.clientapp import ClientApp
+from flwr.serverapp import Grid, ServerApp
+from flwr.serverapp.strategy import FedAvg
+from flwr.simulation import run_simulation
+
+from bench.fashion import keras_training
+from bench.fashion.data import Examples
+from bench.fashion.runs import Run
+
+clients = ClientApp()
+
+
+@cache
+def _actor() -> tuple[Any, list[Examples], list[Examples]]:
+    """Return this actor's model, and each organisation's training images and held-out images."""
+    run = Run.from_environment()
+    training, held_out = run.examples()
+    return keras_training.compiled(run.seed), list(training.values()), list(held_out.values())
+
+
+@clients.query()
+def first_weights(message: Message, _: Context) -> Message:
+    return Message(RecordDict({"arrays": ArrayRecord(_actor()[0].get_weights())}), reply_to=message)
+
+
+@clients.train()
+def train(message: Message, context: Context) -> Message:
+    model, training, _ = _actor()
+    examples = training[int(context.node_config["partition-id"])]
+    model.set_weights(message.content["arrays"].to_numpy_ndarrays())
+    keras_training.fit(model, examples)
+    reply = {"arrays": ArrayRecord(model.get_weights()), "metrics": MetricRecord({"num-examples": len(examples.y)})}
+    return Message(RecordDict(reply), reply_to=message)
+
+
+@clients.evaluate()
+def evaluate(message: Message, context: Context) -> Message:
+    model, _, held_out = _actor()
+    examples = held_out[int(context.node_config["partition-id"])]
+    model.set_weights(message.content["arrays"].to_numpy_ndarrays())
+    metrics = MetricRecord({**keras_training.evaluate(model, examples), "num-examples": len(examples.y)})
+    return Message(RecordDict({"metrics": metrics}), reply_to=message)
+
+
+class _StrictFedAvg(FedAvg):
+    """FedAvg that fails if a client does. Flower would continue with the others, and so do less work."""
+
+    def aggregate_train(self, server_round: int, replies: Any) -> Any:
+        return super().aggregate_train(server_round, _without_errors(replies))
+
+    def aggregate_evaluate(self, server_round: int, replies: Any) -> Any:
+        return super().aggregate_evaluate(server_round, _without_errors(replies))
+
+
+def _without_errors(replies: Any) -> list[Message]:
+    replies = list(replies)
+    if failed := [reply.error.reason for reply in replies if reply.has_error()]:
+        raise RuntimeError(f"a client failed: {failed[0]}")
+    return replies
+
+
+def simulate(run: Run, finish: Callable[[], None]) -> list[list[np.ndarray]]:
+    server, models, count = ServerApp(), [], run.organisations
+
+    @server.main()
+    def main(grid: Grid, _: Context) -> None:
+        while len(nodes := list(grid.get_node_ids())) < count:
+            time.sleep(0.05)
+        (first,) = _without_errors(grid.send_and_receive([Message(RecordDict(), nodes[0], "query")]))
+        strategy = _StrictFedAvg(min_train_nodes=count, min_evaluate_nodes=count, min_available_nodes=count)
+        strategy.start(
+            grid,
+            first.content["arrays"],
+            run.rounds,
+            evaluate_fn=lambda _, arrays: models.append(arrays.to_numpy_ndarrays()),
+        )
+        finish()
+
+    os.environ |= {"TF_NUM_INTRAOP_THREADS": "1", "TF_NUM_INTEROP_THREADS": "1"}  # The actors inherit these.
+    backend = {
+        "client_resources": {"num_cpus": 1, "num_gpus": 0},
+        "init_args": {"num_cpus": len(os.sched_getaffinity(0)), "_temp_dir": os.path.abspath("ray")},  # noqa: PTH100
+    }
+    run_simulation(server, clients, count, backend_config=backend)
+    return models[1:]

@@ -1,0 +1,147 @@
+"""The child process that does one run, which the variable FASHION_RUN describes.
+
+It writes two lines of JSON: one as soon as it has the last model, which ends the measurement, and one with each
+model's accuracy on the test images. Each framework is imported only by the run that uses it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from bench.fashion import bare_steps, data, keras_training
+from bench.fashion.runs import Run
+
+Weights = list[np.ndarray]
+Finish = Callable[..., None]
+"""Ends the measurement. Its keyword arguments are saved with the run."""
+
+_TOKENS = 100_000
+
+
+def with_fabric_fl(run: Run, finish: Finish) -> list[Weights]:
+    training = {"optimizer": "sgdm", "learning_rate": data.LEARNING_RATE, "momentum": data.MOMENTUM}
+    fields = {"loss": data.LOSS, **run.fields}
+    fields["training"] = {"batch_size": data.BATCH_SIZE, **run.fields.get("training", training)}
+    return _train_task(run, finish, data.network(run.seed), fields, run.options)
+
+
+def with_own_code(run: Run, finish: Finish) -> list[Weights]:
+    import fabric_fl as fl
+
+    options = {
+        "model": lambda: keras_training.compiled(run.seed),
+        "fit": lambda model, job: keras_training.fit(model, job.data),
+        "evaluate": keras_training.evaluate,
+    }
+    return _train_task(run, finish, fl.weights_of(data.network(run.seed)), run.fields, options)
+
+
+def _train_task(
+    run: Run, finish: Finish, model: Any, fields: Mapping[str, Any], options: Mapping[str, Any]
+) -> list[Weights]:
+    import fabric_fl as fl
+
+    training, held_out = run.examples()
+    with fl.local_network(list(training), tokens=_TOKENS, engine=run.engine) as network:
+        creator = network["Shop 0"]
+        usual = {"k": len(training), "aggregation": {"rule": "none"}, "seed": run.seed, "budget": _TOKENS}
+        usual |= {"min_updates": len(training), "patience_s": 600}  # No round leaves out a slow organisation.
+        creator.create_task("fashion", model, rounds=run.rounds, horizon_rounds=run.rounds, **(usual | dict(fields)))
+        result = network.train("fashion", training, holdout=held_out, **options)
+        finish(digest=result.digest)
+        return [creator.model("fashion", number + 1).weights.tensors.arrays() for number in range(run.rounds)]
+
+
+def with_tff(run: Run, finish: Finish) -> list[Weights]:
+    import tensorflow as tf
+    import tensorflow_federated as tff
+
+    training, held_out = run.examples()
+    first, slices = data.network(run.seed).get_weights(), tf.data.Dataset.from_tensor_slices
+    training = [slices(tuple(part)).shuffle(len(part.y)).batch(data.BATCH_SIZE) for part in training.values()]
+    held_out = [slices(tuple(part)).batch(1024) for part in held_out.values()]
+
+    def model_fn() -> Any:
+        loss, accuracy = tf.keras.losses.SparseCategoricalCrossentropy(), tf.keras.metrics.SparseCategoricalAccuracy()
+        return tff.learning.models.from_keras_model(data.network(), loss, training[0].element_spec, metrics=[accuracy])
+
+    optimizer = tff.learning.optimizers.build_sgdm(data.LEARNING_RATE, data.MOMENTUM)
+    process = tff.learning.algorithms.build_weighted_fed_avg(model_fn, optimizer)
+    evaluation = tff.learning.algorithms.build_fed_eval(model_fn)
+    state = process.set_model_weights(process.initialize(), tff.learning.models.ModelWeights(first, []))
+    unmeasured, models = evaluation.initialize(), []
+    for _ in range(run.rounds):
+        state = process.next(state, training).state
+        weights = process.get_model_weights(state)
+        evaluation.next(evaluation.set_model_weights(unmeasured, weights), held_out)
+        models.append(list(weights.trainable))
+    finish()
+    return models
+
+
+def with_flower(run: Run, finish: Finish) -> list[Weights]:
+    from bench.fashion.flower_app import simulate
+
+    return simulate(run, finish)
+
+
+def pooled(run: Run, finish: Finish) -> list[Weights]:
+    """Train on all images in one place, for an epoch in each round."""
+    import tensorflow as tf
+
+    training, held_out = (
+        [np.concatenate(arrays) for arrays in zip(*each.values(), strict=True)] for each in run.examples()
+    )
+    model, models = keras_training.compiled(run.seed), []
+    keep = tf.keras.callbacks.LambdaCallback(on_epoch_end=lambda *_: models.append(model.get_weights()))
+    model.fit(*training, data.BATCH_SIZE, run.rounds, verbose=0, callbacks=[keep], validation_data=tuple(held_out))
+    finish()
+    return models
+
+
+def only_steps(run: Run, finish: Finish) -> list[Weights]:
+    finish(seconds=round(bare_steps.seconds(run), 1))
+    return []
+
+
+PROGRAMS: Mapping[str, Callable[[Run, Finish], list[Weights]]] = {
+    "fabric-fl": with_fabric_fl,
+    "own-code": with_own_code,
+    "tff": with_tff,
+    "flower": with_flower,
+    "pooled": pooled,
+    "steps": only_steps,
+}
+
+
+def accuracies(run: Run, models: list[Weights]) -> list[float]:
+    """Return the share of the test images that each model classifies correctly."""
+    x, y = data.load("t10k", Path(run.folder))
+    network, shares = data.network(), []
+    for weights in models:
+        network.set_weights(weights)
+        predicted = np.concatenate([network(x[start : start + 500]) for start in range(0, len(x), 500)])
+        shares.append(round(float(np.mean(predicted.argmax(axis=1) == y)), 4))
+    return shares
+
+
+def main() -> None:
+    answers = os.fdopen(os.dup(sys.stdout.fileno()), "w")
+    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # The frameworks print, too.
+
+    def answer(**values: Any) -> None:
+        print(json.dumps(values), file=answers, flush=True)
+
+    run = Run.from_environment()
+    answer(accuracy=accuracies(run, PROGRAMS[run.program](run, answer)))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,36 @@
+"""Training with Keras's own `fit`, which Flower's clients, own code in fabric-fl and pooled training all use."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+
+from bench.fashion import data
+from bench.fashion.data import Examples
+
+_STEPS_PER_CALL = 1000  # An organisation's epoch runs without returning to Python, as it does in TFF.
+
+
+def compiled(seed: int) -> Any:
+    import tensorflow as tf
+
+    model = data.network(seed)
+    optimizer = tf.keras.optimizers.SGD(data.LEARNING_RATE, momentum=data.MOMENTUM, jit_compile=False)
+    model.compile(optimizer, data.LOSS, ["accuracy"], steps_per_execution=_STEPS_PER_CALL)
+    return model
+
+
+def fit(model: Any, examples: Examples) -> None:
+    """Train for one epoch. As in TFF, the momentum starts at zero."""
+    for variable in model.optimizer.variables:
+        variable.assign(0 * variable)
+    model.fit(*examples, batch_size=data.BATCH_SIZE, verbose=0)
+
+
+def evaluate(model: Any, examples: Examples) -> dict[str, float]:
+    """Return loss and accuracy from one call of the model, which is quicker than Keras's `evaluate`."""
+    predicted = model(examples.x).numpy()
+    of_label = predicted[np.arange(len(predicted)), examples.y].clip(1e-7)
+    loss = -np.log(of_label).mean(dtype=np.float64)
+    return {"loss": float(loss), "accuracy": float(np.mean(predicted.argmax(axis=1) == examples.y))}

@@ -1,0 +1,107 @@
+"""Do a run in a child process, and measure the time and the memory of all its processes."""
+
+from __future__ import annotations
+
+import ctypes
+import json
+import os
+import select
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, Any
+
+from bench import usage
+from bench.fashion.runs import Run
+
+_PR_SET_CHILD_SUBREAPER = 36
+_SAMPLE_S = 1.0  # Reading the memory of a large process takes some milliseconds.
+_GRACE_S = 15.0
+_ALL_FRAMEWORKS = {"TF_CPP_MIN_LOG_LEVEL": "3", "TF_ENABLE_ONEDNN_OPTS": "1", "no_proxy": "localhost,127.0.0.1"}
+_OFFLINE_FLOWER = {
+    "FLWR_TELEMETRY_ENABLED": "0",
+    "FLWR_DISABLE_UPDATE_CHECK": "1",
+    "RAY_USAGE_STATS_ENABLED": "0",
+    "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",  # On any system, this keeps Ray on the loopback address.
+}
+_ONLY_LOOPBACK = ("unshare", "--map-root-user", "--net", "sh", "-c", '/sbin/ip link set lo up && exec "$@"', "sh")
+
+
+def measure(run: Run, flower_python: str | None, checkout: Path | None) -> dict[str, Any]:
+    """Return a run's seconds and processor seconds up to its last model, its peak memory, and its accuracies.
+
+    Args:
+        run: What to measure.
+        flower_python: The Python of Flower's environment.
+        checkout: The checkout whose fabric-fl an earlier run uses.
+    """
+    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1)  # A network's daemons then stay among our descendants.
+    with tempfile.TemporaryDirectory(prefix="fashion-") as temporary, tempfile.TemporaryFile("w+") as log:
+        folder = Path(temporary)
+        (folder / "bench").symlink_to(Path(__file__).parents[1])  # The child finds nothing else of this checkout here.
+        python, environment = [sys.executable], {**os.environ, **_ALL_FRAMEWORKS, **run.to_environment()}
+        if run.program == "flower":
+            # Without this file, Ray asks cloud providers' metadata addresses where it runs, even with statistics off.
+            (folder / "ray_bootstrap_config.yaml").write_text("provider: {type: local}\n")
+            python = [*_ONLY_LOOPBACK, str(flower_python)]
+            environment |= {**_OFFLINE_FLOWER, "HOME": temporary}
+        elif run.is_earlier:
+            environment["PYTHONPATH"] = os.pathsep.join(f"{checkout}{part}" for part in ("", "/chaincode", "/device"))
+        command = [*python, "-m", "bench.fashion.job"]
+        child = subprocess.Popen(command, cwd=folder, env=environment, stdout=subprocess.PIPE, stderr=log, text=True)
+        try:
+            assert child.stdout is not None
+            return _follow(child.stdout)
+        except json.JSONDecodeError:
+            log.seek(0)
+            raise SystemExit(f"{log.read()[-6000:]}\nThe run {run.key} failed. The others are saved.") from None
+        except BaseException:
+            child.send_signal(signal.SIGINT)
+            raise
+        finally:
+            _end(child)
+
+
+def _follow(answers: IO[str]) -> dict[str, Any]:
+    began, own, busy, memory = time.monotonic(), _processor_seconds(), _busy_seconds(), 0
+    while not select.select([answers], [], [], _SAMPLE_S)[0]:
+        memory = max(memory, usage.current_memory(*_descendants()))
+    seconds, own, busy = time.monotonic() - began, _processor_seconds() - own, _busy_seconds() - busy
+    measured = {
+        "seconds": round(seconds, 1),
+        "processor_seconds": round(own, 1),
+        "other_processor_seconds": round(max(0.0, busy - own), 1),
+        "megabytes": round(max(memory, usage.current_memory(*_descendants())) / 1e6),
+    }
+    return measured | json.loads(answers.readline()) | json.loads(answers.readline())
+
+
+def _descendants() -> set[int]:
+    return usage.family(os.getpid()).keys() - {os.getpid()}
+
+
+def _processor_seconds() -> float:
+    return usage.processor_seconds(os.getpid()) - time.process_time()
+
+
+def _busy_seconds() -> float:
+    """Return the processor time of all processes of this computer."""
+    user, nice, system = map(int, Path("/proc/stat").read_text().split()[1:4])
+    return (user + nice + system) / os.sysconf("SC_CLK_TCK")
+
+
+def _end(child: subprocess.Popen[str]) -> None:
+    """Give the child time to close its network, and kill what it leaves, such as TFF's executor."""
+    with suppress(subprocess.TimeoutExpired):
+        child.wait(_GRACE_S)
+    for pid in _descendants():
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    child.communicate()
+    with suppress(ChildProcessError):
+        while True:
+            os.wait()

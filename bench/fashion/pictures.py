@@ -1,0 +1,59 @@
+"""The two pictures: frameworks side by side, and the convergence of algorithms."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from matplotlib.figure import Figure
+from matplotlib.ticker import MaxNLocator, PercentFormatter
+
+from bench.fashion import summary
+from bench.fashion.summary import Saved
+
+_COLOURS = ("#0072B2", "#E69F00", "#009E73", "#CC79A7")  # Okabe and Ito's, which colour-blind readers can distinguish
+_LINES = ("-", "--", ":", "-.")
+_FRAMEWORKS = {"fabric-fl": "fabric-fl", "tff": "TensorFlow\nFederated", "flower": "Flower"}
+
+
+def draw_comparison(saved: Saved, file: Path) -> None:
+    figure = Figure((10, 3.2), layout="constrained")
+    curves, times, memories = figure.subplots(1, 3, width_ratios=(3, 2, 2))
+    runs = {label: pair[1] for name, label in _FRAMEWORKS.items() if (pair := summary.compared(saved).get(name))}
+    _draw_curves(curves, {label.replace("\n", " "): record["accuracy"] for label, record in runs.items()})
+    curves.set_title("Accuracy on the test images", loc="left")
+    curves.legend(frameon=False, loc="lower right")
+    _draw_bars(times, "Time", {label: record["seconds"] for label, record in runs.items()}, "{:.0f} s")
+    _draw_bars(memories, "Memory", {label: record["megabytes"] / 1000 for label, record in runs.items()}, "{:.1f} GB")
+    figure.savefig(file, dpi=110)
+
+
+def draw_convergence(saved: Saved, file: Path) -> None:
+    figure = Figure((10, 3.8), layout="constrained")
+    splits = {split: runs for split in summary.SPLIT_NAMES if (runs := summary.converged(saved, split))}
+    for axes, (split, runs) in zip(figure.subplots(1, len(splits), squeeze=False)[0], splits.items(), strict=True):
+        _draw_curves(axes, {run.label: shares for run, shares in runs})
+        axes.axhline(summary.pooled_accuracy(saved), color="#555555", linewidth=1, label="all images in one place")
+        lowest = min(min(shares[len(shares) // 10 :]) for _, shares in runs)  # The first rounds would flatten the rest.
+        axes.set_ylim(bottom=lowest - 0.02)
+        axes.set_title(f"Accuracy with {summary.SPLIT_NAMES[split]}", loc="left")
+    figure.legend(*figure.axes[0].get_legend_handles_labels(), frameon=False, loc="outside lower center", ncols=5)
+    figure.savefig(file, dpi=110)
+
+
+def _draw_curves(axes: Any, accuracies: dict[str, list[float]]) -> None:
+    for (label, shares), colour, line in zip(accuracies.items(), _COLOURS, _LINES, strict=False):
+        axes.plot(range(1, len(shares) + 1), shares, line, color=colour, label=label)
+    axes.set_xlabel("round")
+    axes.xaxis.set_major_locator(MaxNLocator(integer=True, steps=(1, 2, 5, 10)))
+    axes.yaxis.set_major_locator(MaxNLocator(steps=(1, 2, 5, 10)))
+    axes.yaxis.set_major_formatter(PercentFormatter(1))
+    axes.grid(axis="y", color="#e5e5e5")
+    axes.spines[["top", "right"]].set_visible(False)
+
+
+def _draw_bars(axes: Any, title: str, values: dict[str, float], form: str) -> None:
+    axes.bar_label(axes.bar(list(values), list(values.values()), 0.6, color=_COLOURS), fmt=form, padding=2)
+    axes.set(yticks=[], ylim=(0, 1.12 * max(values.values())))
+    axes.set_title(title, loc="left")
+    axes.spines[["top", "right", "left"]].set_visible(False)

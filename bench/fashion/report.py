@@ -1,0 +1,81 @@
+"""Store the runs, and write their tables and pictures into the manual."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from bench.fashion import summary
+from bench.fashion.summary import Saved
+from bench.results import ROOT, replace_block
+
+FILE = Path(__file__).with_name("results.json")
+_COMPARISON, _CONVERGENCE = "fashion.png", "convergence.png"
+_ALTERNATIVE = "Accuracy by round, time and memory of fabric-fl and of the simulations"
+
+_JOB = """\
+## A whole job
+
+Ten organisations have uneven shares of Fashion-MNIST's 60,000 images, and train a small convolutional network for
+20 rounds, as in [`examples/fashion.py`](../examples/fashion.py). Only fabric-fl verifies the rounds. It runs on
+devnet, unless a row says otherwise."""
+_JOB_METHOD = """\
+All get the same split, first weights and settings, and measure each model on 5% of each organisation's images.
+Accuracy is that on the 10,000 test images. Each row is one run, timed from the start of its program to its last
+model, with the peak memory of all its processes."""
+_ALGORITHMS = """\
+## Algorithms for uneven organisations
+
+The same network is trained with plain SGD at the organisations, for one epoch in each round, in one run for each
+[algorithm](models.md#uneven-organisations). The figures are the mean accuracy of the last five rounds. With all
+images in one place, the best five epochs in a row reach {:.1%}."""
+
+
+def read(file: Path) -> Saved:
+    return json.loads(file.read_text()) if file.exists() else {}
+
+
+def save(file: Path, key: str, record: Mapping[str, Any]) -> None:
+    """Add a run to the file, or replace it. Each run is one line."""
+    lines = (f"{json.dumps(key)}: {json.dumps(each)}" for key, each in {**read(file), key: record}.items())
+    file.write_text("{\n" + ",\n".join(lines) + "\n}\n")
+
+
+def blocks(saved: Saved) -> dict[str, str]:
+    """Return the generated text of each page, by its path."""
+    readme, measured, models = [], [], []
+    if summary.has_comparison(saved):
+        readme = [summary.headline(saved), f"![{_ALTERNATIVE}](docs/pictures/{_COMPARISON})"]
+        measured = [_JOB, f"![{_ALTERNATIVE}](pictures/{_COMPARISON})", summary.comparison(saved, for_users=True)]
+        measured += [_JOB_METHOD, summary.over_seeds(saved)]
+    if summary.has_convergence(saved):
+        picture = f"![Accuracy by round of each algorithm, on two splits](pictures/{_CONVERGENCE})"
+        measured += [_ALGORITHMS.format(summary.pooled_accuracy(saved)), picture, summary.convergence(saved)]
+        models = [summary.best_settings(saved)]
+    pages = {
+        "README.md": readme,
+        "docs/measured.md": measured,
+        "docs/models.md": models,
+        "bench/README.md": [summary.comparison(saved, for_users=False), summary.targets(saved)],
+    }
+    return {path: "\n\n".join(filter(None, parts)) for path, parts in pages.items()}
+
+
+def write(file: Path) -> str:
+    """Draw the pictures and return all tables. Only the runs in `FILE` go into the manual."""
+    from bench.fashion import pictures  # Not before the runs, whose memory would seem smaller if it were shared.
+
+    saved, folder = read(file), ROOT / "docs" / "pictures" if file == FILE else file.parent
+    if summary.has_comparison(saved):
+        pictures.draw_comparison(saved, folder / _COMPARISON)
+    if summary.has_convergence(saved):
+        pictures.draw_convergence(saved, folder / _CONVERGENCE)
+    texts = blocks(saved)
+    if file == FILE:
+        for path, text in texts.items():
+            replace_block(ROOT / path, "fashion", text)
+    pooled = summary.pooled_accuracy(saved)
+    others = (summary.over_seeds(saved), summary.convergence(saved), pooled and f"In one place: {pooled:.1%}")
+    return "\n\n".join(filter(None, (texts["bench/README.md"], *others)))

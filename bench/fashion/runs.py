@@ -1,0 +1,120 @@
+"""The runs of the two series: the comparison of frameworks, and the convergence of algorithms."""
+
+from __future__ import annotations
+
+import json
+import os
+from dataclasses import asdict, dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from bench.fashion import data
+from bench.fashion.data import Examples
+
+SEEDS = (0, 1, 2)
+_VARIABLE = "FASHION_RUN"
+
+
+@dataclass(frozen=True)
+class Run:
+    """One training job.
+
+    Attributes:
+        name: Its name in commands and results.
+        label: Its name in tables and pictures.
+        program: What trains; a key of `job.PROGRAMS`.
+        fields: For fabric-fl, the task's fields that differ from the usual ones.
+        options: For fabric-fl, options of `train`.
+        engine: For fabric-fl, the ledger.
+        is_earlier: Whether fabric-fl comes from another checkout.
+        seed: Determines the split, the first weights and the order of the images.
+        images: How many of the training images are used.
+    """
+
+    name: str
+    label: str
+    program: str = "fabric-fl"
+    fields: dict[str, Any] = field(default_factory=dict)
+    options: dict[str, Any] = field(default_factory=dict)
+    engine: str = "devnet"
+    is_earlier: bool = False
+    split: str = "dirichlet"
+    seed: int = 0
+    rounds: int = 20
+    organisations: int = 10
+    images: int = 60_000
+    folder: str = str(data.FOLDER)
+
+    @property
+    def key(self) -> str:
+        return f"{self.name}/{self.split}/{self.seed}"
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        """All that decides the result. A saved run with other settings is done again."""
+        return {name: value for name, value in asdict(self).items() if name not in ("name", "label", "folder")}
+
+    def to_environment(self) -> dict[str, str]:
+        return {_VARIABLE: json.dumps(asdict(self))}
+
+    @classmethod
+    def from_environment(cls) -> Run:
+        return cls(**json.loads(os.environ[_VARIABLE]))
+
+    def examples(self) -> tuple[dict[str, Examples], dict[str, Examples]]:
+        """Return each organisation's training images and held-out images."""
+        x, y = data.load("train", Path(self.folder))
+        parts = data.SPLITS[self.split](y[: self.images], self.organisations, self.seed)
+        return data.organisations(Examples(x, y), parts)
+
+
+_FABRIC_FL = Run("fabric-fl", "fabric-fl, with scores")
+_TFF = Run("tff", "TensorFlow Federated's simulation", "tff")
+COMPARISON = (
+    _FABRIC_FL,
+    _TFF,
+    Run("flower", "Flower's simulation", "flower"),
+    Run("steps", "bare training steps", "steps"),
+    Run("before", "fabric-fl before tuning, with scores", is_earlier=True),
+    Run("in-process", 'fabric-fl, with scores and `path="in-process"`', options={"path": "in-process"}),
+    Run("masked", "fabric-fl, masked", fields={"masking": {"groups": 1}}),
+    Run("own-code", "fabric-fl, with scores and your own `fit`", "own-code"),
+    Run("fabric", "fabric-fl, with scores, on Hyperledger Fabric", engine="fabric"),
+    Run("keras", "Keras, with all images in one place", "pooled"),
+    *(replace(run, seed=seed) for seed in SEEDS[1:] for run in (_FABRIC_FL, _TFF)),
+)
+
+CONVERGENCE_ROUNDS = {"dirichlet": 100, "two-classes": 70}
+"""With these, the series takes just under an hour on two cores."""
+
+
+def _algorithm(name: str, label: str, split: str, rate: float, server: Any = None, **training: Any) -> Run:
+    """Return a task with plain SGD that spends its time on training: it has one validator and no scores."""
+    fields = {
+        "training": {"optimizer": "sgd", "learning_rate": rate, **training},
+        "scoring": {"rule": "none"},
+        "budget": 0,
+        "validators": ["Shop 0"],
+        **({} if server is None else {"server": server}),
+    }
+    return Run(
+        name, label, fields=fields, options={"path": "in-process"}, split=split, rounds=CONVERGENCE_ROUNDS[split]
+    )
+
+
+def _algorithms(split: str, rate: float) -> list[Run]:
+    return [
+        _algorithm("fedavg", "FedAvg", split, rate),
+        _algorithm("fedprox", "FedProx", split, rate, algorithm="fedprox", mu=0.01),
+        _algorithm("scaffold", "SCAFFOLD", split, rate, algorithm="scaffold"),
+        _algorithm("fedadam", "FedAdam", split, rate, {"step": "fedadam", "learning_rate": 0.01}),
+    ]
+
+
+CONVERGENCE = (
+    Run("pooled", "all images in one place", "pooled", rounds=30),
+    *_algorithms("dirichlet", 0.1),
+    *_algorithms("two-classes", 0.03),
+)
+
+SERIES = {"comparison": COMPARISON, "convergence": CONVERGENCE}

@@ -1,0 +1,133 @@
+"""The tables and sentences about saved runs, in Markdown. Each is empty until its runs are saved."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from statistics import fmean
+from typing import Any
+
+from bench.fashion.runs import COMPARISON, CONVERGENCE, SEEDS, Run
+
+Saved = Mapping[str, Mapping[str, Any]]
+"""Each run's measurements, by its key."""
+
+SPLIT_NAMES = {"dirichlet": "uneven shares of all classes", "two-classes": "two classes each"}
+_LAST = 5  # Accuracy varies from round to round, so convergence is judged by the mean of so many.
+_FOR_DEVELOPERS = ("steps", "before")
+_TIME_TARGETS = {"steps": 1.15, "tff": 0.4, "flower": 0.7}
+
+
+def compared(saved: Saved) -> dict[str, tuple[Run, Mapping[str, Any]]]:
+    """Return the saved runs of the comparison with the first seed, by name. Those of fabric-fl come first."""
+    runs = [run for run in COMPARISON if run.seed == SEEDS[0] and run.key in saved]
+    return {run.name: (run, saved[run.key]) for run in sorted(runs, key=lambda run: "fabric-fl" not in run.label)}
+
+
+def has_comparison(saved: Saved) -> bool:
+    return {"fabric-fl", "tff"} <= compared(saved).keys()
+
+
+def converged(saved: Saved, split: str) -> list[tuple[Run, list[float]]]:
+    """Return the saved algorithms on a split, each with its accuracy by round."""
+    runs = [run for run in CONVERGENCE if run.program != "pooled" and run.split == split and run.key in saved]
+    return [(run, saved[run.key]["accuracy"]) for run in runs]
+
+
+def pooled_accuracy(saved: Saved) -> float | None:
+    """Return the accuracy of training in one place at its best, which is before it overfits."""
+    (run,) = (run for run in CONVERGENCE if run.program == "pooled")
+    shares = saved.get(run.key, {}).get("accuracy")
+    return (
+        max(fmean(shares[start : start + _LAST]) for start in range(max(1, len(shares) - _LAST + 1)))
+        if shares
+        else None
+    )
+
+
+def has_convergence(saved: Saved) -> bool:
+    return pooled_accuracy(saved) is not None and bool(converged(saved, "dirichlet"))
+
+
+def headline(saved: Saved) -> str:
+    """Return the README's sentence."""
+    runs = compared(saved)
+    ours, rivals = runs["fabric-fl"][1], [runs[name] for name in ("tff", "flower") if name in runs]
+    others = "; ".join(f"{run.label} reaches {_outcome(record)}" for run, record in rivals)
+    return (
+        f"On Fashion-MNIST, with ten organisations on two cores, fabric-fl reaches {_outcome(ours)}, with every round "
+        f"verified and scored on devnet. {others} ([method](docs/measured.md))."
+    )
+
+
+def comparison(saved: Saved, *, for_users: bool) -> str:
+    """Return the table of frameworks. Developers also get the limit, the earlier version and processor times."""
+    rows = [
+        (
+            run.label,
+            f"{record['accuracy'][-1]:.1%}" if record["accuracy"] else "",
+            f"{record['seconds']:.0f} s",
+            f"{record['megabytes'] / 1000:.1f} GB" if record["accuracy"] else "",
+            *([] if for_users else [f"{record['processor_seconds']:.0f} s" if record["accuracy"] else ""]),
+        )
+        for run, record in compared(saved).values()
+        if not (for_users and run.name in _FOR_DEVELOPERS)
+    ]
+    return _table(("", "accuracy", "time", "memory", *([] if for_users else ["processor time"])), rows) if rows else ""
+
+
+def over_seeds(saved: Saved) -> str:
+    keys = [[run.key for run in COMPARISON if run.name == name] for name in ("fabric-fl", "tff")]
+    if not all(key in saved for own in keys for key in own):
+        return ""
+    ours, theirs = (fmean(saved[key]["accuracy"][-1] for key in own) for own in keys)
+    return (
+        f"The mean accuracy of {len(SEEDS)} seeds, each with its own split and first weights, is {ours:.1%} with "
+        f"fabric-fl and {theirs:.1%} with TensorFlow Federated."
+    )
+
+
+def targets(saved: Saved) -> str:
+    """Return the table of targets for fabric-fl with scores."""
+    runs = compared(saved)
+    if "fabric-fl" not in runs:
+        return ""
+    limits = [("time", "seconds", name, limit) for name, limit in _TIME_TARGETS.items()]
+    limits += [("memory", "megabytes", name, 1) for name in ("tff", "flower")]
+    rows = []
+    for what, field, name, limit in limits:
+        if name in runs:
+            ratio = runs["fabric-fl"][1][field] / runs[name][1][field]
+            mark = "holds" if ratio <= limit else "**missed**"
+            rows.append((f"{what} / that of {runs[name][0].label}", f"{ratio:.2f}", f"≤ {limit}", mark))
+    return _table(("fabric-fl, with scores", "value", "target", ""), rows) if rows else ""
+
+
+def convergence(saved: Saved) -> str:
+    """Return the table of algorithms."""
+    cells: dict[str, dict[str, str]] = {}
+    for split in SPLIT_NAMES:
+        for run, shares in converged(saved, split):
+            cells.setdefault(run.label, {})[split] = f"{fmean(shares[-_LAST:]):.1%} after {len(shares)} rounds"
+    rows = [(label, *(own.get(split, "") for split in SPLIT_NAMES)) for label, own in cells.items()]
+    return _table(("", *SPLIT_NAMES.values()), rows) if rows else ""
+
+
+def best_settings(saved: Saved) -> str:
+    """Return a sentence with the fields of the best algorithm on the first split."""
+    run, _ = max(converged(saved, "dirichlet"), key=lambda each: fmean(each[1][-_LAST:]))
+    fields = (f"`{name}: {json.dumps(run.fields[name])}`" for name in ("training", "server") if name in run.fields)
+    return (
+        f"If your organisations have uneven shares of the classes, start with {run.label}: "
+        + " and ".join(fields).replace('"', "")
+        + ". It was the best of the algorithms [on Fashion-MNIST](measured.md#algorithms-for-uneven-organisations)."
+    )
+
+
+def _outcome(record: Mapping[str, Any]) -> str:
+    return f"{record['accuracy'][-1]:.1%} in {record['seconds']:.0f} s"
+
+
+def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    lines = [f"| {' | '.join(cells)} |" for cells in (headings, *rows)]
+    return "\n".join([lines[0], "|---|" + "--:|" * (len(headings) - 1), *lines[1:]])

@@ -1,0 +1,52 @@
+"""The splits of Fashion-MNIST, and what the manual says of the saved runs."""
+
+import numpy as np
+import pytest
+
+from bench import results
+from bench.fashion import data, report
+from bench.fashion.runs import COMPARISON, CONVERGENCE
+
+LABELS = np.arange(3000) % 10
+
+
+@pytest.mark.parametrize("organisations", [5, 10, 17])
+@pytest.mark.parametrize("split", data.SPLITS)
+def test_a_split_gives_each_image_to_one_organisation(split, organisations):
+    parts = data.SPLITS[split](LABELS, organisations, 4)
+
+    assert len(parts) == organisations
+    assert sorted(np.concatenate(parts)) == list(range(len(LABELS)))
+    assert ({len(set(LABELS[rows])) for rows in parts} == {2}) == (split == "two-classes")
+
+
+def test_the_pages_show_the_saved_runs_and_these_have_the_current_settings():
+    saved = report.read(report.FILE)
+    settings = {run.key: run.settings for run in (*COMPARISON, *CONVERGENCE)}
+
+    assert [key for key, record in saved.items() if record["settings"] != settings.get(key)] == []
+    for path, text in report.blocks(saved).items():
+        assert results.block("fashion", text) in (results.ROOT / path).read_text()
+
+
+def test_tables_sentences_and_pictures_follow_from_the_runs(tmp_path):
+    file = tmp_path / "runs.json"
+    seconds = {"fabric-fl": 60, "steps": 40, "tff": 200, "flower": 80}
+    last = {"fedadam": 0.88, "pooled": 0.7, "tff": 0.83}
+    for run in (*COMPARISON, *CONVERGENCE):
+        best = 0.9 if run.name == "pooled" else 0.5
+        accuracy = [] if run.name == "steps" else [best] * 5 + [last.get(run.name, 0.8 + run.seed / 100)] * 5
+        measured = {"seconds": seconds.get(run.name, 70), "processor_seconds": 99, "megabytes": 1200}
+        report.save(file, run.key, measured | {"accuracy": accuracy})
+
+    printed, pages = report.write(file), report.blocks(report.read(file))
+
+    assert "bare training steps | 1.50 | ≤ 1.15 | **missed** |" in printed
+    assert "Federated's simulation | 0.30 | ≤ 0.4 | holds |" in printed
+    assert "fabric-fl reaches 80.0% in 60 s" in pages["README.md"]
+    assert "| Flower's simulation | 80.0% | 80 s | 1.2 GB |" in pages["docs/measured.md"]
+    assert "81.0% with fabric-fl and 83.0% with TensorFlow Federated" in pages["docs/measured.md"]
+    assert "five epochs in a row reach 90.0%" in pages["docs/measured.md"]
+    assert "before tuning" not in pages["docs/measured.md"]
+    assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/models.md"]
+    assert sorted(path.name for path in tmp_path.glob("*.png")) == ["convergence.png", "fashion.png"]

@@ -6,6 +6,7 @@ import pytest
 from contract.contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario
 from mirrored import RecordedLedger
 from served_pages import ServedPages
+from waiting import wait_for
 
 from fabric_fl.cli import coordinator
 from fabric_fl.errors import FabricFLError
@@ -45,6 +46,17 @@ def test_an_auditor_creates_no_task(pages):
 @pytest.mark.parametrize(("path", "number"), [(f"/tasks/{TASK}/proof", "99"), ("/tasks/none/proof", "")])
 def test_recomputation_of_an_unknown_task_or_round_is_a_404(pages, path, number):
     assert pages.post(path, f"number={number}").status == 404
+
+
+def test_a_recomputed_round_that_differs_is_shown_with_its_remarks(pages, monkeypatch):
+    differing = RecomputedRound(1, "a" * 64, "b" * 64, "differs", ("another model", "another payment"))
+    monkeypatch.setattr(pages.acting, "recompute", lambda task, number: [differing])
+    path = f"/tasks/{TASK}/proof"
+
+    assert pages.post(path).status == 303
+    wait_for(lambda: "<progress" not in pages.get(path).text, 60)
+
+    assert "another model; another payment" in pages.get(path).text
 
 
 def test_there_is_no_audit_file_of_an_unknown_task(pages):

@@ -78,7 +78,7 @@ class InterpretedQuestion:
     """A draft question: the interpreted table, the open points, and once these are settled the schema and plan.
 
     Attributes:
-        said: The analyst's answers, completed by the program's guesses.
+        form: The analyst's answers, completed by the program's guesses.
         look: Preview of the columns that the question uses.
         columns: All columns that the question can use.
         left_out: The other columns of the table.
@@ -94,7 +94,7 @@ class InterpretedQuestion:
         advice: A warning that the question has too many columns; empty if it does not.
     """
 
-    said: QuestionForm
+    form: QuestionForm
     look: TablePreview
     columns: tuple[CandidateColumn, ...]
     left_out: tuple[LeftOut, ...]
@@ -128,12 +128,12 @@ class InterpretedQuestion:
     @property
     def question(self) -> str:
         """The question in words."""
-        form, called = self.said, self.called
+        form, called = self.form, self.called
         return self.wording(form.kind).format(about=called.get(form.about), target=called[form.target])
 
     def wording(self, kind: str) -> str:
         """Return a kind of question about this outcome, with the blanks `{about}` and `{target}`."""
-        target = next(column.line.column for column in self.columns if column.line.name == self.said.target)
+        target = next(column.line.column for column in self.columns if column.line.name == self.form.target)
         return wording(kind, is_number=isinstance(target, Number))
 
 
@@ -162,14 +162,14 @@ class _QuestionBuilder:
         self._path = path
         self._columns = columns
         self._history = history
-        self._said = columns.said
-        self._others = [name for name in columns.fields if name not in (self._said.target, self._said.time)]
+        self._form = columns.form
+        self._others = [name for name in columns.fields if name not in (self._form.target, self._form.time)]
 
     def run(self) -> InterpretedQuestion:
         columns = self._columns
         full_preview, table = self._look([*columns.fields])
         unfit = {need.column for need in full_preview.needs if not need.field.startswith("answer.")}
-        form = self._said = self._guessed(set() if columns.keeps_reading else unfit)
+        form = self._form = self._guessed(set() if columns.keeps_reading else unfit)
         used = form.used or ()
         look, table = self._look(used) if 1 < len(used) < len(columns.fields) else (full_preview, table)
         lines = {line.name: line for line in (*full_preview.lines, *look.lines)}
@@ -198,7 +198,7 @@ class _QuestionBuilder:
 
     def _guessed(self, unfit: set[str]) -> QuestionForm:
         """Return the analyst's answers, completed with the likeliest kind of question and the columns that it uses."""
-        form, others = self._said, self._others
+        form, others = self._form, self._others
         groups = [name for name in others if self._columns.fields[name]["kind"] != NUMBER]
         treatments = [name for name in groups if has_word(name, TREATMENTS)]
         is_likely = {SOON: bool(form.time), OFTEN: bool(treatments)}
@@ -220,15 +220,15 @@ class _QuestionBuilder:
         )
 
     def _fits(self, kind: str) -> bool:
-        outcome = self._columns.fields[self._said.target]["kind"]
+        outcome = self._columns.fields[self._form.target]["kind"]
         if kind == SOON:
             return outcome == YES_NO and bool(self._columns.times) and len(self._columns.fields) > 2
-        is_coded = outcome == CATEGORY and self._columns.has_two_values(self._said.target) and self._said.kind == WHO
+        is_coded = outcome == CATEGORY and self._columns.has_two_values(self._form.target) and self._form.kind == WHO
         return kind == WHO or outcome != CATEGORY or is_coded
 
     def _needs(self, understood: InterpretedQuestion, table: Table | None) -> Iterator[OpenQuestion]:
         """Yield the points to decide about the question itself. `table` is None while the table has open points."""
-        form, used = self._said, self._said.used or ()
+        form, used = self._form, self._form.used or ()
         if form.kind not in understood.fits:
             needed = _OUTCOME_NEEDED.get(form.kind, "an outcome that is yes or no, or a number")
             yield OpenQuestion("", f"This question needs {needed}.", "Choose another outcome, or ask something else.")
@@ -254,7 +254,7 @@ class _QuestionBuilder:
             yield OpenQuestion("trial", text, why, _TRIAL, chosen=form.trial, stays=True)
 
     def _about_time(self, table: Table | None) -> Iterator[OpenQuestion]:
-        time = self._said.time
+        time = self._form.time
         if not time:
             options = [Option(name, self._columns.labels[name]) for name in self._columns.times]
             why = "It is the time until the outcome, or until the person was last seen."
@@ -268,7 +268,7 @@ class _QuestionBuilder:
 
     def _planned(self, understood: InterpretedQuestion, table: Table) -> InterpretedQuestion:
         """Return the question with what it can detect; if nothing is open, also with its schema, model and plan."""
-        form, labels = self._said, self._columns.labels
+        form, labels = self._form, self._columns.labels
         kind = self._model()
         columns = [name for name in form.used or () if name not in (form.target, form.time)]
         if form.kind != WHO and kind != "trees":
@@ -315,7 +315,7 @@ class _QuestionBuilder:
 
     def _model(self) -> str:
         """Return the kind of model that answers the question."""
-        form, target = self._said, self._columns.fields[self._said.target]
+        form, target = self._form, self._columns.fields[self._form.target]
         if kind := {SOON: "cox", WHO: "summary", NEXT: "trees" * form.trees}.get(form.kind):
             return kind
         if target["kind"] != NUMBER:
@@ -413,7 +413,7 @@ def task_file(
         message: A message to the other organisations.
         population: The patients, if the analyst was not asked about them.
     """
-    form, labels = understood.said, {column.line.name: column.label for column in understood.columns}
+    form, labels = understood.form, {column.line.name: column.label for column in understood.columns}
     words = f"{labels.get(form.about, form.kind)} {labels[form.target]}"
     name = re.sub(r"[^a-z0-9]+", "-", words.lower()).strip("-")[:40].strip("-") or "question"
     number = 1

@@ -74,7 +74,7 @@ class Columns:
             out of the schema, because they may mean the opposite in another organisation.
 
     Attributes:
-        said: The analyst's answers, completed by the guesses.
+        form: The analyst's answers, completed by the guesses.
         fields: By name, the fields of each column as a schema's file has them.
         dates: The headers of the columns with dates.
         needs: The answers that are invalid and must be corrected.
@@ -88,9 +88,9 @@ class Columns:
         self._path = path
         self.keeps_reading = keeps_reading
         self.needs: list[OpenQuestion] = []
-        self.said, self.draft = self._drafted(form)
+        self.form, self.draft = self._drafted(form)
         if kinds := self._earlier_kinds():
-            self.said, self.draft = self._drafted(replace(self.said, kinds=kinds | dict(self.said.kinds)))
+            self.form, self.draft = self._drafted(replace(self.form, kinds=kinds | dict(self.form.kinds)))
         self.dates = [header for header, why in self.draft.left_out.items() if why == DATES]
         self.fields = {str(column["name"]): self._corrected(column) for column in self.draft.columns}
         self._add_age()
@@ -104,7 +104,7 @@ class Columns:
             name
             for name, column in self.fields.items()
             if column["kind"] == NUMBER and column.get("unit", "days") in SPANS and float(column["low"]) >= 0
-            if name != self.said.target and not _is_age(name) and "%" not in name
+            if name != self.form.target and not _is_age(name) and "%" not in name
         ]
 
     def has_two_values(self, name: str) -> bool:
@@ -118,12 +118,12 @@ class Columns:
             return ()
         if "units" in fields:
             return (fields["unit"], *fields["units"])
-        is_time = name == self.said.time or has_word(name, _TIMES)
+        is_time = name == self.form.time or has_word(name, _TIMES)
         return SPANS[::-1] if fields.get("unit") in SPANS or ("unit" not in fields and is_time) else ()
 
     def left_out(self) -> Iterator[LeftOut]:
         """Yield the other columns of the table."""
-        form = self.said
+        form = self.form
         for header, why in self.draft.left_out.items():
             if why != DATES:
                 yield LeftOut(header, why, "identifies" if why == PERSONAL else "text")
@@ -134,12 +134,12 @@ class Columns:
 
     def schema(self, names: Collection[str]) -> Schema:
         """Return the schema with these columns."""
-        return parse_schema(self._text([self.fields[name] for name in self.fields if name in names], self.said.target))
+        return parse_schema(self._text([self.fields[name] for name in self.fields if name in names], self.form.target))
 
     def reading(self, names: Collection[str]) -> ReadingOptions:
         """Return how these columns are read."""
         columns = {header: name for name, header in self.draft.headers.items() if name in names}
-        return replace(self.said.reading, columns=columns).without(self.fields.keys() - {*names})
+        return replace(self.form.reading, columns=columns).without(self.fields.keys() - {*names})
 
     def shared(self, table: Table) -> str:
         """Return the schema's file for all organisations: with labels, and with the typical values of this table."""
@@ -152,7 +152,7 @@ class Columns:
                 low, high = max(typical[0], float(column.low)), min(typical[1], float(column.high))
                 fields |= {"usual": [_number(str(low)), _number(str(high))]} if low < high else {}
             columns.append(fields)
-        return self._text(columns, self.labels[self.said.target])
+        return self._text(columns, self.labels[self.form.target])
 
     def _text(self, columns: Sequence[Mapping[str, Any]], target: str) -> str:
         missing = [word for word in self.draft.missing if word in NOTHING]  # Other words are specific to this table.
@@ -186,7 +186,7 @@ class Columns:
         for column in self.draft.columns:
             name, kind = str(column["name"]), column["kind"]
             drafted[name] = {kind, kind if kind == NUMBER else self._with_meanings(name, dict(column))["kind"]}
-        earlier = self.said.earlier
+        earlier = self.form.earlier
         return {
             name: earlier[name]["kind"]
             for name in drafted
@@ -197,8 +197,8 @@ class Columns:
         """Return a column's fields with what its header explains and what the analyst has said."""
         name, fields = str(column["name"]), dict(column)
         if fields["kind"] != NUMBER:
-            return fields if name in self.said.kinds else self._with_meanings(name, fields)
-        unit = self.said.reading.units.get(name) or self.said.earlier.get(name, {}).get("unit", "")
+            return fields if name in self.form.kinds else self._with_meanings(name, fields)
+        unit = self.form.reading.units.get(name) or self.form.earlier.get(name, {}).get("unit", "")
         if "units" not in fields and unit in self.units(name) and unit != fields.get("unit"):
             fields |= {"unit": unit, "low": UNANSWERED, "high": UNANSWERED}
         around = self.draft.around.get(name, ("", ""))
@@ -213,7 +213,7 @@ class Columns:
         """Return a column of words with the levels of its legend. An outcome with two words becomes yes or no."""
         levels = fields.get("levels", ())
         legend = split_legend(name)[1] if self.keeps_reading else {}
-        is_outcome = name == self.said.target and self.said.kind != WHO
+        is_outcome = name == self.form.target and self.form.kind != WHO
         has_two = len(levels) == 2 and all(isinstance(level, str) for level in levels)
         if (is_outcome and has_two) or (legend and {*map(folded, legend.values())} <= YES | NO):
             return {"name": name, "kind": YES_NO}
@@ -225,8 +225,8 @@ class Columns:
 
     def _range(self, name: str, unit: str) -> tuple[str, str]:
         """Return the plausible range that the analyst has given; empty texts if there is none, or it is invalid."""
-        earlier = self.said.earlier.get(name, {})
-        low, high = self.said.ranges.get(
+        earlier = self.form.earlier.get(name, {})
+        low, high = self.form.ranges.get(
             name, (earlier["low"], earlier["high"]) if earlier.get("unit") == unit else ("", "")
         )
         with suppress(ValueError):
@@ -240,35 +240,35 @@ class Columns:
 
     def _add_age(self) -> None:
         """Count the age in years if the table has a date of birth instead."""
-        born, aged = self.said.born, self.said.aged
+        born, aged = self.form.born, self.form.aged
         has_age = AGE in map(str.lower, self.fields)
         born = born or next(filter(is_birthday, self.dates), "")
         others = [date for date in self.dates if date != born]
         if has_age or born not in self.dates or not others:
-            self.said = replace(self.said, born=born if born in ("-", *self.dates) else "", aged="")
+            self.form = replace(self.form, born=born if born in ("-", *self.dates) else "", aged="")
             return
-        aged = next(date for date in (aged, self.said.since, *others) if date in others)
-        self.said = replace(self.said, born=born, aged=aged)
+        aged = next(date for date in (aged, self.form.since, *others) if date in others)
+        self.form = replace(self.form, born=born, aged=aged)
         self.fields[AGE] = _span(AGE, born, aged, self._range(AGE, "years"), "years", "120")
 
     def _add_time(self) -> None:
         """Count the time between two dates, and choose the column with the time until the outcome."""
-        said, dates = self.said, [date for date in self.dates if date != self.said.born]
+        form, dates = self.form, [date for date in self.dates if date != self.form.born]
         since = until = counted = ""
         if len(dates) > 1:
-            since = said.since if said.since in dates else dates[0]
-            until = next(date for date in (said.until, *reversed(dates)) if date in dates and date != since)
-            if not said.since and self._is_later(since, until):
+            since = form.since if form.since in dates else dates[0]
+            until = next(date for date in (form.until, *reversed(dates)) if date in dates and date != since)
+            if not form.since and self._is_later(since, until):
                 since, until = until, since
             counted = TIME if TIME not in self.fields else f"{TIME}, in days"
             self.fields[counted] = _span(counted, since, until, self._range(counted, "days"))
         named = (name for name in self.times if has_word(name, _TIMES))
-        time = next((name for name in (said.time, counted, *named) if name in self.times), "")
-        self.said = replace(said, since=since, until=until, time=time)
+        time = next((name for name in (form.time, counted, *named) if name in self.times), "")
+        self.form = replace(form, since=since, until=until, time=time)
 
     def _is_later(self, since: str, until: str) -> bool:
         """Return whether the first of two dates is the later one in most records."""
-        counts, target = [], self.said.target
+        counts, target = [], self.form.target
         for first, last in ((since, until), (until, since)):
             schema = parse_schema(self._text([_span(TIME, first, last), self.fields[target]], target))
             try:
@@ -283,12 +283,12 @@ class Columns:
         taken = {heading(name): name for name in (*self.fields, *filter(None, [self.draft.group]))}
         for name in self.fields if self.keeps_reading else ():
             proposed = "Follow-up time" if name == TIME else split_legend(name)[0]
-            said = " ".join(self.said.labels.get(name, "").split())[:_LONGEST_LABEL]
-            for label in filter(None, (said, proposed)):
+            entered = " ".join(self.form.labels.get(name, "").split())[:_LONGEST_LABEL]
+            for label in filter(None, (entered, proposed)):
                 if heading(label) and label.isprintable() and taken.setdefault(heading(label), name) == name:
                     labels[name] = label
                     break
-                if label == said:
+                if label == entered:
                     why = "Under “Change”, enter a name that has letters and that no other column has."
                     self.needs.append(OpenQuestion("", f"“{name}” cannot be called “{label}”.", why, column=name))
         return labels
@@ -318,7 +318,7 @@ def _span(
     name: str, since: str, until: str, within: tuple[str, str] = ("", ""), unit: str = "days", most: str = "20000"
 ) -> dict[str, Any]:
     """Return the column of the time between two dates."""
-    low, high = (_number(said or usual) for said, usual in zip(within, ("0", most), strict=True))
+    low, high = (_number(entered or usual) for entered, usual in zip(within, ("0", most), strict=True))
     return {"name": name, "kind": NUMBER, "unit": unit, "low": low, "high": high, "since": [since], "until": [until]}
 
 

@@ -335,10 +335,10 @@ class LifeTable(GroupedSurvival):
         for steps, groups in ended.items():
             start, end = (f"{time:g} {unit}".rstrip() for time in result.borders[steps:][:2])
             every = len(groups) == len(result.curves)
-            whose = "" if every else f" of {' and '.join(groups)}"
-            curves = f"curve{whose}" if len(groups) == 1 else f"curves{whose}"
+            of_groups = "" if every else f" of {' and '.join(groups)}"
+            curves = f"curve{of_groups}" if len(groups) == 1 else f"curves{of_groups}"
             sentence = (
-                f"The {curves} end{'s' * (len(groups) == 1)} at {start}" if steps else f"There is no curve{whose}"
+                f"The {curves} end{'s' * (len(groups) == 1)} at {start}" if steps else f"There is no curve{of_groups}"
             )
             shorter = "" if steps else " Shorter steps, which `step` names in a new task, would give one."
             yield f"{sentence}: by {end}, more than half of those who were still watched had left observation.{shorter}"

@@ -168,8 +168,8 @@ class _QuestionHandlers:
         """Begin a question about a table that has arrived. A correction begins as the earlier question."""
         who, replaces = logged_in(request).actor, request.query_params.get("replaces", "")
         file = self._files.of(who, form(await request.body()).get("file", ""))
-        said, invited = self._initial_form(replaces), self._to_correct(replaces)[0].trainers if replaces else ()
-        draft = self._drafts.create(file.id, file.name, who, said)
+        initial, invited = self._initial_form(replaces), self._to_correct(replaces)[0].trainers if replaces else ()
+        draft = self._drafts.create(file.id, file.name, who, initial)
         self._drafts.save(replace(draft, asked=tuple(invited)))
         return RedirectResponse(f"/ask/{draft.id}", 303)
 
@@ -189,7 +189,7 @@ class _QuestionHandlers:
         shown = (await self._try_understanding(self._own_draft(request)))[0]
         draft = self._own_draft(request)  # another form may have been stored meanwhile
         if not draft.task:
-            self._drafts.save(replace(draft, said=draft.said.with_form(fields, shown.said if shown else draft.said)))
+            self._drafts.save(replace(draft, said=draft.said.with_form(fields, shown.form if shown else draft.said)))
         return RedirectResponse(f"/ask/{draft.id}{'/plan' if fields.get('next') else ''}", 303)
 
     async def change_file(self, request: Request) -> Response:
@@ -298,8 +298,8 @@ class _QuestionHandlers:
         return task, terms
 
     def _initial_form(self, replaces: str) -> QuestionForm:
-        said = QuestionForm.correcting(replaces, self._to_correct(replaces)[1]) if replaces else QuestionForm()
-        return replace(said, reading=ReadingOptions(missing=self._choices.missing_words))
+        initial = QuestionForm.correcting(replaces, self._to_correct(replaces)[1]) if replaces else QuestionForm()
+        return replace(initial, reading=ReadingOptions(missing=self._choices.missing_words))
 
     async def _understand(self, draft: Draft) -> InterpretedQuestion:
         file, history = self._files.find(draft.file), None

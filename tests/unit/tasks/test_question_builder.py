@@ -51,11 +51,11 @@ def table(tmp_path):
 def answered(path, said, **form):
     """Return a question after a form, and with harmless answers about the study's design."""
     seen = understand(path, said)
-    said = said.with_form(form, seen.said)
+    said = said.with_form(form, seen.form)
     seen = understand(path, said)
     design = {need.field: "no" if "else end" in need.text else "yes" for need in seen.open if need.stays}
     return (
-        understand(path, said.with_form(design | {"trees": "1"} if said.trees else design, seen.said))
+        understand(path, said.with_form(design | {"trees": "1"} if said.trees else design, seen.form))
         if design
         else seen
     )
@@ -142,15 +142,15 @@ def test_control_group_is_suggested_only_for_a_word_such_as_placebo(table, group
 
 def test_a_column_stays_in_use_when_another_one_is_asked_about(table):
     path = table(records())
-    shown = understand(path, QuestionForm()).said
+    shown = understand(path, QuestionForm()).form
     said = QuestionForm().with_form({"columns": "1", "about": "Age", "use:Age": "1"}, shown)
     assert shown.about == "Therapy"
-    assert "Therapy" in understand(path, said).said.used
+    assert "Therapy" in understand(path, said).form.used
 
 
 def test_an_answer_about_randomisation_does_not_count_for_another_column(table):
     said = QuestionForm(trial="yes")
-    shown = understand(table(records()), said).said
+    shown = understand(table(records()), said).form
 
     assert said.with_form({"about": "Therapy", "trial": "yes"}, shown).trial == "yes"
     assert said.with_form({"about": "Age", "trial": "yes"}, shown).trial == ""
@@ -161,7 +161,7 @@ def test_a_column_that_was_not_known_on_the_first_day_stops_the_question(table):
     seen = understand(path, said)
     form = {need.field: "no" for need in seen.open}
 
-    stopped = understand(path, said.with_form(form, seen.said))
+    stopped = understand(path, said.with_form(form, seen.form))
 
     assert stopped.schema == ""
     assert stopped.open[0].text.startswith("People who got therapy later had to survive until then")
@@ -178,7 +178,7 @@ def test_detectable_difference_names_the_compared_groups(table):
 def test_wide_table_uses_only_the_questions_columns_and_warns_of_too_many(table):
     path = table(records(**{f"Sign {each}": lambda number, each=each: number // each % 2 for each in range(2, 16)}))
 
-    assert understand(path, QuestionForm()).said.used == ("Relapse", "Therapy", "time until then")
+    assert understand(path, QuestionForm()).form.used == ("Relapse", "Therapy", "time until then")
     assert understand(path, QuestionForm(kind=ALONG)).advice.startswith(
         "Use at most twelve columns."
     )  # 3 · 40 relapses
@@ -189,7 +189,7 @@ def test_remarks_are_not_used_and_age_is_not_taken_for_a_follow_up_time(table):
         table(without_dates(records(Remarks=lambda number: ("ok", "call")[number % 5 > 0]))), QuestionForm()
     )
 
-    assert "Remarks" not in seen.said.used
+    assert "Remarks" not in seen.form.used
     assert (seen.times, SOON in seen.fits) == ((), False)
 
 
@@ -213,7 +213,7 @@ def test_date_columns_are_ordered_chronologically(table):
     turned = ({"Last seen": row.pop("Last seen"), **row} for row in records())
     seen = understand(table(turned), QuestionForm(trial="no"))
 
-    assert (seen.said.since, seen.said.until) == ("Surgery", "Last seen")
+    assert (seen.form.since, seen.form.until) == ("Surgery", "Last seen")
 
 
 def test_numeric_outcome_codes_are_asked_about_and_kept_out_of_the_schema(table):
@@ -330,7 +330,7 @@ def test_the_age_is_counted_from_a_date_of_birth(table):
     seen = understand(table(rows), QuestionForm(trial="no"))
 
     assert column(seen, "age").first == ["80 years", "79 years", "78 years"]  # on 1, 2 and 3 March 2020
-    assert (seen.said.born, seen.said.aged, seen.said.since) == ("Born", "Surgery", "Surgery")
+    assert (seen.form.born, seen.form.aged, seen.form.since) == ("Born", "Surgery", "Surgery")
     assert column(understand(table(rows), QuestionForm(born="Surgery")), "age").dates == ("Surgery", "Last seen")
 
 

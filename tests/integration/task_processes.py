@@ -6,17 +6,20 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
 import devnet_tasks
-from organisations import ORGANISATIONS, task_specification
+from organisations import ORGANISATIONS, task_specification, trainer
 from soaking import SOAKING
 from waiting import wait_for
 
+from fabric_fl import Participant
 from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger
 from fabric_fl.network import lifecycle
@@ -51,6 +54,25 @@ class Network:
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         self.processes.append(process)
         return process
+
+    @contextmanager
+    def others_in_threads(self, task: str) -> Iterator[None]:
+        """Let the first and the third organisation take part to the end, in threads, which start faster."""
+        stop = threading.Event()
+
+        def take_part(index: int) -> None:
+            with Participant.connect(self.folders[index], trainer=trainer(index)) as me:
+                me.run(task, stop=stop)
+
+        with ThreadPoolExecutor(2) as pool:
+            jobs = [pool.submit(take_part, index) for index in (0, 2)]
+            try:
+                yield
+                assert not wait(jobs, timeout=90).not_done
+            finally:
+                stop.set()
+                for job in jobs:
+                    job.result()  # A job's failure explains why the test waited in vain.
 
     def ended(self, processes: Sequence[subprocess.Popen[str]]) -> list[str]:
         """Return what those of the processes said that have ended."""

@@ -62,7 +62,8 @@ def trials(
     folder = tmp_path_factory.mktemp("faults")
     patience_s = min(max(12, round(3 * undisturbed_s(tasks))), 30)
     started = [Trial(number, fault, tasks, worker, folder, patience_s) for number, fault in enumerate(FAULTS, start=1)]
-    with ThreadPoolExecutor(AT_ONCE) as pool:
+    with ThreadPoolExecutor(AT_ONCE) as pool, pytest.MonkeyPatch.context() as patch:
+        patch.setattr("fabric_fl.jobs.runner.POLL_S", 3.0)  # events wake the jobs, and most of them only wait
         assert [failure for failure in pool.map(Trial.outcome_of_run, started) if failure] == []
     return started
 

@@ -34,10 +34,10 @@ def test_an_organisation_killed_after_a_step_goes_on_to_the_same_digests(
 ) -> None:
     task = f"killed-{steps[0]}-{len(steps)}"
     network.create_task(task, rounds=3)
-    others = [network.start(0, task), network.start(2, task)]
-    for _ in network.kill_after(task, steps):
-        pass
-    finish([*others, network.start(1, task)])
+    with network.others_in_threads(task):
+        for _ in network.kill_after(task, steps):
+            pass
+        finish([network.start(1, task)])
     assert network.digests(task) == undisturbed(task, tmp_path, rounds=3)
 
 
@@ -46,12 +46,12 @@ def test_an_organisation_killed_between_its_digest_and_its_file_hands_the_file_o
 ) -> None:
     task, ledger = "killed-sealed", network.ledgers["Org1MSP"]
     network.create_task(task, sending="sealed", patience_s=300)
-    others = [network.start(0, task), network.start(2, task)]
-    for _ in network.kill_after(task, ["submitted"]):
-        wait_for(lambda: ledger.status(task).sealed, 60)
-        sent = ledger.status(task).reveals["Org2MSP"].digest
-        assert not BlobStore(ConnectionProfile.load(network.folders[1]).participant.store).has(sent)
-    finish([*others, network.start(1, task)])
+    with network.others_in_threads(task):
+        for _ in network.kill_after(task, ["submitted"]):
+            wait_for(lambda: ledger.status(task).sealed, 60)
+            sent = ledger.status(task).reveals["Org2MSP"].digest
+            assert not BlobStore(ConnectionProfile.load(network.folders[1]).participant.store).has(sent)
+        finish([network.start(1, task)])
     assert ledger.update(task, 1, "Org2MSP").reveal.digest == sent
     assert network.digests(task) == undisturbed(task, tmp_path)
 
@@ -60,11 +60,11 @@ def test_an_organisation_killed_between_its_digest_and_its_file_hands_the_file_o
 def test_an_organisation_killed_after_the_commit_changes_no_digest(step: str, network: Network, tmp_path: Path) -> None:
     task = f"killed-{step}"
     network.create_task(task)
-    others = [network.start(0, task), network.start(2, task)]
-    victim = network.start(1, task, step)
-    victim.wait(timeout=90)  # whether it is this one that commits or opens depends on who is faster
-    again = [] if victim.returncode == 0 else [network.start(1, task)]
-    finish([*others, *again])
+    with network.others_in_threads(task):
+        victim = network.start(1, task, step)
+        victim.wait(timeout=90)  # whether it is this one that commits or opens depends on who is faster
+        again = [] if victim.returncode == 0 else [network.start(1, task)]
+        finish(again)
     assert network.digests(task) == undisturbed(task, tmp_path)
 
 

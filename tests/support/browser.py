@@ -13,7 +13,20 @@ import pytest
 
 CHROMIUM = shutil.which("chromium")
 needs_chromium = pytest.mark.skipif(CHROMIUM is None, reason="chromium is not on PATH: the pages were not looked at")
+# Even without a screen, Chromium draws its own toolbar and address bar, and makes a new frame for each document. That
+# takes half of its processor time.
+_COSTLY_FEATURES = ("WebUIOmniboxPopup", "WebUIOmniboxAimPopup", "RenderDocument")
+# Playwright turns these off, among them those that would call other hosts. But only the last --disable-features counts.
+_DISTURBING_FEATURES = (
+    *("AimEnabled", "AvoidCorsURLLoaderRestartOnRedirect", "AvoidUnnecessaryBeforeUnloadCheckSync"),
+    *("DestroyProfileOnBrowserClose", "HttpsFirstBalancedModeAutoEnable", "HttpsUpgrades", "LensOverlay"),
+    *("MediaRouter", "NetworkTimeServiceQuerying", "OptimizationHints", "PaintHolding", "PreconnectToSearch"),
+    *("SuppressFullscreenFromUnfocusedView", "ThirdPartyStoragePartitioning"),
+)
 _ARGUMENTS = (
+    "--kiosk",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1",  # whatever features are on
+    f"--disable-features={','.join(_COSTLY_FEATURES + _DISTURBING_FEATURES)}",
     "--disable-gpu",
     "--disable-quic",
     "--no-first-run",

@@ -6,12 +6,13 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from organisations import ORGANISATIONS, Consortium, task_specification, trainer
 
 from fabric_fl import Participant
-from fabric_fl.aggregation import AggregationWorker
+from fabric_fl.aggregation import aggregate, leave_one_out_models
 from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger
 from fabric_fl.testing import Network
@@ -105,9 +106,9 @@ def three_organisations(
 
 def undisturbed(task: str, folder: Path, **changes: Any) -> list[str]:
     """Return the digests of the same task on a ledger in memory, where nothing goes wrong."""
-    with AggregationWorker() as worker:  # one process sums for all three
-        consortium = Consortium(folder, task, worker)
-        consortium.create_task(**({"rounds": 1, "k": 3, "min_updates": 3, "patience_s": 60} | changes))
-        consortium.run()
+    in_process = SimpleNamespace(aggregate=aggregate, leave_one_out_models=leave_one_out_models)
+    consortium = Consortium(folder, task, in_process)
+    consortium.create_task(**({"rounds": 1, "k": 3, "min_updates": 3, "patience_s": 60} | changes))
+    consortium.run()
     ledger = consortium.ledgers["Org1MSP"]
     return [ledger.model(task, j).digest for j in range(ledger.latest_model(task).j + 1)]

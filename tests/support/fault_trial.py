@@ -7,7 +7,7 @@ import re
 import threading
 import time
 from collections.abc import Iterator, Sequence
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
@@ -275,8 +275,9 @@ class Trial:
         return "; ".join([*parts, f"committed from {who}{wrong}"])
 
 
+@cache
 def versions(ledger: FLLedger, key: str) -> list[RecordVersion]:
-    """Return all that was ever written under a key; nothing where that was nothing."""
+    """Return all that was ever written under a key of a finished task; an empty list if the key was never written."""
     try:
         return list(ledger.history(key))
     except LedgerRefused as refusal:

@@ -29,6 +29,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── DraftMissing                     the draft of a question does not exist
     ├── ExampleError                     a process of an example failed
     ├── ExamplesMissingError             the examples' data is not installed
+    ├── ExposureError                    a masked task would, with other tasks, reveal an organisation's update
     ├── FileRefused                      a table cannot be added, or is no longer stored
     ├── GatewayError                     a call to the ledger failed
     │   ├── CommitError                  committed as invalid: decide anew
@@ -39,6 +40,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   │   └── BlockMissing             the peer does not have the block to begin with
     │   └── SubmitError                  perhaps not sent: submit the same transaction again
     ├── IdentityExists                   a key would be overwritten
+    ├── JobError                         a job cannot be started or stopped from the web interface
     ├── JobRunningError                  another process takes part in the task from the same private folder
     ├── JournalError                     the private folder cannot be read or written
     ├── KindOptionError                  a kind of model cannot be made with a task's options
@@ -76,12 +78,10 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── PasskeyError                     a passkey's signature is not valid
     ├── PeopleError                      the list of colleagues cannot be read or changed, or lacks a person
     ├── PlanError                        a task differs from its plan, or the plan has expired
-    ├── PartError                        a job cannot be started or stopped from the web interface
     ├── ProfileError                     an organisation's folder or profile is not valid
     ├── RoleMissing                      a person lacks the role for an action in the web interface
     ├── SchemaError                      a schema is not valid
     │   └── CrossingFileError            a file of a linked analysis is not valid
-    ├── ShownError                       a masked task would, with other tasks, reveal an organisation's update
     ├── SiteColumnError                  an analysis would reveal the totals of single organisations
     ├── SpentError                       the spent privacy budget is not known
     ├── TableError                       a table cannot be read, or does not fit the schema

@@ -418,7 +418,7 @@ class Participant:
         Raises:
             LedgerRefused: the task does not exist, this organisation is not registered, or the contract rejects a call
                 for a lasting reason.
-            ShownError: the sums of this task and of others would reveal an organisation's update, and `accept` does
+            ExposureError: the sums of this task and of others would reveal an organisation's update, and `accept` does
                 not waive that. This is checked once, before joining.
             JobRunningError: another process takes part in the task from the same private folder.
             ApprovalMissing: an approver of this organisation has declined the task or withdrawn an approval; or

@@ -131,6 +131,8 @@ class Kind:
         """Whether the result is a table of statistics, with no held-out records to measure a loss on."""
         return bool(self.results) and not self.holds_out
 
+    answers = is_analysis  # Released programs use this name.
+
     def fixed(self, trainers: int) -> dict[str, Any]:
         """Return the fields that the kind fixes in a task of so many trainers."""
         return {**({"k": trainers, "min_updates": trainers} if self.everybody else {}), **self.task}

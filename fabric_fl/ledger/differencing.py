@@ -55,6 +55,10 @@ class ExposureError(FabricFLError):
     code = "FL-MASK-SHOWN"
 
 
+ShownError = ExposureError
+"""The earlier name, which released programs use."""
+
+
 def masked_tasks(ledger: FLLedger) -> list[Task]:
     """Return the masked tasks on the ledger, except those that were cancelled before their first round."""
     waited = [head.task for head in ledger.records(Head, {"status": CANCELLED}) if (head.round, head.j) == (1, 0)]

@@ -30,7 +30,7 @@ def require_no_exposed_update(ledger: FLLedger, spec: Mapping[str, Any], ending:
         ending: ID of a task that the new one replaces. It is ignored if it has not started its first round.
 
     Raises:
-        ShownError: An update would be revealed. The error names the member, and how to avoid it.
+        ExposureError: An update would be revealed. The error names the member, and how to avoid it.
     """
     if not spec.get("masking"):
         return ()

@@ -60,7 +60,7 @@ def replace_task(
         accept: The checks to waive.
 
     Raises:
-        As `create_task`; ShownError before anything has changed.
+        As `create_task`; ExposureError before anything has changed.
     """
     old = newest_of(ledger, draft.spec["id"])
     if SITE_COLUMN not in waived(accept):

@@ -57,6 +57,10 @@ class JobError(FabricFLError):
     remedy = "`fabric-fl task list` shows the tasks."
 
 
+PartError = JobError
+"""The earlier name, which released programs use."""
+
+
 @dataclass(frozen=True)
 class DesiredJob:
     """A job that should be running until its task has ended.
@@ -126,7 +130,7 @@ class JobStore:
             reading: The reading options. They quote cells, so they are passed in a file: all users can read arguments.
 
         Raises:
-            PartError: A job for this task is already running.
+            JobError: A job for this task is already running.
         """
         if is_job_running(self._private, task):
             raise JobError(f"this organisation takes part in {task} already", remedy="Stop that job first.")
@@ -144,7 +148,7 @@ class JobStore:
         """Remove a desired job, and stop its process. Nothing is lost: it can resume later.
 
         Raises:
-            PartError: The running process was not started by the web interface. It keeps running.
+            JobError: The running process was not started by the web interface. It keeps running.
         """
         desired = self.desired_job(task)
         self._file(task).unlink(missing_ok=True)

@@ -88,6 +88,15 @@ def test_every_released_name_can_be_used_as_before(released):
     assert changed == []
 
 
+def test_released_names_outside_the_inventory_still_work():
+    """The manual names `Kind`, and the docstring of `fabric_fl.errors` lists the errors."""
+    kinds = importlib.import_module("fabric_fl.learning.kinds").KINDS
+
+    assert (kinds["survival"].answers, kinds["numpy-mlp"].answers) == (True, False)
+    assert importlib.import_module("fabric_fl.ledger.shown").ShownError.code == "FL-MASK-SHOWN"
+    assert importlib.import_module("fabric_fl.desk.parts").PartError.code == "FL-PART"
+
+
 def test_every_released_command_accepts_its_released_options(released):
     now = inventory.commands()
     changed = []

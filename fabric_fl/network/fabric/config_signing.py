@@ -168,7 +168,7 @@ def _verified_signature(text: str, change: bytes) -> configtx_pb2.ConfigSignatur
 
 
 def part_of_newcomer(newcomer: Organisation, root: str) -> dict[str, Any]:
-    """Return the argument `part` of `bootstrap_bundle.keep` for an organisation without orderers."""
+    """Return the argument `part` of `bootstrap_bundle.store_certificates` for an organisation without orderers."""
     return {"organisation": newcomer.name, "msp_id": newcomer.msp_id, "root": root, "orderers": {}}
 
 

@@ -99,7 +99,7 @@ class JobServices:
             unapproved: Whether its approval was withdrawn. A process that was started elsewhere then stops itself.
 
         Raises:
-            PartError: A process that was started elsewhere is taking part.
+            JobError: A process that was started elsewhere is taking part.
         """
         desired = self.jobs.desired_job(task)
         with suppress(JobError) if unapproved else nullcontext():

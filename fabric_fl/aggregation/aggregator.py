@@ -228,7 +228,7 @@ def _without(updates: Sequence[UpdateInput], refused: Mapping[str, str]) -> list
 
 
 def _incomplete_group_members(inputs: RoundInputs, updates: Sequence[UpdateInput]) -> dict[str, str]:
-    """Return INCOMPLETE for each participant whose masking group lacks an update, so that its masks cannot cancel."""
+    """Return GROUP_INCOMPLETE for each participant whose masking group lacks an update: its masks cannot cancel."""
     in_complete_group = {update.participant for row in inputs.rows(updates) for update in row}
     return {update.participant: GROUP_INCOMPLETE for update in updates if update.participant not in in_complete_group}
 

@@ -121,7 +121,7 @@ class CAClient:
         if names:
             csr = csr.add_extension(x509.SubjectAlternativeName(names), critical=False)
         signed = csr.sign(key, hashes.SHA256())
-        enrolled = self._service.enroll(enrollment_id, secret, signed, profile, _requests(attributes))
+        enrolled = self._service.enroll(enrollment_id, secret, signed, profile, _attribute_requests(attributes))
         return SigningIdentity(Identity(self.msp_id, enrolled.cert), key)
 
     def reenroll(self, identity: SigningIdentity, *, attributes: Iterable[str] | None = None) -> SigningIdentity:
@@ -131,7 +131,7 @@ class CAClient:
             CAError: The CA refused.
             CAUnavailable: The CA does not answer.
         """
-        enrolled = self._service.reenroll(self._credentials(identity), _requests(attributes))
+        enrolled = self._service.reenroll(self._as_hfc_enrollment(identity), _attribute_requests(attributes))
         return SigningIdentity(Identity(self.msp_id, enrolled.cert), enrolled.private_key)
 
     def register(
@@ -162,7 +162,7 @@ class CAClient:
         """
         given = [{"name": name, "value": value, "ecert": True} for name, value in (attributes or {}).items()]
         answer: str = self._service.register(
-            enrollment_id, secret, role, affiliation, max_enrollments, given, self._credentials(registrar)
+            enrollment_id, secret, role, affiliation, max_enrollments, given, self._as_hfc_enrollment(registrar)
         )
         return answer
 
@@ -187,7 +187,7 @@ class CAClient:
             extension = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier)
             aki = (extension.value.key_identifier or b"").hex()
         revoked, encoded = self._service.revoke(
-            enrollment_id or "", aki or "", serial or "", reason, crl, self._credentials(registrar)
+            enrollment_id or "", aki or "", serial or "", reason, crl, self._as_hfc_enrollment(registrar)
         )
         pairs = tuple((each["Serial"], each["AKI"]) for each in revoked or ())
         return Revocation(pairs, base64.b64decode(encoded) if encoded else None)
@@ -211,10 +211,11 @@ class CAClient:
             if limit is not None and limit.tzinfo is None:
                 raise ValueError(f"{limit} has no time zone")
             limits.append(limit.isoformat() if limit else None)
-        crl = self._service.generateCRL(*limits, None, None, self._credentials(registrar))
+        crl = self._service.generateCRL(*limits, None, None, self._as_hfc_enrollment(registrar))
         return base64.b64decode(crl)
 
-    def _credentials(self, identity: SigningIdentity) -> Any:
+    def _as_hfc_enrollment(self, identity: SigningIdentity) -> Any:
+        """Convert a signing identity to the `Enrollment` object with which fabric-sdk-py authenticates requests."""
         return self._enrollment(identity.private_key, identity.identity.certificate_pem, service=self._service)
 
 
@@ -223,10 +224,12 @@ class _AttributeRequest(dict[str, str]):
 
     @property
     def name(self) -> str:
+        """The name of the attribute that the CA is asked to include in the certificate."""
         return self["name"]
 
 
-def _requests(attributes: Iterable[str] | None) -> list[_AttributeRequest] | None:
+def _attribute_requests(attributes: Iterable[str] | None) -> list[_AttributeRequest] | None:
+    """Convert certificate attribute names to the request objects that fabric-sdk-py expects. None stays None."""
     return None if attributes is None else [_AttributeRequest(name=name) for name in attributes]
 
 

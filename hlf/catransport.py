@@ -25,16 +25,20 @@ class Transport(CAClient):  # type: ignore[misc]  # the library has no types
         self._timeout = timeout
 
     def generateAuthToken(self, req: Any, registrar: Enrollment) -> Enrollment:  # noqa: N802 -- theirs
-        """Return the registrar in place of a token. `_send` signs later, once the request's exact bytes are known."""
+        """Override fabric-sdk-py's token generation to return the registrar's credentials unchanged.
+
+        `_send` creates the authorisation token from them later, once the request's exact bytes are known.
+        """
         return registrar
 
     def call(self, method: str, path: str) -> dict[str, Any]:
-        """Send an unauthenticated request, and return the response's `result`."""
+        """Send an unauthenticated request to the Fabric CA, and return the `result` field of its JSON response."""
         answer, _ = self._send(method, path)
         result: dict[str, Any] = answer["result"]
         return result
 
     def _send_ca_post(self, path: str, **param: Any) -> tuple[dict[str, Any], int]:
+        """Send a POST request to the Fabric CA, and return the JSON response and HTTP status."""
         return self._send("POST", path, **param)
 
     def _send(
@@ -47,6 +51,10 @@ class Transport(CAClient):  # type: ignore[misc]  # the library has no types
         auth: tuple[str, str] | None = None,
         verify: str | None = None,
     ) -> tuple[dict[str, Any], int]:
+        """Send an HTTP request to the Fabric CA, and return the JSON response and HTTP status.
+
+        A rejected request raises `CAError`. A failed connection or malformed response raises `CAUnavailable`.
+        """
         url = self._base_url + path
         body = dict(json or {})
         if self._ca_name and method == "POST":

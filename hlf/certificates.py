@@ -37,7 +37,7 @@ def key_usage(
     key_cert_sign: bool = False,
     crl_sign: bool = False,
 ) -> x509.KeyUsage:
-    """Return the extension that allows a key these uses and no others."""
+    """Return an X.509 key usage extension that allows only the uses whose arguments are true."""
     return x509.KeyUsage(
         digital_signature=digital_signature,
         content_commitment=False,

@@ -46,6 +46,7 @@ class Server:
     server_name: str | None = None
 
     def to_json(self) -> dict[str, Any]:
+        """Return the peer's or orderer's entry in a Fabric connection profile."""
         record: dict[str, Any] = {"url": f"grpcs://{self.address}", "tlsCACerts": {"pem": self.tls_ca.decode()}}
         if self.server_name:
             # both keys, because SDKs disagree
@@ -64,6 +65,7 @@ class Authority:
     registrar: tuple[str, str] | None = field(default=None, repr=False)
 
     def to_json(self) -> dict[str, Any]:
+        """Return the CA's entry in a Fabric connection profile."""
         record: dict[str, Any] = {
             "url": f"https://{self.address}",
             "caName": self.name,
@@ -133,13 +135,13 @@ def write_client_files(
     write_atomically(folder / "connection.json", json.dumps(profile, indent=2) + "\n", mode=PRIVATE)
     (folder / "core.yaml").write_text(_CORE_YAML)
     variables = dict(peer_variables(folder.resolve(), own, orderers[0], channel))
-    _write_variables(folder / "env", variables)
-    _write_variables(
+    _write_shell_exports(folder / "env", variables)
+    _write_shell_exports(
         folder / "admin.env", variables | {"CORE_PEER_MSPCONFIGPATH": str(folder.resolve() / "admin" / "msp")}
     )
 
 
-def _write_variables(path: Path, variables: Mapping[str, str]) -> None:
+def _write_shell_exports(path: Path, variables: Mapping[str, str]) -> None:
     path.write_text("".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items()))
 
 
@@ -151,7 +153,7 @@ def extend_path(folder: Path, programs: Sequence[str]) -> None:
 
 
 def peer_variables(folder: Path, own: Member, orderer: Server, channel: str) -> Mapping[str, str]:
-    """Return the environment in which ``peer`` acts as an organisation's ordinary user."""
+    """Return the environment variables with which Fabric's `peer` command acts as an organisation's ordinary user."""
     return {
         "FABRIC_CFG_PATH": str(folder),
         "FABRIC_LOGGING_SPEC": "info:grpc=error",

@@ -61,10 +61,12 @@ class Identity:
         return _deserialize_cached(data) if len(data) <= _MAX_CACHED_BYTES else _deserialize(data)
 
     def serialize(self) -> bytes:
+        """Return the MSP ID and certificate as the bytes of a `SerializedIdentity` protobuf message."""
         return self._serialized
 
     @cached_property
     def _serialized(self) -> bytes:
+        """The cached bytes of this identity's `SerializedIdentity` protobuf message."""
         message = identities_pb2.SerializedIdentity(mspid=self.msp_id, id_bytes=self.certificate_pem)
         serialized: bytes = message.SerializeToString()
         return serialized
@@ -118,11 +120,13 @@ class Identity:
 
     @property
     def common_name(self) -> str:
+        """The common name (CN) in the certificate's subject, or "" if it has none."""
         names = self.certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         return str(names[0].value) if names else ""
 
     @cached_property
     def organizational_units(self) -> tuple[str, ...]:
+        """The organisational units (OUs) in the certificate's subject."""
         names = self.certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATIONAL_UNIT_NAME)
         return tuple(str(name.value) for name in names)
 
@@ -134,7 +138,7 @@ class Identity:
 
     @cached_property
     def attributes(self) -> dict[str, str]:
-        """Fabric CA's attributes; empty when the certificate has none.
+        """The attributes that a Fabric CA wrote into the certificate, by name. Empty if there are none.
 
         Raises:
             InvalidIdentity: The extension is there but malformed.
@@ -153,6 +157,7 @@ class Identity:
 
 
 def _deserialize(data: bytes) -> Identity:
+    """Parse a `SerializedIdentity` message into an `Identity`, and check that its certificate is readable."""
     message = identities_pb2.SerializedIdentity()
     try:
         message.ParseFromString(data)
@@ -176,7 +181,7 @@ class SigningIdentity:
 
     @classmethod
     def from_msp_dir(cls, path: str | Path, msp_id: str) -> SigningIdentity:
-        """Read ``signcerts`` and the key in ``keystore`` that belongs to it, as Fabric's programs do.
+        """Load an identity from an MSP folder: a certificate in `signcerts` and its private key in `keystore`.
 
         Raises:
             InvalidIdentity: The directory lacks a certificate or its key.
@@ -184,8 +189,8 @@ class SigningIdentity:
         directory = Path(path)
         if not (directory / "signcerts").is_dir() and (directory / "msp" / "signcerts").is_dir():
             directory /= "msp"  # a user's folder, as cryptogen and fabric-ca-client make it
-        keys = list(_keys(directory / "keystore"))
-        identities = list(_certificates(directory / "signcerts", msp_id))
+        keys = list(_ecdsa_private_keys_in_folder(directory / "keystore"))
+        identities = list(_identities_in_folder(directory / "signcerts", msp_id))
         for identity in identities:
             for key in keys:
                 if key.public_key() == identity.public_key:
@@ -264,19 +269,22 @@ class SigningIdentity:
         return self.identity.msp_id
 
     def serialize(self) -> bytes:
+        """Return the MSP ID and certificate as `SerializedIdentity` protobuf bytes, without the private key."""
         return self.identity.serialize()
 
     def sign(self, message: bytes) -> bytes:
+        """Return the low-S ECDSA signature of the message's SHA-256 hash, in DER."""
         return signing.sign(self.private_key, message)
 
     def sign_digest(self, digest: bytes) -> bytes:
+        """Return the low-S ECDSA signature of a precomputed SHA-256 digest, in DER."""
         return signing.sign_digest(self.private_key, digest)
 
 
-def _certificates(directory: Path, msp_id: str) -> Iterator[Identity]:
+def _identities_in_folder(directory: Path, msp_id: str) -> Iterator[Identity]:
     """Yield the identities in a folder in file name order, with expired certificates last."""
     certificates = []
-    for file in _files(directory):
+    for file in _sorted_files_in_folder(directory):
         identity = Identity(msp_id, read_pem(file))
         try:
             end = identity.certificate.not_valid_after_utc
@@ -287,8 +295,8 @@ def _certificates(directory: Path, msp_id: str) -> Iterator[Identity]:
     yield from (identity for _, identity in sorted(certificates, key=lambda pair: pair[0]))
 
 
-def _keys(directory: Path) -> Iterator[ec.EllipticCurvePrivateKey]:
-    for file in _files(directory):
+def _ecdsa_private_keys_in_folder(directory: Path) -> Iterator[ec.EllipticCurvePrivateKey]:
+    for file in _sorted_files_in_folder(directory):
         try:
             key = serialization.load_pem_private_key(read_pem(file), None)
         except (ValueError, TypeError, UnsupportedAlgorithm):
@@ -297,12 +305,12 @@ def _keys(directory: Path) -> Iterator[ec.EllipticCurvePrivateKey]:
             yield key
 
 
-def _files(directory: Path) -> list[Path]:
+def _sorted_files_in_folder(directory: Path) -> list[Path]:
     return sorted(path for path in directory.glob("*") if path.is_file())
 
 
 def _wallet_file(path: Path, label: str) -> Path:
-    """Return the file of an identity: `label.id`, or `label/label` as SDKs of version 1 write it."""
+    """Return the path of an identity's file in a Fabric wallet: `label.id`, or `label/label` for version 1 SDKs."""
     if not path.is_dir():
         return path
     known = {file.stem: file for file in path.glob("*.id")}
@@ -335,7 +343,7 @@ def _load_pem(source: str | bytes | Path, argument: str) -> bytes:
 
 
 def _describe_source(source: str | bytes | Path, argument: str) -> str:
-    """Describe `source` for an error message: by its path if it is a file, and never by its content."""
+    """Describe a key or certificate argument for an error message, by path or name but never by content."""
     if not isinstance(source, bytes) and "-----BEGIN" not in str(source):
         return str(source)  # it was read, so it is a path
     return f"what was given as `{argument}`"

@@ -46,6 +46,7 @@ class MovedModules:
     def find_spec(
         self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
+        """Return an import spec that loads a moved module under its old path, or None for any other module."""
         present = self.new_path(fullname)
         spec = find_spec(present) if present is not None else None
         if spec is None:
@@ -54,7 +55,7 @@ class MovedModules:
         return ModuleSpec(fullname, cast("Loader", self), origin=spec.origin, is_package=is_package)
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        """Return the module from its new place, for `exec_module` to put under the old name as well."""
+        """Import a moved module from its new path and return it, so that Python also registers it under the old one."""
         module = import_module(self._require_new_path(spec.name))
         spec.loader_state = module.__spec__  # the import system is about to replace it by the old path's
         return module
@@ -71,12 +72,13 @@ class MovedModules:
                 sys.modules.setdefault(old, loaded)
 
     def get_code(self, fullname: str) -> CodeType | None:
-        """Return what ``python -m`` runs."""
+        """Return the code object of a moved module, so that `python -m` works with the old path."""
         spec = find_spec(self._require_new_path(fullname))
         assert spec is not None
         return cast("InspectLoader", spec.loader).get_code(spec.name)
 
     def _require_new_path(self, name: str) -> str:
+        """Return the new path of a module that is known to have moved."""
         present = self.new_path(name)
         assert present is not None  # only names that `find_spec` resolved reach this point
         return present

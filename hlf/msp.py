@@ -92,19 +92,19 @@ class MSP:
         self._node_ous = node_ous
         self._admins = frozenset(admins)
         self._revoked: frozenset[tuple[bytes, int]] = frozenset()
-        self._cached_chain = lru_cache(_CACHED_IDENTITIES)(self._build_chain)
+        self._cached_chain = lru_cache(_CACHED_IDENTITIES)(self._build_certificate_chain)
         self.update_crls(crls)
 
     def __repr__(self) -> str:
         return f"MSP({self.msp_id!r})"
 
     def update_crls(self, crls: Iterable[x509.CertificateRevocationList]) -> None:
-        """Replace the revocation lists, with effect on the next `validate`."""
+        """Replace the MSP's certificate revocation lists. Lists that none of its CAs signed are ignored."""
         authorities = (*self.root_certs, *self.intermediate_certs)
         revoked: set[tuple[bytes, int]] = set()
         for crl in crls:
             for authority in authorities:
-                if crl.issuer == authority.subject and _has_signed(authority, crl):
+                if crl.issuer == authority.subject and _ca_signed_crl(authority, crl):
                     revoked.update((authority.tbs_certificate_bytes, entry.serial_number) for entry in crl)
         self._revoked = frozenset(revoked)
 
@@ -128,19 +128,19 @@ class MSP:
             )
 
     def chain(self, identity: Identity) -> tuple[x509.Certificate, ...]:
-        """Return the certificates from the identity's to the root's, revoked or not.
+        """Return the certificate chain from an identity's certificate to a root CA, without checking revocation.
 
         Raises:
             InvalidIdentity: There is no such chain.
         """
         return self._cached_chain(identity)
 
-    def _build_chain(self, identity: Identity) -> tuple[x509.Certificate, ...]:
+    def _build_certificate_chain(self, identity: Identity) -> tuple[x509.Certificate, ...]:
         certificate = identity.certificate
         try:
             if _is_ca(certificate):
                 raise InvalidIdentity("a CA's certificate cannot be used as an identity")
-            _check_leaf(certificate)
+            _check_leaf_extensions(certificate)
         except ValueError as error:
             raise InvalidIdentity(f"the supplied identity is not valid: {error}") from error
         # Validate as of one second after the certificate's start, so that expiry is ignored, as Fabric does.
@@ -159,7 +159,7 @@ class MSP:
         raise InvalidIdentity("the supplied identity is not valid: certificate signed by unknown authority")
 
     def certifiers_identifier(self, identity: Identity) -> bytes:
-        """Return SHA-256 over the chain above the identity, by which an OU principal names its certifiers."""
+        """Return the SHA-256 hash of an identity's CA certificates, by which OU-based policies identify the issuers."""
         authorities = self.chain(identity)[1:]
         return hashlib.sha256(b"".join(each.public_bytes(Encoding.DER) for each in authorities)).digest()
 
@@ -194,7 +194,7 @@ class MSPManager:
             raise InvalidIdentity(f"MSP {msp_id} is not defined on channel") from None
 
     def deserialize(self, data: bytes) -> Identity:
-        """Return the identity, validated by its MSP; parsed once for equal bytes.
+        """Parse a serialized identity, using a cache, and validate it against its organisation's MSP.
 
         Raises:
             InvalidIdentity: It is malformed, or no MSP of the channel vouches for it (any more).
@@ -216,7 +216,7 @@ class MSPManager:
         return identity.msp_id == msp_id and msp_id in self.msps and self.msps[msp_id].satisfies(identity, role)
 
 
-def _has_signed(authority: x509.Certificate, crl: x509.CertificateRevocationList) -> bool:
+def _ca_signed_crl(authority: x509.Certificate, crl: x509.CertificateRevocationList) -> bool:
     key = authority.public_key()
     return isinstance(key, _AUTHORITY_KEYS) and crl.is_signature_valid(key)
 
@@ -228,7 +228,8 @@ def _is_ca(certificate: x509.Certificate) -> bool:
         return False
 
 
-def _check_leaf(certificate: x509.Certificate) -> None:
+def _check_leaf_extensions(certificate: x509.Certificate) -> None:
+    """Raise `ValueError` if a certificate has an unknown critical extension or an incompatible extended key usage."""
     for extension in certificate.extensions:
         if extension.critical and extension.oid not in _UNDERSTOOD_CRITICAL:
             raise ValueError(f"unhandled critical extension {extension.oid.dotted_string}")
@@ -240,6 +241,7 @@ def _check_leaf(certificate: x509.Certificate) -> None:
 
 
 def _is_issued_by(certificate: x509.Certificate, authority: x509.Certificate, moment: datetime.datetime) -> bool:
+    """Return whether a CA signed the certificate, and the CA's own certificate was valid at `moment`."""
     if not authority.not_valid_before_utc <= moment <= authority.not_valid_after_utc:
         return False
     try:

@@ -30,14 +30,17 @@ def write_msp_dir(
     signer: SigningIdentity | None = None,
     crls: Sequence[bytes] = (),
 ) -> Path:
-    """Write an MSP directory; without a signer it is an organisation's verifying MSP. All contents are PEM."""
+    """Write an MSP directory in Fabric's layout from PEM certificates and revocation lists, and return its path.
+
+    With a `signer`, the directory also gets that identity's certificate and private key.
+    """
     directory = Path(path)
-    _write_all(directory / "cacerts", "ca", ca_certs)
-    _write_all(directory / "tlscacerts", "tlsca", tls_ca_certs)
-    _write_all(directory / "crls", "crl", crls)
+    _write_numbered_pem_files(directory / "cacerts", "ca", ca_certs)
+    _write_numbered_pem_files(directory / "tlscacerts", "tlsca", tls_ca_certs)
+    _write_numbered_pem_files(directory / "crls", "crl", crls)
     (directory / "config.yaml").write_text(CONFIG_YAML)
     if signer is not None:
-        _write_all(directory / "signcerts", "cert", [signer.identity.certificate_pem])
+        _write_numbered_pem_files(directory / "signcerts", "cert", [signer.identity.certificate_pem])
         key = private_key_pem(signer.private_key)
         write_private(directory / "keystore" / "priv_sk", key)
     return directory
@@ -61,7 +64,7 @@ def make_private(directory: Path) -> None:
         directory.mkdir(exist_ok=True, mode=0o700)
 
 
-def _write_all(directory: Path, name: str, contents: Sequence[bytes]) -> None:
+def _write_numbered_pem_files(directory: Path, name: str, contents: Sequence[bytes]) -> None:
     for number, content in enumerate(contents):
         make_private(directory)
         suffix = "" if number == 0 else f"-{number}"

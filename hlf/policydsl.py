@@ -34,7 +34,7 @@ class PolicySyntaxError(ValueError):
 
 
 def parse(rule: str) -> policies_pb2.SignaturePolicyEnvelope:
-    """Read a policy.
+    """Parse a signature policy such as `AND('Org1MSP.peer', 'Org2MSP.peer')` into its protobuf envelope.
 
     Raises:
         PolicySyntaxError: The text is not a policy.
@@ -45,16 +45,16 @@ def parse(rule: str) -> policies_pb2.SignaturePolicyEnvelope:
 
 
 def to_string(envelope: policies_pb2.SignaturePolicyEnvelope) -> str:
-    """Write a policy over roles as text that `parse` reads back to the same gates.
+    """Format a signature policy envelope as text in Fabric's policy language, the inverse of `parse`.
 
     Raises:
         ValueError: The policy has an empty gate or a principal that is not a role, which the language cannot express.
     """
-    return _write(envelope.rule, [_role_text(principal) for principal in envelope.identities])
+    return _format_rule(envelope.rule, [_format_role_principal(principal) for principal in envelope.identities])
 
 
 def role_principal(msp_id: str, role: str) -> msp_principal_pb2.MSPPrincipal:
-    """Return the principal ``MSP.ROLE``."""
+    """Return the `MSPPrincipal` protobuf message for a role in an MSP, such as `Org1MSP.peer`."""
     return msp_principal_pb2.MSPPrincipal(
         principal_classification=msp_principal_pb2.MSPPrincipal.ROLE,
         principal=msp_principal_pb2.MSPRole(msp_identifier=msp_id, role=ROLES[role]).SerializeToString(),
@@ -62,53 +62,57 @@ def role_principal(msp_id: str, role: str) -> msp_principal_pb2.MSPPrincipal:
 
 
 class _Parser:
-    """Recursive descent; principals are numbered as Fabric's own parser does, inner gates first."""
+    """A recursive descent parser of signature policies. Like Fabric's, it numbers inner gates' principals first."""
 
     def __init__(self, rule: str) -> None:
         self._rule = rule
-        self._tokens = _tokens(rule)
+        self._tokens = _tokenize_policy(rule)
         self._principals: list[msp_principal_pb2.MSPPrincipal] = []
 
     def envelope(self) -> policies_pb2.SignaturePolicyEnvelope:
-        rule = self._gate(next(self._tokens), 1)
+        """Parse the whole policy text, and return it as a `SignaturePolicyEnvelope`."""
+        rule = self._parse_gate(next(self._tokens), 1)
         kind, text = next(self._tokens)
         if kind != "end":
             raise PolicySyntaxError(f"unexpected {text!r} after the policy {self._rule!r}")
         return policies_pb2.SignaturePolicyEnvelope(version=0, rule=rule, identities=self._principals)
 
-    def _gate(self, token: tuple[str, str], depth: int) -> policies_pb2.SignaturePolicy:
+    def _parse_gate(self, token: tuple[str, str], depth: int) -> policies_pb2.SignaturePolicy:
+        """Parse one `AND(…)`, `OR(…)` or `OutOf(n, …)` expression into an n-out-of signature policy."""
         kind, text = token
         if kind != "word" or text not in _GATES:
             raise PolicySyntaxError(f"expected AND, OR or OutOf, found {text!r}")
         if depth > _MAX_DEPTH:
             raise PolicySyntaxError(f"gates nested more than {_MAX_DEPTH} deep")
-        self._expect("(")
+        self._expect_punctuation("(")
         count = None
         if _GATES[text] == "outof":
             kind, number = next(self._tokens)
             if kind != "number":
                 raise PolicySyntaxError(f"OutOf starts with a number, found {number!r}")
             count = int(number)
-            self._expect(",")
-        items = list(self._arguments(depth))
+            self._expect_punctuation(",")
+        items = list(self._parse_gate_arguments(depth))
         if count is None:
             count = len(items) if _GATES[text] == "and" else 1
         if count > len(items) + 1:
             raise PolicySyntaxError(f"invalid t-out-of-n predicate, t {count}, n {len(items)}")
-        rules = [self._signed_by(item) if isinstance(item, str) else item for item in items]
+        rules = [self._add_principal(item) if isinstance(item, str) else item for item in items]
         return policies_pb2.SignaturePolicy(n_out_of=policies_pb2.SignaturePolicy.NOutOf(n=count, rules=rules))
 
-    def _arguments(self, depth: int) -> Iterator[str | policies_pb2.SignaturePolicy]:
+    def _parse_gate_arguments(self, depth: int) -> Iterator[str | policies_pb2.SignaturePolicy]:
+        """Yield the arguments of an AND, OR or OutOf expression: principals as text, nested expressions as policies."""
         while True:
             token = next(self._tokens)
-            yield token[1] if token[0] == "string" else self._gate(token, depth + 1)
+            yield token[1] if token[0] == "string" else self._parse_gate(token, depth + 1)
             kind, text = next(self._tokens)
             if (kind, text) == ("mark", ")"):
                 return
             if (kind, text) != ("mark", ","):
                 raise PolicySyntaxError(f"expected ',' or ')', found {text!r}")
 
-    def _signed_by(self, text: str) -> policies_pb2.SignaturePolicy:
+    def _add_principal(self, text: str) -> policies_pb2.SignaturePolicy:
+        """Add a principal such as `Org1MSP.peer` to the policy, and return the rule that requires its signature."""
         match = _PRINCIPAL.fullmatch(text)
         if match is None:
             raise PolicySyntaxError(
@@ -117,13 +121,15 @@ class _Parser:
         self._principals.append(role_principal(match[1], match[2]))
         return policies_pb2.SignaturePolicy(signed_by=len(self._principals) - 1)
 
-    def _expect(self, mark: str) -> None:
+    def _expect_punctuation(self, mark: str) -> None:
+        """Consume the next token, and raise `PolicySyntaxError` unless it is this bracket or comma."""
         kind, text = next(self._tokens)
         if (kind, text) != ("mark", mark):
             raise PolicySyntaxError(f"expected {mark!r}, found {text!r}")
 
 
-def _tokens(rule: str) -> Iterator[tuple[str, str]]:
+def _tokenize_policy(rule: str) -> Iterator[tuple[str, str]]:
+    """Yield the (kind, text) tokens of a signature policy's text, followed by endless "end" tokens."""
     position = 0
     end = len(rule.rstrip())
     while position < end:
@@ -144,7 +150,8 @@ def _tokens(rule: str) -> Iterator[tuple[str, str]]:
         yield "end", "the end"
 
 
-def _role_text(principal: msp_principal_pb2.MSPPrincipal) -> str:
+def _format_role_principal(principal: msp_principal_pb2.MSPPrincipal) -> str:
+    """Format a policy's principal as quoted text such as `'Org1MSP.peer'`."""
     if principal.principal_classification != msp_principal_pb2.MSPPrincipal.ROLE:
         raise ValueError("the policy language has words for roles only")
     role = msp_principal_pb2.MSPRole.FromString(principal.principal)
@@ -152,14 +159,15 @@ def _role_text(principal: msp_principal_pb2.MSPPrincipal) -> str:
     return f"'{role.msp_identifier}.{names[role.role]}'"
 
 
-def _write(rule: policies_pb2.SignaturePolicy, principals: list[str]) -> str:
+def _format_rule(rule: policies_pb2.SignaturePolicy, principals: list[str]) -> str:
+    """Format a signature policy rule, recursively, as an `AND`, `OR` or `OutOf` expression or a single principal."""
     if rule.WhichOneof("Type") == "signed_by":
         principal: str = principals[rule.signed_by]
         return principal
     gate = rule.n_out_of
     if not gate.rules:
         raise ValueError("the policy language cannot express an empty gate")
-    inner = ", ".join(_write(each, principals) for each in gate.rules)
+    inner = ", ".join(_format_rule(each, principals) for each in gate.rules)
     if gate.n == len(gate.rules):
         return f"AND({inner})"
     return f"OR({inner})" if gate.n == 1 else f"OutOf({gate.n}, {inner})"

@@ -114,7 +114,7 @@ class ParticipantFile:
 
     @property
     def others(self) -> dict[str, str]:
-        """`stores` without the organisation's own, which may be listed there too."""
+        """The locations of the other organisations' blob stores, by MSP ID."""
         return {msp_id: url for msp_id, url in self.stores.items() if msp_id != self.msp_id}
 
     def place_of(self, msp_id: str) -> str:
@@ -123,12 +123,12 @@ class ParticipantFile:
 
     @property
     def devices(self) -> Path:
-        """Where the organisation's devices are registered."""
+        """The path of the folder in which the organisation's devices are registered."""
         return self.private.parent / "devices"
 
     @classmethod
     def load(cls, path: str | Path) -> ParticipantFile:
-        """Read the file.
+        """Read and validate an organisation's `participant.json`.
 
         Raises:
             ProfileError: It is missing, malformed, or of a schema that this version does not know.
@@ -150,15 +150,17 @@ class ParticipantFile:
             msp_id=text["msp_id"],
             channel=text["channel"],
             chaincode=text["chaincode"],
-            private=_resolve(file, text["private"]),
-            store=_location(file, text["store"]),
-            stores=MappingProxyType({name: _location(file, store) for name, store in stores.items()}),
+            private=_resolve_relative_to_file(file, text["private"]),
+            store=_resolve_store_location(file, text["store"]),
+            stores=MappingProxyType({name: _resolve_store_location(file, store) for name, store in stores.items()}),
             masked_only="masked_only" in fields and fields["masked_only"].boolean(),
             keep=fields["keep"].string("horizon|all", "horizon or all") if "keep" in fields else "all",
-            store_options=_store_options(fields["store_options"], text["msp_id"], stores)
+            store_options=_parse_store_options(fields["store_options"], text["msp_id"], stores)
             if "store_options" in fields
             else {},
-            spent=_resolve(file, fields["spent"].string(".+", "the path of a file")) if "spent" in fields else None,
+            spent=_resolve_relative_to_file(file, fields["spent"].string(".+", "the path of a file"))
+            if "spent" in fields
+            else None,
             file=file,
             least=fields["least"].integer(1, 2**53) if "least" in fields else None,
             alone=fields["alone"].integer(0, 2**53) if "alone" in fields else None,
@@ -196,7 +198,7 @@ class ConnectionProfile:
 
     @classmethod
     def load(cls, path: str | Path) -> ConnectionProfile:
-        """Read a profile, or the one in an organisation's folder.
+        """Read a Fabric connection profile, given its file or the organisation's folder that contains it.
 
         Args:
             path: ``.network/org1``, or a JSON or YAML file.
@@ -209,9 +211,11 @@ class ConnectionProfile:
         own = _own_organisation(root, organizations)
         client = _client_certificate(root.optional_section("client"))
         unreadable: dict[str, ProfileError] = {}
-        peers = _read_group(root, "peers", lambda name, endpoint: _endpoint(name, endpoint, client), unreadable)
-        orderers = _read_group(root, "orderers", lambda name, endpoint: _endpoint(name, endpoint, client), unreadable)
-        authorities = _read_group(root, "certificateAuthorities", _authority, unreadable)
+        peers = _read_group(root, "peers", lambda name, endpoint: _parse_endpoint(name, endpoint, client), unreadable)
+        orderers = _read_group(
+            root, "orderers", lambda name, endpoint: _parse_endpoint(name, endpoint, client), unreadable
+        )
+        authorities = _read_group(root, "certificateAuthorities", _parse_certificate_authority, unreadable)
         named = own.texts("peers") or (tuple(peers) if len(organizations) == 1 else ())
         return cls(
             file=root.file,
@@ -252,7 +256,7 @@ class ConnectionProfile:
             ProfileError: The organisation has none, or none that can be read.
         """
         if not self.peers:
-            raise self._why_empty("peers", f"the organisation {self.msp_id} has no peer")
+            raise self._no_entry_error("peers", f"the organisation {self.msp_id} has no peer")
         return self.peers[0]
 
     @property
@@ -263,14 +267,14 @@ class ConnectionProfile:
             ProfileError: The profile names none, or none that can be read.
         """
         if not self.authorities:
-            raise self._why_empty(
+            raise self._no_entry_error(
                 "certificateAuthorities", f"the organisation {self.msp_id} has no certificate authority"
             )
         return self.authorities[0]
 
     @cached_property
     def identity(self) -> SigningIdentity:
-        """The organisation's client, from ``msp`` beside the profile.
+        """The signing identity of the organisation's client, loaded from the `msp` folder beside the profile.
 
         Raises:
             ProfileError: There is none, or it lacks its key.
@@ -279,7 +283,7 @@ class ConnectionProfile:
 
     @cached_property
     def admin(self) -> SigningIdentity:
-        """The organisation's administrator, from ``admin/msp`` beside the profile.
+        """The signing identity of the organisation's administrator, loaded from `admin/msp` beside the profile.
 
         Raises:
             ProfileError: There is none, or it lacks its key.
@@ -300,14 +304,18 @@ class ConnectionProfile:
             )
         return participant
 
-    def _why_empty(self, group: str, otherwise: str) -> ProfileError:
-        """Return why a group is empty: the problem of the first entry that could not be read."""
+    def _no_entry_error(self, group: str, otherwise: str) -> ProfileError:
+        """Return the error to raise when the profile has no usable peer or CA for the organisation.
+
+        This is the error of the first entry that could not be read, or else one with the message `otherwise`.
+        """
         for name, error in self.unreadable.items():
             if name.startswith(f"own {group}."):
                 return error
         return ProfileError(f"{self.file}: {otherwise}")
 
     def _read_identity(self, folder: str) -> SigningIdentity:
+        """Load a signing identity from an MSP folder beside the profile, or else from cryptogen's `users` folder."""
         place = self.folder / folder
         if not (place / "signcerts").is_dir():
             place = next(iter(sorted(self.folder.glob(_USERS[folder]))), place)
@@ -322,6 +330,7 @@ class ConnectionProfile:
 
 
 def _find_profile(path: Path) -> Path:
+    """Return the path of the connection profile, given either the file itself or an organisation's folder."""
     if not path.suffix and not path.exists():
         raise ProfileError(
             f"there is no organisation folder {str(path)!r}", remedy="Pass an existing one, such as .network/org1."
@@ -350,7 +359,10 @@ def _find_profile(path: Path) -> Path:
 
 
 def _own_organisation(root: Section, organizations: Mapping[str, Section]) -> Section:
-    """Return the organisation that the profile is for: the one it names, or the only one that can be meant."""
+    """Return the connection profile's section for the client's own organisation.
+
+    This is the one that `client.organization` names, or else the only organisation, or the only one with peers.
+    """
     name = root.optional_section("client").optional_text("organization")
     if name is not None and name in organizations:
         return organizations[name]
@@ -372,7 +384,7 @@ def _own_organisation(root: Section, organizations: Mapping[str, Section]) -> Se
 def _read_group(
     root: Section, group: str, read: Callable[[str, Section], _Named], unreadable: dict[str, ProfileError]
 ) -> dict[str, _Named]:
-    """Read the valid entries of a group such as `peers`, and record the errors of the others in `unreadable`."""
+    """Parse a connection profile's peers, orderers or CAs by name, recording each invalid entry's error instead."""
     entries = {}
     for name, section in root.sections(group).items():
         try:
@@ -385,7 +397,10 @@ def _read_group(
 def _own_entries(
     own: Section, group: str, names: Sequence[str], known: Mapping[str, _Named], unreadable: dict[str, ProfileError]
 ) -> tuple[_Named, ...]:
-    """Return the entries of a group that the organisation lists. Missing ones are logged and added to `unreadable`."""
+    """Return the peers or CAs that a connection profile lists for the client's own organisation.
+
+    Those that are missing or invalid are logged and added to `unreadable`.
+    """
     for name in names:
         if name not in known:
             error = unreadable.get(f"{group}.{name}")
@@ -396,6 +411,7 @@ def _own_entries(
 
 
 def _known_peers(peers: Mapping[str, Endpoint], names: Sequence[str]) -> tuple[Endpoint, ...]:
+    """Return the endpoints of the named peers, skipping names that the connection profile does not describe."""
     return tuple(peers[name] for name in names if name in peers)
 
 
@@ -416,7 +432,8 @@ def _client_certificate(client: Section) -> tuple[bytes, bytes] | None:
     return None if certificate is None or key is None else (certificate, key)
 
 
-def _endpoint(name: str, section: Section, client: tuple[bytes, bytes] | None) -> Endpoint:
+def _parse_endpoint(name: str, section: Section, client: tuple[bytes, bytes] | None) -> Endpoint:
+    """Parse a peer's or orderer's entry in a connection profile into its address and TLS settings."""
     url = section.text("url")
     scheme, separator, address = url.partition("://")
     certificates = section.certificates("tlsCACerts")
@@ -437,7 +454,7 @@ def _endpoint(name: str, section: Section, client: tuple[bytes, bytes] | None) -
     return Endpoint(name, parts.netloc, certificates if secure else None, override, client if secure else None)
 
 
-def _authority(name: str, section: Section) -> Authority:
+def _parse_certificate_authority(name: str, section: Section) -> Authority:
     url = section.text("url").rstrip("/")
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname or parts.path:
@@ -450,11 +467,12 @@ def _authority(name: str, section: Section) -> Authority:
         url=url,
         ca_name=section.optional_text("caName") or "",
         tls_ca_certs=certificates if parts.scheme == "https" else None,
-        registrar=_registrar(section),
+        registrar=_parse_registrar(section),
     )
 
 
-def _registrar(section: Section) -> tuple[str, str] | None:
+def _parse_registrar(section: Section) -> tuple[str, str] | None:
+    """Return the registrar's enrolment ID and secret from a CA's entry in a connection profile, or None."""
     if not section.has("registrar"):
         return None
     value = section.values["registrar"]
@@ -466,8 +484,8 @@ def _registrar(section: Section) -> tuple[str, str] | None:
     return registrar.text("enrollId"), registrar.text("enrollSecret")
 
 
-def _store_options(options: Field, own: str, stores: Mapping[str, str]) -> Mapping[str, Mapping[str, Any]]:
-    """Read each store's options; refuse those of a store that the file does not name."""
+def _parse_store_options(options: Field, own: str, stores: Mapping[str, str]) -> Mapping[str, Mapping[str, Any]]:
+    """Return the blob store driver options in `participant.json` by MSP ID, rejecting unknown organisations."""
     read = {}
     for msp_id, entry in options.named(".+", "an MSP id"):
         if msp_id not in {own, *stores}:
@@ -476,9 +494,10 @@ def _store_options(options: Field, own: str, stores: Mapping[str, str]) -> Mappi
     return MappingProxyType(read)
 
 
-def _resolve(file: Path, path: str) -> Path:
+def _resolve_relative_to_file(file: Path, path: str) -> Path:
     return (file.parent / Path(path).expanduser()).resolve()
 
 
-def _location(file: Path, location: str) -> str:
-    return location if "://" in location else str(_resolve(file, location))
+def _resolve_store_location(file: Path, location: str) -> str:
+    """Return a blob store's URL unchanged, or its folder as an absolute path, resolved from the file's folder."""
+    return location if "://" in location else str(_resolve_relative_to_file(file, location))

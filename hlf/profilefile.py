@@ -55,15 +55,18 @@ class Section:
         return cls(file, "", values)
 
     def error(self, message: str) -> ProfileError:
+        """Return a `ProfileError` whose message starts with the file and this section's dotted path."""
         return ProfileError(f"{self.file}: {self.place or 'the file'}: {message}")
 
     def text(self, key: str) -> str:
-        value = self._get(key, str)
+        """Return the string under a key, or raise `ProfileError` if it is missing, empty or of another type."""
+        value = self._require_value_of_type(key, str)
         if not value:
             raise self.error(f"{key!r} is empty")
         return value
 
     def optional_text(self, key: str) -> str | None:
+        """Return the string under a key, or None if the key is absent or its value is empty."""
         return self.text(key) if self.has(key) else None
 
     def has(self, key: str) -> bool:
@@ -72,13 +75,14 @@ class Section:
 
     def texts(self, key: str) -> tuple[str, ...]:
         """Return a list of strings as a tuple, which is empty if the key is absent."""
-        values: list[Any] = self._get(key, list) if self.has(key) else []
+        values: list[Any] = self._require_value_of_type(key, list) if self.has(key) else []
         if not all(isinstance(value, str) and value for value in values):
             raise self.error(f"{key!r} is not a list of texts")
         return tuple(values)
 
     def section(self, key: str) -> Section:
-        return Section(self.file, f"{self.place}.{key}".lstrip("."), self._get(key, dict))
+        """Return the nested object under a key, or raise `ProfileError` if it is missing or of another type."""
+        return Section(self.file, f"{self.place}.{key}".lstrip("."), self._require_value_of_type(key, dict))
 
     def optional_section(self, key: str) -> Section:
         """Return a nested object, which is empty if the key is absent."""
@@ -117,7 +121,7 @@ class Section:
             raise source.error(f"holds no {kind.lower()} in PEM")
         return pem.encode()
 
-    def _get(self, key: str, kind: type[_Value]) -> _Value:
+    def _require_value_of_type(self, key: str, kind: type[_Value]) -> _Value:
         if key not in self.values:
             raise self.error(f"{key!r} is missing")
         value = self.values[key]

@@ -54,17 +54,17 @@ def is_low_s(signature: bytes, curve: ec.EllipticCurve | None = None) -> bool:
         ValueError: The signature is not DER, or the curve is not one that Fabric's certificates use.
     """
     _, s = decode_dss_signature(signature)
-    return s <= _group_order(curve) // 2
+    return s <= _curve_group_order(curve) // 2
 
 
 def to_low_s(signature: bytes, curve: ec.EllipticCurve | None = None) -> bytes:
-    """Return the signature of the same message whose S is low.
+    """Normalise a DER-encoded ECDSA signature to its equivalent with the lower S value, as Fabric requires.
 
     Raises:
         ValueError: The signature is not DER, or the curve is not one that Fabric's certificates use.
     """
     r, s = decode_dss_signature(signature)
-    order = _group_order(curve)
+    order = _curve_group_order(curve)
     if s <= order // 2:
         return signature
     return encode_dss_signature(r, order - s)
@@ -88,7 +88,7 @@ def to_fabric(signature: bytes, curve: ec.EllipticCurve) -> bytes:
     return to_low_s(encode_dss_signature(r, s), curve)
 
 
-def _group_order(curve: ec.EllipticCurve | None) -> int:
+def _curve_group_order(curve: ec.EllipticCurve | None) -> int:
     known = curve or ec.SECP256R1()
     if known.name not in _CURVES:
         raise ValueError(f"curve {known.name} is not supported: use P-256 or P-384")

@@ -102,7 +102,7 @@ class Network:
                 "output": self.directory,
                 "control_port": 0,
                 "state": self.directory / DEVNET,
-                "endorsement": "majority" if endorsing is None else _majority_policy(servers),
+                "endorsement": "majority" if endorsing is None else _majority_endorsement_policy(servers),
                 "chaincodes": (ChaincodeConfig(chaincode, servers),),
                 **(settings or {}),
             }
@@ -114,7 +114,7 @@ class Network:
         if command is not None:
             self._commands |= {
                 f"{chaincode}-{name}": (
-                    [_from_here(argument, self.directory) for argument in command],
+                    [_absolute_if_local_file(argument, self.directory) for argument in command],
                     {
                         # `python` must be the interpreter that runs the tests, even if its environment is not
                         # activated.
@@ -166,7 +166,7 @@ class Network:
                 command, cwd=self.directory, env={**os.environ, **environment}, output=log
             )
         if name == DEVNET:
-            self._wait(ready.is_file)
+            self._wait_until(ready.is_file)
 
     def fault(self, name: str, **arguments: Any) -> Any:
         """Inject a fault into devnet, such as ``fault("lag", msp_id="Org2MSP")``; see `hlf.devnet.faults`.
@@ -197,10 +197,10 @@ class Network:
         for name, msp_id in self._endorsing.items():
             server = self.config.chaincodes[0].servers[msp_id]
             if server.inside is None:
-                self._wait(lambda: _is_listening(server.address))  # noqa: B023 -- called at once
+                self._wait_until(lambda: _accepts_tcp_connections(server.address))  # noqa: B023 -- called at once
             with self.gateway(name) as gateway:
                 contract = gateway.network(self.channel).contract(self.chaincode)
-                self._wait(lambda: _can_execute(contract, msp_id))  # noqa: B023 -- called at once
+                self._wait_until(lambda: _can_execute(contract, msp_id))  # noqa: B023 -- called at once
 
     def __enter__(self) -> Self:
         try:
@@ -231,20 +231,22 @@ class Network:
         if self._temporary is not None:
             self._temporary.cleanup()
 
-    def _wait(self, condition: Callable[[], bool]) -> None:
+    def _wait_until(self, condition: Callable[[], bool]) -> None:
+        """Poll a condition until it holds. Raise `NetworkError` if a process exits or the time limit passes."""
+
         def is_ready() -> bool:
             if condition():
                 return True
             for name, process in self._processes.items():
                 if process.poll() is not None:
-                    raise NetworkError(f"{name} ended with status {process.returncode}:\n{self._tail(name)}")
+                    raise NetworkError(f"{name} ended with status {process.returncode}:\n{self._last_log_lines(name)}")
             return False
 
         if not poll_until(is_ready, _POLL_INTERVAL_S, self._time_limit):
-            tails = "\n".join(f"{name}:\n{self._tail(name)}" for name in self._processes)
+            tails = "\n".join(f"{name}:\n{self._last_log_lines(name)}" for name in self._processes)
             raise NetworkError(f"the network is not ready after {self._time_limit:.0f} s\n{tails}")
 
-    def _tail(self, name: str) -> str:
+    def _last_log_lines(self, name: str) -> str:
         return "\n".join(self.log(name).read_text(errors="replace").splitlines()[-20:])
 
     def complete_folders(self) -> None:
@@ -256,19 +258,19 @@ def msp_ids(organizations: int) -> tuple[str, ...]:
     return tuple(f"Org{number}MSP" for number in range(1, organizations + 1))
 
 
-def _from_here(argument: str, directory: Path) -> str:
+def _absolute_if_local_file(argument: str, directory: Path) -> str:
     """Make an argument absolute if it names a file in the current directory that is not in `directory`."""
     here = Path(argument)
     is_ours = not here.is_absolute() and here.is_file() and not (directory / argument).exists()
     return str(here.resolve()) if is_ours else argument
 
 
-def _majority_policy(msp_ids: Collection[str]) -> str:
+def _majority_endorsement_policy(msp_ids: Collection[str]) -> str:
     peers = ", ".join(f"'{msp_id}.peer'" for msp_id in msp_ids)
     return f"OutOf({len(msp_ids) // 2 + 1}, {peers})"
 
 
-def _is_listening(address: str) -> bool:
+def _accepts_tcp_connections(address: str) -> bool:
     host, _, port = address.rpartition(":")
     try:
         socket.create_connection((host, int(port)), 1).close()
@@ -278,6 +280,7 @@ def _is_listening(address: str) -> bool:
 
 
 def _can_execute(contract: Contract, msp_id: str) -> bool:
+    """Return whether an organisation's peer can run the chaincode, by evaluating an empty proposal."""
     try:
         contract.new_proposal("", endorsing_organizations=[msp_id]).evaluate()
     except EvaluateError as error:

@@ -20,7 +20,7 @@ class Chaincode(Protocol):
     """The interface that a chaincode implements."""
 
     def invoke(self, stub: Stub) -> Response:
-        """Run the function that `stub.args` names.
+        """Run the chaincode function that the transaction's arguments name, and return its response.
 
         Called from several threads at once. It must depend on nothing but the stub, or peers will not agree.
         """
@@ -28,7 +28,10 @@ class Chaincode(Protocol):
 
 
 def execute(chaincode: Chaincode, transaction: Transaction, message: Message, features: PeerFeatures) -> None:
-    """Run a transaction and answer it with COMPLETED, whatever happens: a peer waits 30 s for an answer."""
+    """Run one chaincode transaction, and send the peer a COMPLETED message even if the chaincode raises.
+
+    Without that message, the peer would wait for 30 s.
+    """
     event = stub = None
     try:
         stub = Stub(transaction, message, features)
@@ -37,22 +40,22 @@ def execute(chaincode: Chaincode, transaction: Transaction, message: Message, fe
             raise CcaasError(f"the chaincode returned {type(response).__name__} instead of a Response")  # noqa: TRY301
         if response.endorsable:
             event = stub.finish()
-        serialized = _serialize(response)
+        serialized = _serialize_within_size_limit(response)
     except BaseException as error:  # noqa: BLE001 - SystemExit in a rule must be answered too
         event = None
         client_inputs = (*stub.args, *stub.transient.values()) if stub is not None else ()
-        serialized = _failure(error, transaction, message, client_inputs).serialize()
+        serialized = _log_and_build_error_response(error, transaction, message, client_inputs).serialize()
     transaction.complete(serialized, event)
 
 
-def _serialize(response: Response) -> bytes:
+def _serialize_within_size_limit(response: Response) -> bytes:
     serialized = response.serialize()
     if len(serialized) > MAX_PAYLOAD_BYTES:
         raise InvalidArgumentError(f"an answer of {len(serialized)} bytes is larger than a message may be")
     return serialized
 
 
-def _failure(
+def _log_and_build_error_response(
     error: BaseException, transaction: Transaction, message: Message, client_inputs: tuple[bytes, ...]
 ) -> Response:
     """Log an exception with its origin, and return the error response for the client.
@@ -82,7 +85,7 @@ def _redact(client_inputs: tuple[bytes, ...], text: str) -> str:
 
 
 def _exception_chain(error: BaseException) -> str:
-    """Name an exception and what led to it by type and line, without their messages."""
+    """Describe an exception and its causes by type, file and line number, omitting their messages."""
     trails = []
     cause: BaseException | None = error
     while cause is not None:

@@ -14,7 +14,7 @@ class Admission:
         self._idle.set()
 
     def enter(self) -> str:
-        """Admit a transaction and return "", or return why it is refused."""
+        """Count a new transaction as running and return "", or return the reason why the server cannot accept it."""
         if self._closed:
             return "the chaincode is shutting down"
         if self._in_flight >= self._limit:
@@ -24,15 +24,16 @@ class Admission:
         return ""
 
     def leave(self) -> None:
+        """Count a running transaction as finished, which frees its slot under the concurrency limit."""
         self._in_flight -= 1
         if not self._in_flight:
             self._idle.set()
 
     async def drain(self, timeout: float) -> bool:  # noqa: ASYNC109 - the caller wants to know, not to be cancelled
-        """Admit nothing more and wait for what runs, at most `timeout` seconds.
+        """Stop admitting transactions, and wait at most `timeout` seconds for the running ones to finish.
 
         Returns:
-            Whether everything has ended.
+            Whether all transactions have finished.
         """
         self._closed = True
         try:

@@ -42,10 +42,10 @@ class ServerConfig:
 
     @classmethod
     def from_env(cls, environ: Mapping[str, str]) -> "ServerConfig":
-        """Read the variables that Fabric documents for chaincode as a service.
+        """Build the server's settings from the environment variables of Fabric's chaincode as a service.
 
         Raises:
-            ConfigError: One is missing or contradicts another.
+            ConfigError: A variable is missing or contradicts another.
         """
         return cls(
             chaincode_id=require_setting(environ, CHAINCODE_ID, "the package id, as `peer lifecycle` prints it"),

@@ -10,7 +10,7 @@ FALSE = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
 def read_setting(environ: Mapping[str, str], names: Sequence[str]) -> str:
-    """Read a setting; unset and empty are the same and give "".
+    """Return the value of an environment variable that has several accepted names, or "" if it is unset or empty.
 
     Raises:
         ConfigError: Two of its names are set to different values.
@@ -23,10 +23,10 @@ def read_setting(environ: Mapping[str, str], names: Sequence[str]) -> str:
 
 
 def require_setting(environ: Mapping[str, str], names: Sequence[str], meaning: str) -> str:
-    """Read a setting that must be there.
+    """Return the value of a required environment variable that has several accepted names.
 
     Raises:
-        ConfigError: It is not, or two of its names are set to different values.
+        ConfigError: The variable is not set, or two of its names are set to different values.
     """
     value = read_setting(environ, names)
     if not value:
@@ -35,7 +35,7 @@ def require_setting(environ: Mapping[str, str], names: Sequence[str], meaning: s
 
 
 def read_flag(environ: Mapping[str, str], name: str) -> bool | None:
-    """Read a boolean; None if it is not set.
+    """Return the value of a boolean environment variable, or None if it is not set.
 
     Raises:
         ConfigError: It is neither true nor false.

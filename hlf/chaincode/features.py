@@ -23,7 +23,10 @@ class PeerFeatures:
 
     @classmethod
     def parse(cls, ready_payload: bytes) -> "PeerFeatures":
-        """Read the payload of READY. One that cannot be read offers nothing: single requests always work."""
+        """Read the batch sizes that a peer supports from the payload of its READY message.
+
+        A malformed payload disables batching, because single requests always work.
+        """
         try:
             offer = chaincode_pb2.ChaincodeAdditionalParams.FromString(ready_payload)
         except DecodeError:

@@ -21,7 +21,7 @@ _KNOWS_REGISTERED_METHODS = hasattr(cygrpc.AioServer, "_request_registered_call"
 def new_server(
     interceptors: Sequence[Any] = (), options: Sequence[tuple[str, Any]] = (), *, unknown: str = "Method not found!"
 ) -> grpc.aio.Server:
-    """Return a server to which methods can be added, and ports.
+    """Create an asyncio gRPC server that rejects calls to unknown methods without decoding their paths.
 
     Args:
         interceptors: As for `grpc.aio.server`.
@@ -43,7 +43,7 @@ def new_server(
 
 
 def add_methods(server: grpc.aio.Server, service: str, methods: Mapping[str, grpc.RpcMethodHandler]) -> None:
-    """Add a service for which there is no generated code."""
+    """Register the method handlers of a gRPC service that has no generated code with a server."""
     server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service, methods),))
     if _KNOWS_REGISTERED_METHODS:
         server.add_registered_method_handlers(service, methods)
@@ -59,15 +59,18 @@ class _Server(cygrpc.AioServer):  # type: ignore[misc] # untyped
         self._refusing: set[asyncio.Task[None]] = set()
 
     async def _request_call(self) -> None:
-        """Never returns: what is returned would be decoded."""
+        """Answer every call to an unregistered gRPC method with UNIMPLEMENTED, in an endless loop.
+
+        This must never return a call, because grpcio would decode its path, and fail if that is not UTF-8.
+        """
         while True:
             call = await super()._request_call()
-            task = asyncio.get_running_loop().create_task(_refuse(call, self.refusal))
+            task = asyncio.get_running_loop().create_task(_abort_call_as_unimplemented(call, self.refusal))
             self._refusing.add(task)  # the event loop keeps only a weak reference
             task.add_done_callback(self._refusing.discard)
 
 
-async def _refuse(call: Any, reason: str) -> None:
+async def _abort_call_as_unimplemented(call: Any, reason: str) -> None:
     context = cygrpc._ServicerContext(call, None, None, asyncio.get_running_loop())
     with suppress(grpc.aio.AbortError, cygrpc.ExecuteBatchError):  # the answer is given, or nobody waits for it
         await context.abort(grpc.StatusCode.UNIMPLEMENTED, reason)

@@ -43,11 +43,11 @@ class Handler:
         self._features: PeerFeatures | None = None
 
     async def run(self, context: grpc.aio.ServicerContext) -> None:
-        """Talk to the peer until either side closes the stream."""
+        """Register the chaincode with a peer, and serve its transactions until either side closes the gRPC stream."""
         chaincode_id = chaincode_pb2.ChaincodeID(name=self._config.chaincode_id)
-        self._send(ChaincodeMessage(type=ChaincodeMessage.REGISTER, payload=chaincode_id.SerializeToString()))
-        reader = asyncio.create_task(self._read(context.read))
-        writer = asyncio.create_task(self._write(context.write))
+        self._queue_for_peer(ChaincodeMessage(type=ChaincodeMessage.REGISTER, payload=chaincode_id.SerializeToString()))
+        reader = asyncio.create_task(self._read_peer_messages(context.read))
+        writer = asyncio.create_task(self._write_queued_messages(context.write))
         try:
             done, _ = await asyncio.wait((reader, writer), return_when=asyncio.FIRST_COMPLETED)
             for task in done:
@@ -63,31 +63,31 @@ class Handler:
             await asyncio.gather(reader, writer, return_exceptions=True)
 
     def close(self) -> None:
-        """End the stream as soon as no transaction runs on it any more and all is sent."""
+        """End the stream to the peer once its running transactions have finished and all messages are sent."""
         self._closing = True
         if not self._transactions:
             self._outbox.put_nowait(None)
 
-    async def _read(self, read: Callable[[], Awaitable[Message]]) -> None:
+    async def _read_peer_messages(self, read: Callable[[], Awaitable[Message]]) -> None:
         try:
             while (message := await read()) is not grpc.aio.EOF:
-                if not self._accept(message):
+                if not self._dispatch_message(message):
                     return
         except DecodeError:
             logger.error("the peer sent bytes that are not a message: its stream ends")  # noqa: TRY400 - that is all of it
 
-    async def _write(self, write: Callable[[Message], Awaitable[None]]) -> None:
+    async def _write_queued_messages(self, write: Callable[[Message], Awaitable[None]]) -> None:
         while (message := await self._outbox.get()) is not None:
             await write(message)
 
-    def _accept(self, message: Message) -> bool:
-        """Act on a message of the peer; false for one that ends the stream."""
+    def _dispatch_message(self, message: Message) -> bool:
+        """Handle one chaincode protocol message from the peer, and return False if the stream must end."""
         if message.type == ChaincodeMessage.KEEPALIVE:
-            self._send(message)
+            self._queue_for_peer(message)
         elif self._features is None:
-            return self._shake_hands(message)
+            return self._advance_handshake(message)
         elif message.type in (ChaincodeMessage.TRANSACTION, ChaincodeMessage.INIT):
-            self._begin(message)
+            self._start_transaction(message)
         elif message.type in (ChaincodeMessage.RESPONSE, ChaincodeMessage.ERROR):
             transaction = self._transactions.get((message.channel_id, message.txid))
             if transaction is not None:  # otherwise it ended while the peer was answering
@@ -96,7 +96,8 @@ class Handler:
             logger.warning("the peer sent %s, which has no meaning here", type_name(message.type))
         return True
 
-    def _shake_hands(self, message: Message) -> bool:
+    def _advance_handshake(self, message: Message) -> bool:
+        """Handle the peer's REGISTERED and then its READY message. Return False for any other message or order."""
         if not self._registered and message.type == ChaincodeMessage.REGISTERED:
             self._registered = True
         elif self._registered and message.type == ChaincodeMessage.READY:
@@ -107,30 +108,34 @@ class Handler:
             return False
         return True
 
-    def _begin(self, message: Message) -> None:
+    def _start_transaction(self, message: Message) -> None:
+        """Submit a transaction to the thread pool, or reject it if it is a duplicate or the server cannot admit it."""
         assert self._features is not None
         key = (message.channel_id, message.txid)
-        transaction = Transaction(*key, self._send_threadsafe, self._config.reply_timeout)
+        transaction = Transaction(*key, self._queue_for_peer_threadsafe, self._config.reply_timeout)
         twice = "the transaction is already running" if key in self._transactions else ""
         if refusal := twice or self._admission.enter():
             transaction.complete(Response.refusal(refusal, BUSY).serialize(), None)
             return
         self._transactions[key] = transaction
-        running = self._loop.run_in_executor(self._pool, self._run, transaction, message, self._features)
-        running.add_done_callback(lambda _: self._end(key))
+        running = self._loop.run_in_executor(
+            self._pool, self._execute_unless_closed, transaction, message, self._features
+        )
+        running.add_done_callback(lambda _: self._release_finished_transaction(key))
 
-    def _run(self, transaction: Transaction, message: Message, features: PeerFeatures) -> None:
-        if not transaction.is_over:  # its stream may have ended while it waited for a thread
+    def _execute_unless_closed(self, transaction: Transaction, message: Message, features: PeerFeatures) -> None:
+        """Execute a transaction's chaincode, unless the peer's stream ended while it waited for a thread."""
+        if not transaction.is_over:
             execute(self._chaincode, transaction, message, features)
 
-    def _end(self, key: tuple[str, str]) -> None:
+    def _release_finished_transaction(self, key: tuple[str, str]) -> None:
         del self._transactions[key]
         self._admission.leave()
         if self._closing and not self._transactions:
             self._outbox.put_nowait(None)
 
-    def _send(self, message: Message) -> None:
+    def _queue_for_peer(self, message: Message) -> None:
         self._outbox.put_nowait(message)
 
-    def _send_threadsafe(self, message: Message) -> None:
-        self._loop.call_soon_threadsafe(self._send, message)
+    def _queue_for_peer_threadsafe(self, message: Message) -> None:
+        self._loop.call_soon_threadsafe(self._queue_for_peer, message)

@@ -21,7 +21,7 @@ _STRING, _ENUM = descriptor_pb2.FieldDescriptorProto.TYPE_STRING, descriptor_pb2
 _OPTIONAL = descriptor_pb2.FieldDescriptorProto.LABEL_OPTIONAL
 
 
-def _messages() -> tuple[type[Message], type[Message]]:
+def _build_health_check_message_classes() -> tuple[type[Message], type[Message]]:
     file = descriptor_pb2.FileDescriptorProto(
         name="grpc/health/v1/health.proto", package="grpc.health.v1", syntax="proto3"
     )
@@ -44,7 +44,7 @@ def _messages() -> tuple[type[Message], type[Message]]:
     return tuple(message_factory.GetMessageClass(types[m.name]) for m in file.message_type)  # type: ignore[return-value]
 
 
-HealthCheckRequest, HealthCheckResponse = _messages()
+HealthCheckRequest, HealthCheckResponse = _build_health_check_message_classes()
 
 
 class Health:
@@ -55,10 +55,11 @@ class Health:
         self._stopping = asyncio.Event()
 
     def stop(self) -> None:
-        """Answer NOT_SERVING from now on."""
+        """Make all further gRPC health checks report NOT_SERVING."""
         self._stopping.set()
 
     def add_to(self, server: grpc.aio.Server) -> None:
+        """Register the health service's `Check` and `Watch` methods with a gRPC server."""
         codec = {
             "request_deserializer": HealthCheckRequest.FromString,
             "response_serializer": HealthCheckResponse.SerializeToString,
@@ -67,24 +68,24 @@ class Health:
             server,
             SERVICE,
             {
-                "Check": grpc.unary_unary_rpc_method_handler(self._check, **codec),
-                "Watch": grpc.unary_stream_rpc_method_handler(self._watch, **codec),
+                "Check": grpc.unary_unary_rpc_method_handler(self._handle_check_rpc, **codec),
+                "Watch": grpc.unary_stream_rpc_method_handler(self._handle_watch_rpc, **codec),
             },
         )
 
-    def _status(self) -> Message:
+    def _serving_status_response(self) -> Message:
         return HealthCheckResponse(status=NOT_SERVING if self._stopping.is_set() else SERVING)
 
-    async def _check(self, request: Message, context: grpc.aio.ServicerContext) -> Message:
+    async def _handle_check_rpc(self, request: Message, context: grpc.aio.ServicerContext) -> Message:
         if request.service not in self._services:  # type: ignore[attr-defined]
             await context.abort(grpc.StatusCode.NOT_FOUND, "unknown service")
-        return self._status()
+        return self._serving_status_response()
 
-    async def _watch(self, request: Message, _context: grpc.aio.ServicerContext) -> AsyncIterator[Message]:
+    async def _handle_watch_rpc(self, request: Message, _context: grpc.aio.ServicerContext) -> AsyncIterator[Message]:
         if request.service not in self._services:  # type: ignore[attr-defined]
             yield HealthCheckResponse(status=SERVICE_UNKNOWN)
             return
-        yield self._status()
+        yield self._serving_status_response()
         if not self._stopping.is_set():
             await self._stopping.wait()
-            yield self._status()
+            yield self._serving_status_response()

@@ -42,21 +42,22 @@ class ClientIdentity:
 
     @cached_property
     def certificate(self) -> x509.Certificate:
-        """The certificate.
+        """The client's parsed X.509 certificate.
 
         Raises:
             InvalidArgumentError: It is not an X.509 certificate in PEM.
         """
-        return _load(self.certificate_pem)
+        return _parse_pem_certificate(self.certificate_pem)
 
     @property
     def common_name(self) -> str:
+        """The common name (CN) in the subject of the client's certificate, or "" if it has none."""
         names = self.certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
         return str(names[0].value) if names else ""
 
     @cached_property
     def attributes(self) -> dict[str, str]:
-        """The attributes that a Fabric CA wrote into the certificate; none is not an error.
+        """The attributes that a Fabric CA wrote into the client's certificate, by name. Empty if there are none.
 
         Raises:
             InvalidArgumentError: The extension is there and holds no attributes.
@@ -70,18 +71,18 @@ class ClientIdentity:
         value = extension.value
         if not isinstance(value, x509.UnrecognizedExtension):
             raise InvalidArgumentError("the creator's certificate holds no Fabric CA attributes where they belong")
-        return _parse_attributes(value.value)
+        return _parse_fabric_ca_attributes(value.value)
 
 
 @lru_cache(maxsize=256)
-def _load(certificate_pem: bytes) -> x509.Certificate:
+def _parse_pem_certificate(certificate_pem: bytes) -> x509.Certificate:
     try:
         return x509.load_pem_x509_certificate(certificate_pem)
     except ValueError:
         raise InvalidArgumentError("the creator's certificate is not an X.509 certificate in PEM") from None
 
 
-def _parse_attributes(value: bytes) -> dict[str, str]:
+def _parse_fabric_ca_attributes(value: bytes) -> dict[str, str]:
     try:
         attributes = json.loads(value)["attrs"]
     except (ValueError, KeyError, TypeError):

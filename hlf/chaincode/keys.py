@@ -16,7 +16,7 @@ FIRST_SIMPLE = "\x01"  # where simple keys begin: composite keys all start with 
 
 
 def check_key(key: str) -> str:
-    """Return a key that may be read and written, simple or composite.
+    """Validate a simple or composite world state key, and return it unchanged.
 
     Raises:
         InvalidKeyError: It is empty, no UTF-8, or holds U+0000 without being a whole composite key.
@@ -26,7 +26,7 @@ def check_key(key: str) -> str:
     if key.startswith(SEPARATOR):
         split_composite_key(key)
     else:
-        _check_text(key, "a key")
+        _check_key_text(key, "a key")
     return key
 
 
@@ -40,12 +40,12 @@ def create_composite_key(object_type: str, attributes: Sequence[str]) -> str:
         raise InvalidKeyError("the attributes of a composite key are a list of strings, not one string")
     parts = (object_type, *attributes)
     for part in parts:
-        _check_part(part)
+        _check_composite_key_part(part)
     return SEPARATOR + "".join(part + SEPARATOR for part in parts)
 
 
 def split_composite_key(key: str) -> tuple[str, list[str]]:
-    """Take a composite key apart.
+    """Split a composite world state key into its object type and attributes.
 
     Returns:
         The object type and the attributes.
@@ -57,26 +57,29 @@ def split_composite_key(key: str) -> tuple[str, list[str]]:
         raise InvalidKeyError("this is not a composite key")
     object_type, *attributes = key[1:-1].split(SEPARATOR)
     for part in (object_type, *attributes):
-        _check_part(part)
+        _check_composite_key_part(part)
     return object_type, attributes
 
 
 def simple_range(start: str, end: str) -> tuple[str, str]:
-    """Bound a range of simple keys; an open end ("") means all of them and never a composite key."""
+    """Validate and return the start and end keys for a range query over simple keys.
+
+    An empty start is replaced by the first possible simple key, so that composite keys are excluded.
+    """
     for bound in (start, end):
         if bound:
-            _check_text(bound, "the bound of a range")
+            _check_key_text(bound, "the bound of a range")
     return start or FIRST_SIMPLE, end
 
 
 def composite_range(object_type: str, attributes: Sequence[str]) -> tuple[str, str]:
-    """Bound the composite keys that start with these parts."""
+    """Return the start and end keys of the range of composite keys with this object type and first attributes."""
     prefix = create_composite_key(object_type, attributes)
     return prefix, prefix + LAST
 
 
 def check_bookmark(bookmark: str, start: str, end: str) -> str:
-    """Return a bookmark after checking that it is within its range.
+    """Return a pagination bookmark after checking that it is within the query's key range.
 
     Fabric starts a page at whatever key the bookmark names, and bookmarks come from clients.
 
@@ -92,13 +95,14 @@ def check_bookmark(bookmark: str, start: str, end: str) -> str:
     return bookmark
 
 
-def _check_part(part: str) -> None:
-    _check_text(part, "a part of a composite key")
+def _check_composite_key_part(part: str) -> None:
+    _check_key_text(part, "a part of a composite key")
     if LAST in part:
         raise InvalidKeyError("a part of a composite key may not hold U+10FFFF")
 
 
-def _check_text(text: str, noun: str) -> None:
+def _check_key_text(text: str, noun: str) -> None:
+    """Raise `InvalidKeyError` unless the text is a non-empty string without U+0000 that UTF-8 can encode."""
     if not isinstance(text, str):
         raise InvalidKeyError(f"{noun} is a string, not {type(text).__name__}")
     if not text:

@@ -25,6 +25,7 @@ class Proposal:
 
     @classmethod
     def parse(cls, signed_proposal: Any) -> "Proposal":
+        """Extract the creator, timestamp and transient data from a `SignedProposal` protobuf message."""
         proposal = proposal_pb2.Proposal.FromString(signed_proposal.proposal_bytes)
         header = common_pb2.Header.FromString(proposal.header)
         channel_header = common_pb2.ChannelHeader.FromString(header.channel_header)
@@ -38,5 +39,5 @@ class Proposal:
 
 
 def nanoseconds(timestamp: Any) -> int:
-    """Convert a google.protobuf.Timestamp. Clients write what they like into it, also what no calendar holds."""
+    """Convert a protobuf `Timestamp` to nanoseconds since 1970. A client's value may not fit a `datetime`."""
     return int(timestamp.seconds * 1_000_000_000 + timestamp.nanos)

@@ -24,6 +24,7 @@ class KV:
 
     @classmethod
     def parse(cls, serialized: bytes) -> "KV":
+        """Decode the key and value of one query result from its protobuf bytes."""
         message = kv_query_result_pb2.KV.FromString(serialized)
         return cls(message.key, message.value)
 
@@ -46,6 +47,7 @@ class KeyModification:
 
     @classmethod
     def parse(cls, serialized: bytes) -> "KeyModification":
+        """Decode one entry of a key's history from its protobuf bytes."""
         message = kv_query_result_pb2.KeyModification.FromString(serialized)
         return cls(message.tx_id, message.value, nanoseconds(message.timestamp), message.is_delete)
 
@@ -77,17 +79,17 @@ class Results(Iterator[T], Generic[T]):
         self._transaction = transaction
         self._parse = parse
         self._prefetched: Callable[[], bytes] | None = None
-        self._load(payload)
+        self._load_batch(payload)
 
     def __next__(self) -> T:
         while (result := next(self._batch, None)) is None:
             if not self._has_more:
                 raise StopIteration
-            answer, self._prefetched = self._prefetched or self._request_next(), None
+            answer, self._prefetched = self._prefetched or self._request_next_batch(), None
             self._has_more = False  # if this request fails, the peer has dropped the query
-            self._load(answer())
+            self._load_batch(answer())
             if self._has_more:
-                self._prefetched = self._request_next()
+                self._prefetched = self._request_next_batch()
         return self._parse(result.resultBytes)
 
     def __enter__(self) -> "Results[T]":
@@ -102,18 +104,19 @@ class Results(Iterator[T], Generic[T]):
         """Close the query on the peer, discarding unread results. The end of the transaction does the same."""
         if self._prefetched is not None and not self._transaction.is_over:
             answer, self._prefetched = self._prefetched, None
-            self._load(answer())
+            self._load_batch(answer())
         self._batch = iter(())
         if self._has_more and not self._transaction.is_over:
             self._has_more = False
             request = chaincode_shim_pb2.QueryStateClose(id=self._id).SerializeToString()
             self._transaction.request(ChaincodeMessage.QUERY_STATE_CLOSE, request)
 
-    def _request_next(self) -> Callable[[], bytes]:
+    def _request_next_batch(self) -> Callable[[], bytes]:
         request = chaincode_shim_pb2.QueryStateNext(id=self._id).SerializeToString()
         return self._transaction.begin(ChaincodeMessage.QUERY_STATE_NEXT, request)
 
-    def _load(self, payload: bytes) -> None:
+    def _load_batch(self, payload: bytes) -> None:
+        """Decode the peer's `QueryResponse`, and make its results the next ones that this iterator yields."""
         response = chaincode_shim_pb2.QueryResponse.FromString(payload)
         self._batch = iter(response.results)
         self._has_more = response.has_more
@@ -121,6 +124,7 @@ class Results(Iterator[T], Generic[T]):
 
 
 def parse_page(payload: bytes) -> Page:
+    """Decode the peer's response to a paginated query into its key-value pairs and the next page's bookmark."""
     response = chaincode_shim_pb2.QueryResponse.FromString(payload)
     metadata = chaincode_shim_pb2.QueryResponseMetadata.FromString(response.metadata)
     return Page([KV.parse(result.resultBytes) for result in response.results], metadata.bookmark)

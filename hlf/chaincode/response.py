@@ -24,17 +24,21 @@ class Response:
 
     @classmethod
     def success(cls, payload: bytes = b"") -> "Response":
+        """Return a chaincode response with status 200 and this payload."""
         return cls(payload=payload)
 
     @classmethod
     def refusal(cls, message: str, status: int = ERROR_THRESHOLD) -> "Response":
+        """Return a chaincode error response with this message and status, by default 400."""
         return cls(status=status, message=message)
 
     @property
     def endorsable(self) -> bool:
+        """Whether the status is below 400, so that a peer may endorse the transaction."""
         return self.status < ERROR_THRESHOLD
 
     def serialize(self) -> bytes:
+        """Encode the chaincode response as protobuf bytes."""
         text = self.message.encode(errors="replace").decode()  # a lone surrogate would make the answer fail
         message = proposal_response_pb2.Response(status=self.status, message=text, payload=self.payload)
         serialized: bytes = message.SerializeToString()
@@ -42,5 +46,6 @@ class Response:
 
     @classmethod
     def parse(cls, serialized: bytes) -> "Response":
+        """Decode a chaincode response from protobuf bytes."""
         message = proposal_response_pb2.Response.FromString(serialized)
         return cls(status=message.status, message=message.message, payload=message.payload)

@@ -1,4 +1,4 @@
-"""A chaincode as a service: a gRPC server that peers dial."""
+"""The gRPC server that runs a chaincode as a service, and to which Fabric peers connect."""
 
 import asyncio
 import logging
@@ -48,7 +48,7 @@ class Server:
         self._health.add_to(self._server)
 
     async def start(self) -> str:
-        """Listen.
+        """Start listening for gRPC connections from peers.
 
         Returns:
             The address, with the port that was taken if 0 was asked for.
@@ -69,7 +69,7 @@ class Server:
         return f"{address.rpartition(':')[0]}:{port}"
 
     async def stop(self) -> bool:
-        """Refuse new transactions, let running ones end, close the streams: no peer ever closes one.
+        """Shut down gracefully: reject new transactions, wait for running ones, and close the peers' streams.
 
         Returns:
             Whether every transaction ended in time.
@@ -98,19 +98,20 @@ class Server:
 
 
 def serve(chaincode: Chaincode, config: ServerConfig) -> None:
-    """Serve a chaincode until SIGTERM or SIGINT, then drain.
+    """Run a chaincode's gRPC server until SIGTERM or SIGINT, then wait for running transactions to finish.
 
     Raises:
         ConfigError: It cannot listen.
     """
-    if not asyncio.run(_serve(chaincode, config)):
+    if not asyncio.run(_serve_until_signal(chaincode, config)):
         # A rule's thread cannot be ended from outside, and the interpreter would wait for it for ever.
         logger.error("transactions were still running after %g s", config.drain_timeout)
         logging.shutdown()
         os._exit(1)
 
 
-async def _serve(chaincode: Chaincode, config: ServerConfig) -> bool:
+async def _serve_until_signal(chaincode: Chaincode, config: ServerConfig) -> bool:
+    """Run the chaincode server until SIGTERM or SIGINT, and return whether all transactions finished in time."""
     stopping = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stopping.set)

@@ -49,7 +49,7 @@ class Stub(Unsupported):
 
     @cached_property
     def parameters(self) -> tuple[str, ...]:
-        """The arguments as text, the function's name first.
+        """The transaction's arguments decoded as UTF-8, starting with the name of the chaincode function.
 
         Raises:
             InvalidArgumentError: One is not UTF-8.
@@ -61,6 +61,7 @@ class Stub(Unsupported):
 
     @cached_property
     def _proposal(self) -> Proposal:
+        """The creator, timestamp and transient data, parsed from the transaction's signed proposal."""
         return Proposal.parse(self._signed_proposal)
 
     @property
@@ -70,7 +71,7 @@ class Stub(Unsupported):
 
     @cached_property
     def client_identity(self) -> ClientIdentity:
-        """The proposer.
+        """The MSP ID and certificate of the client that proposed the transaction.
 
         Raises:
             InvalidArgumentError: The creator cannot be read.
@@ -79,9 +80,9 @@ class Stub(Unsupported):
 
     @property
     def timestamp(self) -> int:
-        """When the client says it proposed, in nanoseconds since 1970.
+        """The proposal's timestamp, set by the client, in nanoseconds since 1970.
 
-        It may say anything: never decide by it (CVE-2024-45244).
+        A client can set any value, so never base a decision on it (CVE-2024-45244).
         """
         return self._proposal.timestamp
 
@@ -91,13 +92,13 @@ class Stub(Unsupported):
         return self._proposal.transient
 
     def get_state(self, key: str) -> bytes | None:
-        """Read a key; None if nothing is committed under it."""
+        """Return a key's committed value from the world state, or None if it has none."""
         request = chaincode_shim_pb2.GetState(key=keys.check_key(key))
-        return self._request(ChaincodeMessage.GET_STATE, request) or None
+        return self._request_from_peer(ChaincodeMessage.GET_STATE, request) or None
 
     @property
     def reads_at_once(self) -> bool:
-        """Whether the peer answers `get_states` in one message, as Fabric does from 3.1 on."""
+        """Whether the peer can return the values of several keys in one message, as Fabric does from 3.1 on."""
         return self._features.get_multiple > 0
 
     def get_states(self, names: Sequence[str]) -> list[bytes | None]:
@@ -112,11 +113,11 @@ class Stub(Unsupported):
             return [self.get_state(name) for name in names]
         values: list[bytes | None] = []
         for start in range(0, len(names), size):
-            values += self._get_multiple(names[start : start + size])
+            values += self._get_states_in_one_request(names[start : start + size])
         return values
 
     def put_state(self, key: str, value: bytes) -> None:
-        """Write a key when the chaincode succeeds.
+        """Buffer a write to the world state, which is sent to the peer if the chaincode succeeds.
 
         Raises:
             InvalidKeyError: The key could be taken for another.
@@ -129,50 +130,57 @@ class Stub(Unsupported):
         self._writes.put(keys.check_key(key), value)
 
     def del_state(self, key: str) -> None:
-        """Delete a key when the chaincode succeeds."""
+        """Buffer the deletion of a world state key, which is sent to the peer if the chaincode succeeds."""
         self._writes.delete(keys.check_key(key))
 
     def get_state_by_range(self, start: str = "", end: str = "") -> Results[KV]:
         """Read the simple keys from `start` up to but without `end`, in the order of their bytes.
 
-        An open end ("") means all of them; composite keys never appear.
+        An empty `start` or `end` leaves that side unbounded; composite keys never appear.
         """
-        return self._range(*keys.simple_range(start, end))
+        return self._query_key_range(*keys.simple_range(start, end))
 
     def get_state_by_range_with_pagination(self, start: str, end: str, page_size: int, bookmark: str = "") -> Page:
         """Read a page of simple keys. Fabric refuses it in a transaction that writes."""
-        return self._page(*keys.simple_range(start, end), page_size, bookmark)
+        return self._query_key_range_page(*keys.simple_range(start, end), page_size, bookmark)
 
     def create_composite_key(self, object_type: str, attributes: Sequence[str]) -> str:
+        """Join an object type and attributes into one world state key."""
         return keys.create_composite_key(object_type, attributes)
 
     def split_composite_key(self, key: str) -> tuple[str, list[str]]:
+        """Split a composite world state key into its object type and attributes."""
         return keys.split_composite_key(key)
 
     def get_state_by_partial_composite_key(self, object_type: str, attributes: Sequence[str] = ()) -> Results[KV]:
-        """Read the composite keys whose first attributes are these."""
-        return self._range(*keys.composite_range(object_type, attributes))
+        """Iterate over the keys and values whose composite key starts with this object type and these attributes."""
+        return self._query_key_range(*keys.composite_range(object_type, attributes))
 
     def get_state_by_partial_composite_key_with_pagination(
         self, object_type: str, attributes: Sequence[str], page_size: int, bookmark: str = ""
     ) -> Page:
         """Read a page of composite keys. Fabric refuses it in a transaction that writes."""
-        return self._page(*keys.composite_range(object_type, attributes), page_size, bookmark)
+        return self._query_key_range_page(*keys.composite_range(object_type, attributes), page_size, bookmark)
 
     def get_query_result(self, query: str) -> Results[KV]:
-        """Run a rich query. Peers with LevelDB refuse it, and no peer protects it against phantoms."""
+        """Run a CouchDB rich query. Peers with LevelDB reject it, and no peer checks it for phantom reads."""
         request = chaincode_shim_pb2.GetQueryResult(query=query)
-        return Results(self._transaction, self._request(ChaincodeMessage.GET_QUERY_RESULT, request), KV.parse)
+        return Results(self._transaction, self._request_from_peer(ChaincodeMessage.GET_QUERY_RESULT, request), KV.parse)
 
     def get_query_result_with_pagination(self, query: str, page_size: int, bookmark: str = "") -> Page:
-        """Read a page of a rich query. Peers with LevelDB refuse it, and all do in a transaction that writes."""
-        request = chaincode_shim_pb2.GetQueryResult(query=query, metadata=_paging(page_size, bookmark))
-        return parse_page(self._request(ChaincodeMessage.GET_QUERY_RESULT, request))
+        """Return one page of the results of a CouchDB rich query.
+
+        Peers with LevelDB reject the query, and every peer rejects it in a transaction that writes.
+        """
+        request = chaincode_shim_pb2.GetQueryResult(
+            query=query, metadata=_serialize_pagination_metadata(page_size, bookmark)
+        )
+        return parse_page(self._request_from_peer(ChaincodeMessage.GET_QUERY_RESULT, request))
 
     def get_history_for_key(self, key: str) -> Results[KeyModification]:
         """Read every committed write to a key, newest first."""
         request = chaincode_shim_pb2.GetHistoryForKey(key=keys.check_key(key))
-        payload = self._request(ChaincodeMessage.GET_HISTORY_FOR_KEY, request)
+        payload = self._request_from_peer(ChaincodeMessage.GET_HISTORY_FOR_KEY, request)
         return Results(self._transaction, payload, KeyModification.parse)
 
     def invoke_chaincode(self, name: str, args: Sequence[bytes], channel: str = "") -> Response:
@@ -193,19 +201,19 @@ class Stub(Unsupported):
             chaincode_id=chaincode_pb2.ChaincodeID(name=f"{name}/{channel}" if channel else name),
             input=chaincode_pb2.ChaincodeInput(args=args),
         )
-        answer = ChaincodeMessage.FromString(self._request(ChaincodeMessage.INVOKE_CHAINCODE, request))
+        answer = ChaincodeMessage.FromString(self._request_from_peer(ChaincodeMessage.INVOKE_CHAINCODE, request))
         if answer.type != ChaincodeMessage.COMPLETED:
             raise PeerError("INVOKE_CHAINCODE", answer.payload.decode(errors="replace"))
         return Response.parse(answer.payload)
 
     def set_event(self, name: str, payload: bytes = b"") -> None:
-        """Attach the transaction's event. There is one: the last call wins."""
+        """Set the chaincode event that the transaction emits, replacing any event that was set before."""
         if not name:
             raise InvalidArgumentError("an event's name may not be empty")
         self._event = chaincode_event_pb2.ChaincodeEvent(event_name=name, payload=payload)
 
     def finish(self) -> Message | None:
-        """Send the writes. Called once, by the adapter, after the chaincode has returned success.
+        """Send the buffered writes to the peer. The shim calls this once, after the chaincode has succeeded.
 
         Returns:
             The event, if one was set.
@@ -213,29 +221,34 @@ class Stub(Unsupported):
         self._writes.flush(self._transaction, self._features)
         return self._event
 
-    def _request(self, message_type: int, request: Message) -> bytes:
+    def _request_from_peer(self, message_type: int, request: Message) -> bytes:
+        """Send a protobuf request to the peer, and return the payload of its reply."""
         return self._transaction.request(message_type, request.SerializeToString())
 
-    def _get_multiple(self, names: Sequence[str]) -> list[bytes | None]:
-        payload = self._request(ChaincodeMessage.GET_STATE_MULTIPLE, chaincode_shim_pb2.GetStateMultiple(keys=names))
+    def _get_states_in_one_request(self, names: Sequence[str]) -> list[bytes | None]:
+        payload = self._request_from_peer(
+            ChaincodeMessage.GET_STATE_MULTIPLE, chaincode_shim_pb2.GetStateMultiple(keys=names)
+        )
         values = chaincode_shim_pb2.GetStateMultipleResult.FromString(payload).values
         if len(values) != len(names):
             raise PeerError("GET_STATE_MULTIPLE", f"{len(values)} values for {len(names)} keys")
         return [value or None for value in values]
 
-    def _range(self, start: str, end: str) -> Results[KV]:
+    def _query_key_range(self, start: str, end: str) -> Results[KV]:
         request = chaincode_shim_pb2.GetStateByRange(startKey=start, endKey=end)
-        return Results(self._transaction, self._request(ChaincodeMessage.GET_STATE_BY_RANGE, request), KV.parse)
+        return Results(
+            self._transaction, self._request_from_peer(ChaincodeMessage.GET_STATE_BY_RANGE, request), KV.parse
+        )
 
-    def _page(self, start: str, end: str, page_size: int, bookmark: str) -> Page:
-        metadata = _paging(page_size, bookmark)
+    def _query_key_range_page(self, start: str, end: str, page_size: int, bookmark: str) -> Page:
+        metadata = _serialize_pagination_metadata(page_size, bookmark)
         if bookmark:
             keys.check_bookmark(bookmark, start, end)
         request = chaincode_shim_pb2.GetStateByRange(startKey=start, endKey=end, metadata=metadata)
-        return parse_page(self._request(ChaincodeMessage.GET_STATE_BY_RANGE, request))
+        return parse_page(self._request_from_peer(ChaincodeMessage.GET_STATE_BY_RANGE, request))
 
 
-def _paging(page_size: int, bookmark: str) -> bytes:
+def _serialize_pagination_metadata(page_size: int, bookmark: str) -> bytes:
     if page_size < 1:
         raise InvalidArgumentError("a page holds at least one entry")
     return bytes(chaincode_shim_pb2.QueryMetadata(pageSize=page_size, bookmark=bookmark).SerializeToString())

@@ -41,21 +41,21 @@ class TLSConfig:
             private_key = serialization.load_pem_private_key(self.key, None)
         except (ValueError, TypeError):
             raise ConfigError(f"{KEY[0]} holds no unencrypted private key in PEM") from None
-        certificates = _load_certificates(self.cert, CERT[0])
+        certificates = _parse_pem_certificates(self.cert, CERT[0])
         if self.client_ca is not None:
-            _load_certificates(self.client_ca, CLIENT_CA[0])
+            _parse_pem_certificates(self.client_ca, CLIENT_CA[0])
         if private_key.public_key() != certificates[0].public_key():
             raise ConfigError(f"{KEY[0]} is not the key of the certificate in {CERT[0]}")
 
     @classmethod
     def from_env(cls, environ: Mapping[str, str]) -> "TLSConfig | None":
-        """Read Fabric's variables.
+        """Load the chaincode server's TLS key and certificates from Fabric's environment variables.
 
         Returns:
             None for a server without TLS: `CHAINCODE_TLS_DISABLED` is true, or no variable is set at all.
 
         Raises:
-            ConfigError: One is missing, contradicts another, or names a file that cannot be read.
+            ConfigError: A variable is missing, contradicts another, or names a file that cannot be read.
         """
         disabled = read_flag(environ, DISABLED)
         key, cert, client_ca = (read_setting(environ, names) for names in (KEY, CERT, CLIENT_CA))
@@ -69,6 +69,7 @@ class TLSConfig:
         return cls(_read_pem(key, KEY[0]), _read_pem(cert, CERT[0]), _read_pem(client_ca, CLIENT_CA[0]) or None)
 
     def server_credentials(self) -> grpc.ServerCredentials:
+        """Return the gRPC server credentials, which require client certificates if `client_ca` is set."""
         return grpc.ssl_server_credentials(
             [(self.key, self.cert)],
             root_certificates=self.client_ca,
@@ -77,6 +78,7 @@ class TLSConfig:
 
 
 def _read_pem(value: str, name: str) -> bytes:
+    """Return the PEM bytes of a setting whose value is either PEM text or the path of a PEM file."""
     if not value or value.lstrip().startswith("-----BEGIN"):
         return value.encode()
     try:
@@ -92,7 +94,7 @@ def _read_pem(value: str, name: str) -> bytes:
     return content
 
 
-def _load_certificates(pem: bytes, name: str) -> list[x509.Certificate]:
+def _parse_pem_certificates(pem: bytes, name: str) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:

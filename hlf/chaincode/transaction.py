@@ -37,10 +37,11 @@ class Transaction:
 
     @property
     def is_over(self) -> bool:
+        """Whether the transaction has completed, lost its stream to the peer, or timed out waiting for a reply."""
         return bool(self._over)
 
     def request(self, message_type: int, payload: bytes) -> bytes:
-        """Ask the peer and return the payload of its answer.
+        """Send a request to the peer, wait for the reply, and return the reply's payload.
 
         Raises:
             PeerError: It answered ERROR.
@@ -50,26 +51,26 @@ class Transaction:
         return self.begin(message_type, payload)()
 
     def begin(self, message_type: int, payload: bytes) -> Callable[[], bytes]:
-        """Send a request, and return a function that waits for its reply. A later request first waits for it, too.
+        """Send a request to the peer without waiting, and return a function that waits for the reply's payload.
 
-        This call and the returned function raise the same errors as `request`.
+        A later request first waits for this reply. This call and the returned function raise the errors of `request`.
         """
         name = type_name(message_type)
         if len(payload) > MAX_PAYLOAD_BYTES:
             raise InvalidArgumentError(f"{name} of {len(payload)} bytes is larger than a message may be")
         answer = _Answer(name)
         with self._asking:
-            self._receive()
+            self._receive_pending_reply()
             if self._over:
                 raise StreamClosedError(self._over)
-            self._send(self._message(message_type, payload))
+            self._send(self._build_chaincode_message(message_type, payload))
             self._awaited = answer
-        return functools.partial(self._payload, answer)
+        return functools.partial(self._wait_for_reply_payload, answer)
 
-    def _payload(self, answer: _Answer) -> bytes:
+    def _wait_for_reply_payload(self, answer: _Answer) -> bytes:
         with self._asking:
             if self._awaited is answer:
-                self._receive()
+                self._receive_pending_reply()
         reply = answer.reply
         if reply is None:
             raise StreamClosedError(self._over)
@@ -78,8 +79,8 @@ class Transaction:
         payload: bytes = reply.payload
         return payload
 
-    def _receive(self) -> None:
-        """Wait for the answer that is still to come, if there is one."""
+    def _receive_pending_reply(self) -> None:
+        """Wait for the peer's reply to the outstanding request, if any. A timeout ends the transaction."""
         answer, self._awaited = self._awaited, None
         if answer is None:
             return
@@ -90,21 +91,21 @@ class Transaction:
             self._over = f"the peer did not answer {answer.name} within {self._reply_timeout:g} s"
 
     def complete(self, response: bytes, event: Message | None) -> None:
-        """Send a serialized response as the transaction's last message."""
+        """Send the peer the COMPLETED message, with the chaincode's serialized response and optional event."""
         self._over = "the transaction is over"
-        message = self._message(ChaincodeMessage.COMPLETED, response)
+        message = self._build_chaincode_message(ChaincodeMessage.COMPLETED, response)
         if event is not None:
             message.chaincode_event.CopyFrom(event)
         self._send(message)
 
     def deliver(self, reply: Message) -> None:
-        """Hand over an answer of the peer, RESPONSE or ERROR."""
+        """Pass the peer's RESPONSE or ERROR message to the chaincode thread that is waiting for it."""
         self._replies.put(reply)
 
     def close(self) -> None:
-        """Fail the request that waits, and those to come: the stream ended."""
+        """Make the pending request and all later requests fail, because the stream to the peer has ended."""
         self._over = self._over or "the peer's stream ended"
         self._replies.put(None)
 
-    def _message(self, message_type: int, payload: bytes) -> Message:
+    def _build_chaincode_message(self, message_type: int, payload: bytes) -> Message:
         return ChaincodeMessage(type=message_type, payload=payload, txid=self.tx_id, channel_id=self.channel_id)

@@ -10,6 +10,8 @@ from hlf.chaincode.errors import NotSupportedError
 
 
 def _unsupported(what: str, instead: str = "") -> Callable[..., NoReturn]:
+    """Return a method that raises `NotSupportedError`, naming the missing Fabric feature and any alternative."""
+
     def method(_self: object, *_args: object, **_kwargs: object) -> NoReturn:
         raise NotSupportedError(f"{what} not supported by this chaincode adapter{instead and f'; {instead}'}")
 

@@ -23,45 +23,49 @@ class WriteBuffer:
         self._records: dict[str, Message] = {}
 
     def put(self, key: str, value: bytes) -> None:
+        """Buffer a new value for a key, replacing any earlier write to that key in this transaction."""
         self._records[key] = WriteRecord(key=key, value=value, type=WriteRecord.PUT_STATE)
 
     def delete(self, key: str) -> None:
+        """Buffer the deletion of a key, replacing any earlier write to that key in this transaction."""
         self._records[key] = WriteRecord(key=key, type=WriteRecord.DEL_STATE)
 
     def flush(self, transaction: Transaction, features: PeerFeatures) -> None:
-        """Send everything, in batches where the peer takes them, and await every acknowledgement.
+        """Send the buffered writes to the peer, in batches if it supports them, and wait for each acknowledgement.
 
         Raises:
             PeerError: The peer refused a write.
-            StreamClosedError: It is gone.
+            StreamClosedError: The stream to the peer has ended, or the peer did not reply in time.
         """
         if features.write_batch:
-            for batch in self._batches(features.write_batch):
+            for batch in self._serialized_batches(features.write_batch):
                 transaction.request(ChaincodeMessage.WRITE_BATCH_STATE, batch)
         else:
             for record in self._records.values():
-                transaction.request(*_single(record))
+                transaction.request(*_single_write_request(record))
         self._records.clear()
 
-    def _batches(self, max_records: int) -> Iterator[bytes]:
+    def _serialized_batches(self, max_records: int) -> Iterator[bytes]:
+        """Yield the buffered writes as serialized messages, split by number of records and by size."""
         batch: list[Message] = []
         size = 0
         for record in self._records.values():
             if batch and (len(batch) == max_records or size + record.ByteSize() > MAX_BATCH_BYTES):
-                yield _batch(batch)
+                yield _serialize_write_batch(batch)
                 batch, size = [], 0
             batch.append(record)
             size += record.ByteSize()
         if batch:
-            yield _batch(batch)
+            yield _serialize_write_batch(batch)
 
 
-def _batch(records: list[Message]) -> bytes:
+def _serialize_write_batch(records: list[Message]) -> bytes:
     serialized: bytes = chaincode_shim_pb2.WriteBatchState(rec=records).SerializeToString()
     return serialized
 
 
-def _single(record: Message) -> tuple[int, bytes]:
+def _single_write_request(record: Message) -> tuple[int, bytes]:
+    """Return the message type and payload of the PUT_STATE or DEL_STATE request for one buffered write."""
     if record.type == WriteRecord.DEL_STATE:
         return ChaincodeMessage.DEL_STATE, chaincode_shim_pb2.DelState(key=record.key).SerializeToString()
     put = chaincode_shim_pb2.PutState(key=record.key, value=record.value)

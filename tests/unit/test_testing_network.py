@@ -1,7 +1,7 @@
 """`fabric_fl.testing.Network` before it starts anything: its settings and the paths of scripts."""
 
 from fabric_fl.testing import Network
-from hlf.testing import _from_here
+from hlf.testing import _absolute_if_local_file
 
 
 def test_testing_network_uses_the_channel_from_its_settings(tmp_path):
@@ -16,7 +16,7 @@ def test_a_script_beside_the_tests_is_found_from_the_networks_directory(tmp_path
     (here / "assets.py").touch()
     monkeypatch.chdir(here)
 
-    assert _from_here("assets.py", directory) == str(here / "assets.py")
-    assert _from_here("--port", directory) == "--port"
+    assert _absolute_if_local_file("assets.py", directory) == str(here / "assets.py")
+    assert _absolute_if_local_file("--port", directory) == "--port"
     (directory / "assets.py").touch()  # where commands always ran
-    assert _from_here("assets.py", directory) == "assets.py"
+    assert _absolute_if_local_file("assets.py", directory) == "assets.py"

@@ -1,4 +1,4 @@
-"""The fabric-fl chaincode: the rules of federated learning whose global model is a ledger fact.
+"""The fabric-fl chaincode: the smart contract that runs federated learning and records each global model's hash.
 
 Its entry point is `dispatch`, a pure function of the state, the caller and the call's arguments. The rules are loaded
 on first use, because many programs need only records or hashes.

@@ -27,7 +27,7 @@ Everything is set in the environment:
 
 
 def read_consortium(environ: Mapping[str, str]) -> tuple[str, ...]:
-    """Read the operator's list of organisations.
+    """Read the MSP IDs of the consortium's organisations from the environment of the chaincode process.
 
     Raises:
         ConfigError: It is missing, empty, names one twice or something that is not an MSP id.
@@ -44,7 +44,7 @@ def read_consortium(environ: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Serve until told to stop.
+    """Run the chaincode server, which answers the calls of Fabric peers, until the process is asked to stop.
 
     Returns:
         The exit status: 0 after an orderly end, 1 for a setting that is missing or wrong.

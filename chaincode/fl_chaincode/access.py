@@ -20,15 +20,18 @@ def check_certificate(caller: Caller) -> None:
 
 
 def check_role(caller: Caller, role: str) -> None:
+    """Reject a caller whose certificate lacks this role in its attribute fl.roles."""
     if role not in caller.roles:
         raise FLError("FL-CALLER-ROLE", f"this needs a certificate with {role} in its attribute fl.roles")
 
 
 def check_active(state: KeyReader, organisation: str) -> None:
+    """Read an organisation's participant record, and reject it if it is unregistered, suspended or withdrawn."""
     require_active(organisation, state.get(Participant, organisation))
 
 
 def require_active(organisation: str, participant: Participant | None) -> None:
+    """Reject an organisation whose participant record, already read, is missing or not active."""
     if participant is None:
         raise FLError("FL-PARTICIPANT-UNKNOWN", f"{organisation} is not registered")
     if participant.status != ACTIVE:
@@ -46,6 +49,7 @@ def check_owner(state: KeyReader, organisation: str) -> None:
 
 
 def consortium(state: KeyReader) -> Consortium:
+    """Return the ledger's record of the consortium's members; raise `FLError` if it is not written yet."""
     stored = state.get(Consortium)
     if stored is None:
         raise FLError("FL-CONSORTIUM-UNKNOWN", "the consortium is not written yet")
@@ -53,5 +57,6 @@ def consortium(state: KeyReader) -> Consortium:
 
 
 def check_member(members: Consortium, organisation: str) -> None:
+    """Reject an organisation that is not a member of the consortium."""
     if organisation not in members.organisations:
         raise FLError("FL-CONSORTIUM-OUTSIDE", f"{organisation} is not in the consortium")

@@ -41,6 +41,7 @@ def quote_safely(text: str) -> str:
 
 
 def invalid(what: str, form: str) -> FLError:
+    """Return the FL-ARGUMENT-INVALID error, which says what form an argument must have."""
     return FLError("FL-ARGUMENT-INVALID", f"{what} must be {form}")
 
 
@@ -86,34 +87,37 @@ currency = matching(_CURRENCY, "a currency's code of ISO 4217: three of A-Z", "E
 ledger_key = matching(_KEY, "a key of the ledger, as round/t1/00000001", "x/x")
 
 
-def _word(what: str, value: Any) -> str | int:
+def _decode_integer_or_word(what: str, value: Any) -> str | int:
     return value if type(value) is int else _word_text(what, value)
 
 
 _word_text = matching(_WORD, "an integer, or text of 1 to 100 letters, digits, . _ and -", "x")
-word: Form[str | int] = Form(_word, {"anyOf": [{"type": "integer"}, {"type": "string", "pattern": _WORD.pattern}]}, "x")
+word: Form[str | int] = Form(
+    _decode_integer_or_word, {"anyOf": [{"type": "integer"}, {"type": "string", "pattern": _WORD.pattern}]}, "x"
+)
 
 
-def _count(what: str, text: str) -> int:
+def _decode_count(what: str, text: str) -> int:
+    """Parse an argument as a non-negative integer of at most 8 digits, without sign or leading zero."""
     if not _NUMBER.fullmatch(text):
         raise invalid(what, "a decimal number of at most 8 digits without sign or leading zero")
     return int(text)
 
 
-def _number(what: str, text: str) -> int:
-    value = _count(what, text)
+def _decode_positive_number(what: str, text: str) -> int:
+    value = _decode_count(what, text)
     if value == 0:
         raise invalid(what, "a number from 1")
     return value
 
 
 count = Form(
-    _count,
+    _decode_count,
     {"type": "string", "pattern": f"^({_NUMBER.pattern})$", "description": "a number from 0 that is part of a key"},
     0,
 )
 number = Form(
-    _number,
+    _decode_positive_number,
     {"type": "string", "pattern": "^[1-9][0-9]{0,7}$", "description": "a number from 1 that is part of a key"},
     1,
 )
@@ -142,6 +146,7 @@ class _Choice(Form[str]):
 
 
 def one_of(*choices: str) -> Form[str]:
+    """Return an argument decoder that accepts only the given strings."""
     return _Choice(choices)
 
 
@@ -165,6 +170,7 @@ class Fields:
 
     @classmethod
     def of(cls, what: str, text: str) -> Self:
+        """Parse a contract argument as a JSON object, whose fields can then be decoded one by one."""
         if isinstance(text, Probe):
             content = text.part("contentSchema")
             text.schema |= {"type": "string", "contentMediaType": "application/json", "contentSchema": content.schema}
@@ -191,20 +197,23 @@ class Fields:
         return field in self._left
 
     def take(self, field: str, decode: Callable[[str, Any], T]) -> T:
+        """Remove a required field from the JSON object, and return its decoded value."""
         if self._probe is not None:
-            return self._describe(self._probe, field, decode)
+            return self._add_field_to_schema(self._probe, field, decode)
         if field not in self._left:
             raise FLError("FL-JSON-FIELD", f"{self._what} lacks the field {field}")
         return decode(f"{self._what}.{field}", self._left.pop(field))
 
     def integer(self, field: str, low: int, high: int = MAX_INTEGER) -> int:
+        """Remove a field from the JSON object, and return it as an integer from `low` to `high`."""
         return self.take(field, between(low, high))
 
     def nested(self, field: str) -> "Fields":
+        """Remove a field that is itself a JSON object, and return a `Fields` reader for that object."""
         return self.take(field, Fields)
 
     def sorted_unique(self, field: str, decode: Callable[[str, Any], str], *, low: int = 0) -> tuple[str, ...]:
-        """Take a list without repetitions, and sort it: its order has no meaning."""
+        """Remove a list field from the JSON object, and return its items sorted; reject duplicates."""
         values = self.take(field, lambda what, value: elements(what, value, decode, low=low, distinct=True))
         if self._probe is None and len(values) < low:
             raise invalid(f"{self._what}.{field}", f"a list of at least {low}")
@@ -213,10 +222,10 @@ class Fields:
         return tuple(sorted(values))
 
     def mapping(self, field: str, key: Callable[[str, Any], str], value: Callable[[str, Any], T]) -> dict[str, T]:
-        """Take an object whose keys are not fields but data, in sorted order."""
-        return self.take(field, lambda what, items: _mapping(what, items, key, value))
+        """Remove and decode a field that is a dictionary with arbitrary keys; return it sorted by key."""
+        return self.take(field, lambda what, items: _decode_mapping(what, items, key, value))
 
-    def _describe(self, probe: Probe, field: str, decode: Callable[[str, Any], T]) -> T:
+    def _add_field_to_schema(self, probe: Probe, field: str, decode: Callable[[str, Any], T]) -> T:
         part = probe.part("properties", field)
         probe.schema["properties"][field] = part.schema
         if field not in self._optional:
@@ -225,6 +234,8 @@ class Fields:
 
 
 def between(low: int, high: int) -> Form[int]:
+    """Return an argument decoder for an integer from `low` to `high`, inclusive."""
+
     def decode(what: str, value: Any) -> int:
         if type(value) is not int or not low <= value <= high:  # a bool is not a number here
             raise invalid(what, f"an integer from {low} to {high}")
@@ -286,6 +297,8 @@ def text(longest: int) -> Form[str]:
 
 
 def nullable(decode: Callable[[str, Any], T]) -> Callable[[str, Any], T | None]:
+    """Wrap an argument decoder so that it also accepts JSON null, which it returns as None."""
+
     def decode_unless_null(what: str, value: Any) -> T | None:
         if isinstance(value, Probe):
             some = value.part("anyOf", "0")
@@ -299,7 +312,7 @@ def nullable(decode: Callable[[str, Any], T]) -> Callable[[str, Any], T | None]:
 def elements(
     what: str, value: Any, decode: Callable[[str, Any], T], *, low: int = 0, distinct: bool = False
 ) -> list[T]:
-    """Decode a list. `low` and `distinct` only go into the schema: the caller must enforce them."""
+    """Decode each item of a JSON list. `low` and `distinct` are only documented in the schema, not enforced."""
     if isinstance(value, Probe):
         item = value.part("items")
         value.schema |= {"type": "array", "items": item.schema, "minItems": low, "maxItems": MAX_LIST}
@@ -311,11 +324,15 @@ def elements(
 
 
 def check_sizes(arguments: Iterable[str]) -> None:
+    """Reject a contract call if one of its arguments has more than `MAX_ARGUMENT` characters."""
     if any(len(argument) > MAX_ARGUMENT for argument in arguments):
         raise FLError("FL-ARGUMENT-SIZE", f"an argument has more than {MAX_ARGUMENT} characters")
 
 
-def _mapping(what: str, items: Any, key: Callable[[str, Any], str], value: Callable[[str, Any], T]) -> dict[str, T]:
+def _decode_mapping(
+    what: str, items: Any, key: Callable[[str, Any], str], value: Callable[[str, Any], T]
+) -> dict[str, T]:
+    """Decode each key and each value of a JSON object that has at most `MAX_LIST` entries."""
     if isinstance(items, Probe):
         name, item = items.part("propertyNames"), items.part("additionalProperties")
         items.schema |= {"type": "object", "propertyNames": name.schema, "additionalProperties": item.schema}

@@ -22,13 +22,13 @@ class Caller:
 
     @property
     def roles(self) -> tuple[str, ...]:
-        """The roles in the attribute fl.roles, sorted; unknown words there mean nothing."""
+        """The known roles in the certificate's attribute fl.roles, sorted; unknown roles are ignored."""
         words = [word.strip() for word in self.attributes.get(ROLES_ATTRIBUTE, "").split(",")]
         return tuple(role for role in ROLES if role in words)
 
     @classmethod
     def from_creator(cls, creator: bytes) -> Self:
-        """Read a serialised identity, as a proposal carries it.
+        """Build the caller from the serialised identity (MSP ID and certificate) in a transaction proposal.
 
         Raises:
             ValueError: if it is not an X.509 identity.
@@ -44,7 +44,7 @@ class Caller:
 
     @classmethod
     def from_certificate(cls, msp_id: str, pem: bytes) -> Self:
-        """Read a certificate in PEM.
+        """Build the caller from an MSP ID and an X.509 certificate in PEM format.
 
         Raises:
             ValueError: if it is not an identity, or its attributes are malformed.
@@ -64,7 +64,7 @@ class Caller:
         attributes: dict[str, str] = {}
         for extension in extensions:
             if extension.oid.dotted_string == _ATTRIBUTES_OID:
-                attributes = _attributes(extension.value.public_bytes())
+                attributes = _parse_certificate_attributes(extension.value.public_bytes())
         return cls(
             msp_id=msp_id,
             common_name=names[0] if names else "",
@@ -73,7 +73,7 @@ class Caller:
         )
 
 
-def _attributes(data: bytes) -> dict[str, str]:
+def _parse_certificate_attributes(data: bytes) -> dict[str, str]:
     try:
         value = json.loads(data)
     except ValueError as error:  # JSONDecodeError and UnicodeDecodeError are ValueErrors, too

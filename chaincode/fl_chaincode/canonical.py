@@ -16,12 +16,12 @@ MAX_DEPTH = 16
 
 
 def encode(value: Any) -> bytes:
-    """Encode a value of dict, list, tuple, str, int, bool and None.
+    """Encode a value made of dict, list, tuple, str, int, bool and None as canonical JSON bytes.
 
     Raises:
         FLError: FL-JSON-INVALID for anything else, at any depth.
     """
-    _check(value, 0)
+    _check_canonical_value(value, 0)
     text = json.dumps(value, ensure_ascii=False, allow_nan=False, sort_keys=True, separators=(",", ":"))
     return text.encode()
 
@@ -37,12 +37,12 @@ def decode(data: str | bytes) -> Any:
         text = data if isinstance(data, str) else data.decode()
         value = _DECODER.decode(text)
     except RecursionError:
-        raise _invalid(f"nested deeper than {MAX_DEPTH}") from None
+        raise _invalid_json_error(f"nested deeper than {MAX_DEPTH}") from None
     except UnicodeDecodeError:
-        raise _invalid("not UTF-8") from None
+        raise _invalid_json_error("not UTF-8") from None
     except json.JSONDecodeError as error:
-        raise _invalid(f"{error.msg} at character {error.pos}") from None
-    _check(value, 0)
+        raise _invalid_json_error(f"{error.msg} at character {error.pos}") from None
+    _check_canonical_value(value, 0)
     return value
 
 
@@ -60,61 +60,65 @@ def H(domain: str, *fields: str | int | bytes) -> str:  # noqa: N802 (the protoc
 
 
 def hash_json(domain: str, *fields: str | int, value: Any) -> str:
-    """Hash fields and, as the last one, the canonical JSON of a value."""
+    """Return the protocol hash `H` of a domain, some fields and, last, the canonical JSON of a value."""
     return H(domain, *fields, encode(value))
 
 
-def _invalid(reason: str) -> FLError:
+def _invalid_json_error(reason: str) -> FLError:
     return FLError("FL-JSON-INVALID", f"this is not canonical JSON: {reason}")
 
 
-def _integer(text: str) -> int:
+def _parse_json_integer(text: str) -> int:
     if len(text) > 17 or text == "-0":  # length first: int() of a very long text is slow or an error
-        raise _invalid("an integer beyond 2^53 - 1 or a negative zero")
+        raise _invalid_json_error("an integer beyond 2^53 - 1 or a negative zero")
     return int(text)
 
 
-def _no_number(_text: str) -> NoReturn:
-    raise _invalid("a number that is not an integer")
+def _reject_non_integer_number(_text: str) -> NoReturn:
+    raise _invalid_json_error("a number that is not an integer")
 
 
-def _object(pairs: Sequence[tuple[str, Any]]) -> dict[str, Any]:
+def _dict_without_duplicate_keys(pairs: Sequence[tuple[str, Any]]) -> dict[str, Any]:
     value = dict(pairs)
     if len(value) != len(pairs):
-        raise _invalid("a key that occurs twice in one object")
+        raise _invalid_json_error("a key that occurs twice in one object")
     return value
 
 
 _DECODER = json.JSONDecoder(
-    object_pairs_hook=_object, parse_int=_integer, parse_float=_no_number, parse_constant=_no_number
+    object_pairs_hook=_dict_without_duplicate_keys,
+    parse_int=_parse_json_integer,
+    parse_float=_reject_non_integer_number,
+    parse_constant=_reject_non_integer_number,
 )
 
 
-def _check(value: Any, depth: int) -> None:
+def _check_canonical_value(value: Any, depth: int) -> None:
+    """Recursively reject a value that canonical JSON cannot hold, such as a float or too deep a nesting."""
     if depth == MAX_DEPTH and isinstance(value, dict | list | tuple):
-        raise _invalid(f"nested deeper than {MAX_DEPTH}")
+        raise _invalid_json_error(f"nested deeper than {MAX_DEPTH}")
     if isinstance(value, str):
-        _check_text(value)
+        _reject_lone_surrogates(value)
     elif isinstance(value, int):  # bool is one, too
         if abs(value) > MAX_INTEGER:
-            raise _invalid("an integer beyond 2^53 - 1 or a negative zero")
+            raise _invalid_json_error("an integer beyond 2^53 - 1 or a negative zero")
     elif isinstance(value, dict):
         for key, item in value.items():
             if not isinstance(key, str):
-                raise _invalid("a key that is not text")
-            _check_text(key)
-            _check(item, depth + 1)
+                raise _invalid_json_error("a key that is not text")
+            _reject_lone_surrogates(key)
+            _check_canonical_value(item, depth + 1)
     elif isinstance(value, list | tuple):
         for item in value:
-            _check(item, depth + 1)
+            _check_canonical_value(item, depth + 1)
     elif value is not None:
-        raise _invalid(f"a value of type {type(value).__name__}")
+        raise _invalid_json_error(f"a value of type {type(value).__name__}")
 
 
-def _check_text(text: str) -> None:
+def _reject_lone_surrogates(text: str) -> None:
     if text.isascii():  # nearly always, and known without looking at it
         return
     try:
         text.encode()
     except UnicodeEncodeError:
-        raise _invalid("a lone surrogate in a text") from None
+        raise _invalid_json_error("a lone surrogate in a text") from None

@@ -29,7 +29,7 @@ class Value:
         """Return the JSON object: every field, by its name; tuples become lists."""
         return {
             name: to_jsonable(value)
-            for name, value in _items(self).items()
+            for name, value in _dataclass_fields_as_dict(self).items()
             if value is not None or name not in self.ABSENT
         }
 
@@ -43,10 +43,11 @@ class Value:
         known = cls.__dataclass_fields__.keys()  # type: ignore[attr-defined]
         if not isinstance(value, dict) or not value.keys() <= known or (known - value.keys()).difference(cls.ABSENT):
             cls._check_fields(value)
-        return cls(**{name: cls._field(name, item) for name, item in value.items()})
+        return cls(**{name: cls._field_from_json(name, item) for name, item in value.items()})
 
     @classmethod
     def _check_fields(cls, value: Any) -> None:
+        """Reject a JSON object that has a field unknown to this data class, or lacks a required one."""
         fields = {field.name: field for field in dataclasses.fields(cls)}  # type: ignore[arg-type]
         if not isinstance(value, dict) or any(name not in fields for name in value):
             raise FLError("FL-RECORD-SCHEMA", f"this is not a {cls.__name__} record of schema {SCHEMA}")
@@ -54,7 +55,7 @@ class Value:
             raise FLError("FL-RECORD-SCHEMA", f"this {cls.__name__} record lacks a field")
 
     @classmethod
-    def _field(cls, name: str, item: Any) -> Any:
+    def _field_from_json(cls, name: str, item: Any) -> Any:
         if type(item) in _SCALAR_TYPES and name not in cls.NESTED:
             return item
         if item is None and cls.__dataclass_fields__[name].default is None:  # type: ignore[attr-defined]
@@ -73,39 +74,46 @@ class Record(Value):
 
     @classmethod
     def key_of(cls, *parts: str | int) -> str:
-        """Return the key, or with fewer parts the beginning that such keys share."""
+        """Return the ledger key for these key parts, or, with fewer parts, the prefix that such keys share."""
         return "/".join([cls.PREFIX, *(f"{part:08d}" if isinstance(part, int) else part for part in parts)])
 
     @property
     def key(self) -> str:
+        """The ledger key under which this record is stored."""
         return self.key_of(*(getattr(self, name) for name in self.KEY))
 
     def to_json(self) -> dict[str, Any]:
+        """Return the record's fields as a JSON object, with the schema version added."""
         return {"schema": SCHEMA, **super().to_json()}
 
     @classmethod
     def from_json(cls, value: Any) -> Self:
+        """Build the record from a JSON object; reject one of another schema version."""
         if not isinstance(value, dict) or value.get("schema") != SCHEMA:
             raise FLError("FL-RECORD-SCHEMA", f"this {cls.__name__} record is not of schema {SCHEMA}")
         return super().from_json({name: item for name, item in value.items() if name != "schema"})
 
     def encode(self) -> bytes:
+        """Return the record as the canonical JSON bytes that are stored on the ledger."""
         return canonical.encode(self.to_json())
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
+        """Parse a record from the canonical JSON bytes that are stored on the ledger."""
         return cls.from_json(canonical.decode(data))
 
 
-def _items(value: Value) -> dict[str, Any]:
+def _dataclass_fields_as_dict(value: Value) -> dict[str, Any]:
     return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}  # type: ignore[arg-type]
 
 
 def is_required(field: "dataclasses.Field[Any]") -> bool:
+    """Return whether a data class field has no default value."""
     return field.default is dataclasses.MISSING and field.default_factory is dataclasses.MISSING
 
 
 def to_jsonable(value: Any) -> Any:
+    """Recursively convert records, named tuples and tuples to the dictionaries and lists that JSON can hold."""
     if isinstance(value, Value):
         return value.to_json()
     if isinstance(value, list | tuple):

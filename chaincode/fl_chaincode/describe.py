@@ -32,7 +32,7 @@ _PLAIN: Mapping[Any, Schema] = {
 
 
 def describe(functions: Mapping[str, Query | Write]) -> dict[str, Any]:
-    """Return the schema of these functions, with all records and error codes."""
+    """Return the machine-readable description of contract functions, with all record types and error codes."""
     contracts: dict[str, dict[str, Any]] = {}
     schemas: dict[str, Schema] = {}
     for name, entry in functions.items():
@@ -51,6 +51,7 @@ def describe(functions: Mapping[str, Query | Write]) -> dict[str, Any]:
 
 
 def _describe_function(name: str, entry: Query | Write, components: dict[str, Schema]) -> dict[str, Any]:
+    """Return one contract function's entry in fl:Describe: parameters, return type and access conditions."""
     required_count = len(entry.arguments) - (entry.optional if isinstance(entry, Write) else 0)
     parameters = [
         {
@@ -76,7 +77,7 @@ def _required_status(entry: Write) -> str | None:
 
 
 def _argument_schema(name: str, decode: Callable[[str, str], Any], components: dict[str, Schema]) -> Schema:
-    """Return the schema of an argument; one that is JSON has its content among the components."""
+    """Return the JSON Schema of a contract argument; the schema of JSON content is added to `components`."""
     schema = schema_probe.describe(name, decode)
     if "contentSchema" in schema:
         components[name] = schema["contentSchema"]
@@ -85,6 +86,7 @@ def _argument_schema(name: str, decode: Callable[[str, str], Any], components: d
 
 
 def _add_record_schema(kind: type[Value], components: dict[str, Schema]) -> None:
+    """Add the JSON Schema of a ledger record class, or of a part of one, to `components`."""
     hints = typing.get_type_hints(kind)
     properties = {field.name: schema_of(hints[field.name], components) for field in dataclasses.fields(kind)}  # type: ignore[arg-type]
     described = {"$id": kind.__name__, "type": "object", "description": summary(kind)}
@@ -103,6 +105,7 @@ def _add_record_schema(kind: type[Value], components: dict[str, Schema]) -> None
 
 
 def _add_response_schema(kind: Any, components: dict[str, Schema]) -> None:
+    """Add the JSON Schema of a query's response type to `components`."""
     hints = typing.get_type_hints(kind)
     components[kind.__name__] = {
         "$id": kind.__name__,
@@ -115,7 +118,7 @@ def _add_response_schema(kind: Any, components: dict[str, Schema]) -> None:
 
 
 def schema_of(hint: Any, components: dict[str, Schema]) -> Schema:
-    """Return the schema of a value with this type; parts of records are added to the components."""
+    """Return the JSON Schema for a Python type hint, and add the classes that it refers to to `components`."""
     if hint in _PLAIN:
         return _PLAIN[hint]
     origin, inner = typing.get_origin(hint), typing.get_args(hint)

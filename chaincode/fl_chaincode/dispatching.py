@@ -25,7 +25,7 @@ class Outcome:
 def dispatch(
     state: State, caller: Caller, function: str, arguments: Sequence[str], consortium: Sequence[str] = ()
 ) -> Outcome:
-    """Apply one call to the state.
+    """Run one contract call against the world state: decode its arguments, check access and execute it.
 
     A pure function of its arguments: every organisation that executes it writes the same bytes.
 
@@ -42,7 +42,7 @@ def dispatch(
     entry = FUNCTIONS.get(function)
     if entry is None:
         raise FLError("FL-FUNCTION-UNKNOWN", f"there is no function {args.quote_safely(function)}")
-    decoded = _decode(function, entry, arguments)
+    decoded = _decode_arguments(function, entry, arguments)
     if isinstance(entry, Query):
         caller_argument = (caller,) if entry.caller else ()
         return Outcome(canonical.encode(to_jsonable(entry.rule(Reader(state), *caller_argument, *decoded.values()))))
@@ -58,7 +58,8 @@ def dispatch(
     return Outcome(canonical.encode(to_jsonable(record)), event)
 
 
-def _decode(function: str, entry: Query | Write, arguments: Sequence[str]) -> dict[str, Any]:
+def _decode_arguments(function: str, entry: Query | Write, arguments: Sequence[str]) -> dict[str, Any]:
+    """Check the number and size of a contract call's arguments, and return them decoded, by name."""
     max_count = len(entry.arguments)
     min_count = max_count - (entry.optional if isinstance(entry, Write) else 0)
     if not min_count <= len(arguments) <= max_count:
@@ -70,12 +71,14 @@ def _decode(function: str, entry: Query | Write, arguments: Sequence[str]) -> di
 
 
 def _check_certificate(caller: Caller, entry: Write) -> None:
+    """Reject a caller whose certificate may not write, or lacks the role that the contract function needs."""
     access.check_certificate(caller)
     if entry.role is not None:
         access.check_role(caller, entry.role)
 
 
 def _check_organisation(state: Writer, caller: Caller, entry: Write) -> None:
+    """Reject a caller whose organisation lacks the participant status that the contract function needs."""
     if entry.active:
         access.check_active(state, caller.msp_id)
     if entry.owner:
@@ -83,7 +86,7 @@ def _check_organisation(state: Writer, caller: Caller, entry: Write) -> None:
 
 
 def _event_payload(decoded: Mapping[str, Any], record: Any) -> dict[str, Any]:
-    """Return the event's payload: the task and round, if they apply. Listeners read the rest from the ledger."""
+    """Return the payload of a call's chaincode event: its task and round, if it has any."""
     if isinstance(record, Task):
         return {"task": record.id, "round": 1}
     return {name: decoded[name] for name in ("task", "round") if name in decoded}

@@ -145,7 +145,7 @@ class FLError(Exception):
 
 
 def parse(text: str) -> tuple[str, str] | None:
-    """Find a refusal in a peer's message: (code, sentence), or None.
+    """Extract a contract error's (code, sentence) from a peer's error message; None if it contains none.
 
     The code may be one that this version does not know.
     """

@@ -7,17 +7,17 @@ from fl_chaincode.canonical import H, hash_json
 
 
 def selection_rank(task: str, j: int, base: str, participant: str) -> str:
-    """Return the hash by which a trainer is ordered for the j-th model."""
+    """Return a trainer's pseudo-random sort key (a hash) in the client selection for a task's j-th model."""
     return H("fl/select/v1", task, j, base, participant)
 
 
 def group_rank(task: str, trainer: str) -> str:
-    """Return the hash by which a trainer is ordered when a masked task's groups are dealt."""
+    """Return a trainer's pseudo-random sort key (a hash) for dividing trainers into secure aggregation groups."""
     return H("fl/group/v1", task, trainer)
 
 
 def trainers_digest(trainers: Sequence[str]) -> str:
-    """Return the digest of a sorted list of trainers, which replaces the task's ID when their groups are formed."""
+    """Hash a sorted list of trainers, as a seed that gives them the same masking groups in every task."""
     return H("fl/trainers/v1", *trainers)
 
 
@@ -43,7 +43,7 @@ def result_digest(
     model: str,
     state: str,
 ) -> str:
-    """Return the result that a quorum has to agree on; `included` is hashed in sorted order."""
+    """Return the hash of a round's outcome, on which a quorum of validators must agree; `included` is sorted."""
     fields: dict[str, Any] = {
         "task": task,
         "round": round_number,
@@ -58,12 +58,12 @@ def result_digest(
 
 
 def aggregate_digest(total: bytes) -> str:
-    """Return A from the sum S, given as little-endian int64 elements in model order."""
+    """Return the hash A of a round's summed updates S, given as little-endian int64 elements in model order."""
     return H("fl/aggregate/v1", total)
 
 
 def proof(task: str, round_number: int, attempt: int, organisation: str, aggregate: str) -> str:
-    """Return the proof that an organisation knows the aggregate digest A without showing it."""
+    """Return a hash which proves that a validator knows the digest of a round's aggregate, without revealing it."""
     return H("fl/proof/v1", task, round_number, attempt, organisation, aggregate)
 
 

@@ -26,6 +26,7 @@ class Consortium(Record):
 
     @property
     def majority(self) -> int:
+        """The smallest number of votes that is more than half of the members."""
         return len(self.organisations) // 2 + 1
 
     def changed(self, organisations: Iterable[str]) -> Self:
@@ -99,7 +100,7 @@ class Declaration(Record):
     revoked: bool
 
     def covers(self, round_number: int) -> bool:
-        """Whether a round of this number may use the data."""
+        """Return whether this data declaration allows training in the round with this number."""
         return not self.revoked and (self.last_round is None or round_number <= self.last_round)
 
 
@@ -137,14 +138,14 @@ class Budget(Record):
 
     @property
     def fits(self) -> bool:
-        """Whether no more is spent than the budget has."""
+        """Whether the privacy loss spent so far is within this privacy budget."""
         return privacy_accountant.fits(self.epsilon, self.delta, self.spent)
 
     @property
     def used(self) -> int:
-        """The epsilon of what is spent, in millionths, whatever the budget is."""
+        """The privacy loss spent so far, as an epsilon in millionths; it does not depend on the budget's epsilon."""
         return privacy_accountant.spent_epsilon(self.delta, self.spent)
 
     def after(self, cost: tuple[int, ...], times: int = 1) -> Self:
-        """Return the budget after `times` charges of `cost`."""
+        """Return this privacy budget with the privacy cost `cost` charged `times` times."""
         return replace(self, spent=privacy_accountant.compose(self.spent, cost, times))

@@ -43,24 +43,29 @@ class MemoryState:
         self.reread: list[str] = []
 
     def get(self, key: str) -> bytes | None:
-        value, version = self._committed.get(_checked(key), (None, None))
+        """Return a key's committed value, or None, and record its version in the transaction's read set."""
+        value, version = self._committed.get(_check_ledger_key(key), (None, None))
         self.reads[key] = version
         if key in self.writes:
             self.reread.append(key)
         return value
 
     def get_many(self, keys: Sequence[str]) -> list[bytes | None]:
+        """Return the committed values of several keys, in order; None for a missing key."""
         return [self.get(key) for key in keys]
 
     def put(self, key: str, value: bytes) -> None:
+        """Add a key and its non-empty value to the transaction's write set."""
         if not value:
             raise ValueError("Fabric takes an empty value for a deletion")
-        self.writes[_checked(key)] = value
+        self.writes[_check_ledger_key(key)] = value
 
     def delete(self, key: str) -> None:
-        self.writes[_checked(key)] = None
+        """Add a key's deletion to the transaction's write set."""
+        self.writes[_check_ledger_key(key)] = None
 
     def scan(self, start: str, end: str) -> Entries:
+        """Yield the committed keys and values with start <= key < end, in key order."""
         self.ranges.append((start, end))
         for key in sorted(
             key for key in self._committed if start <= key < end
@@ -68,7 +73,8 @@ class MemoryState:
             yield key, self._committed[key][0]
 
     def history(self, key: str) -> Modifications:
-        for version, value in reversed(self._history.get(_checked(key), ())):
+        """Yield every committed write to a key, the newest first."""
+        for version, value in reversed(self._history.get(_check_ledger_key(key), ())):
             if version[0] <= self._height:
                 yield Modification(H("a transaction in memory", *version), value, 0)
 
@@ -93,10 +99,11 @@ class MemoryLedger:
         self._lock = threading.Lock()
 
     def state(self) -> MemoryState:
+        """Return a new view of the committed world state, which records one transaction's reads and writes."""
         return MemoryState(self._committed, self._history, self.height)
 
     def endorse(self, caller: Caller, function: str, *arguments: str) -> Transaction:
-        """Execute a call without ordering it.
+        """Simulate a contract call and return its result with its reads and writes, without committing it.
 
         Raises:
             FLError: where the rules refuse it.
@@ -105,7 +112,7 @@ class MemoryLedger:
         return Transaction(dispatch(state, caller, function, arguments, self.consortium), state)
 
     def commit(self, *block: Transaction) -> list[bool]:
-        """Order transactions in one block; return which of them were valid."""
+        """Commit endorsed transactions in one block; return which of them passed the check for read conflicts."""
         self.height += 1
         committed = dict(self._committed)  # a new dictionary, so that snapshots stay what they are
         valid = []
@@ -138,9 +145,11 @@ class MemoryLedger:
         return transaction.outcome.payload
 
     def evaluate(self, caller: Caller, function: str, *arguments: str) -> bytes:
+        """Run a contract call without committing it, and return the response's bytes."""
         return self.endorse(caller, function, *arguments).outcome.payload
 
     def contract(self, caller: Caller) -> "MemoryContract":
+        """Return a client that submits and evaluates calls on this ledger as the given caller."""
         return MemoryContract(self, caller)
 
 
@@ -152,13 +161,15 @@ class MemoryContract:
     caller: Caller
 
     def submit(self, function: str, *arguments: str) -> bytes:
+        """Run a contract function as this client's caller, and commit it to the in-memory ledger."""
         return self.ledger.submit(self.caller, function, *arguments)
 
     def evaluate(self, function: str, *arguments: str) -> bytes:
+        """Run a contract function as this client's caller without committing it, and return the response's bytes."""
         return self.ledger.evaluate(self.caller, function, *arguments)
 
 
-def _checked(key: str) -> str:
+def _check_ledger_key(key: str) -> str:
     if not key or "\0" in key or not key.isascii():
         raise ValueError("not a key that the contract writes")
     return key

@@ -45,6 +45,7 @@ class HistoryRequest:
 
 
 def page_request(what: str, text: str) -> PageRequest:
+    """Decode the JSON argument of a paginated record query: kind, filters, page size and bookmark."""
     with Fields.of(what, text) as fields:
         return PageRequest(
             kind=fields.take("kind", args.one_of(*KINDS)),
@@ -55,6 +56,7 @@ def page_request(what: str, text: str) -> PageRequest:
 
 
 def history_request(what: str, text: str) -> HistoryRequest:
+    """Decode the JSON argument of a query for a key's history: key, page size and bookmark."""
     with Fields.of(what, text) as fields:
         return HistoryRequest(
             key=fields.take("key", args.ledger_key),
@@ -64,7 +66,7 @@ def history_request(what: str, text: str) -> HistoryRequest:
 
 
 def read(state: Reader, key: str) -> Any:
-    """Return the record under a key."""
+    """Return the ledger record that is stored under a key."""
     data = state.value(key)
     if data is None:
         raise FLError("FL-RECORD-UNKNOWN", f"there is no record {key}")
@@ -81,7 +83,7 @@ def page(state: Reader, request: PageRequest) -> RecordPage:
     if not kind.KEY:
         only = state.get(kind)
         records: list[KeyedRecord] = (
-            [{"key": kind.key_of(), "record": only}] if only and _matches(only, request.where) else []
+            [{"key": kind.key_of(), "record": only}] if only and _record_matches_filters(only, request.where) else []
         )
         return {"kind": request.kind, "records": records, "bookmark": None}
     parts = _key_prefix(kind, request.where)
@@ -92,7 +94,7 @@ def page(state: Reader, request: PageRequest) -> RecordPage:
         if not start <= request.bookmark < end:
             raise FLError("FL-RECORD-BOOKMARK", "the bookmark is not of this query")
         start = request.bookmark
-    records, bookmark = _collect(state, kind, request, start, end)
+    records, bookmark = _collect_page(state, kind, request, start, end)
     return {"kind": request.kind, "records": records, "bookmark": bookmark}
 
 
@@ -123,9 +125,10 @@ def history(state: Reader, request: HistoryRequest) -> RecordHistory:
     return {"key": request.key, "versions": page, "bookmark": bookmark}
 
 
-def _collect(
+def _collect_page(
     state: Reader, kind: type[Record], request: PageRequest, start: str, end: str
 ) -> tuple[list[KeyedRecord], str | None]:
+    """Scan a key range for one page of records that match the filters; return them and the next page's key."""
     records: list[KeyedRecord] = []
     compared = 0
     with closing(state.scan_from(start, end)) as entries:
@@ -134,16 +137,17 @@ def _collect(
                 return records, key
             compared += 1
             record = kind.decode(data)
-            if _matches(record, request.where):
+            if _record_matches_filters(record, request.where):
                 records.append({"key": key, "record": record})
     return records, None
 
 
-def _matches(record: Record, where: Mapping[str, str | int]) -> bool:
+def _record_matches_filters(record: Record, where: Mapping[str, str | int]) -> bool:
     return all(getattr(record, field) == value for field, value in where.items())
 
 
 def _check_fields(kind: type[Record], where: Mapping[str, str | int]) -> None:
+    """Reject a query's filter on a field that the record type lacks, or with a value of the wrong type."""
     types = {field.name: field.type for field in dataclasses.fields(kind) if field.type in _FILTERABLE_TYPES}  # type: ignore[arg-type]
     for field, value in where.items():
         if field not in types or not isinstance(value, types[field]):  # type: ignore[arg-type]
@@ -151,7 +155,10 @@ def _check_fields(kind: type[Record], where: Mapping[str, str | int]) -> None:
 
 
 def _key_prefix(kind: type[Record], where: Mapping[str, str | int]) -> list[str | int]:
-    """Return the first parts of the key that are given; numbers that no key can hold are left to the comparison."""
+    """Return the leading parts of a record's key that a query's filters fix, to narrow the range to scan.
+
+    A number that no key can hold ends the prefix; the filters still compare it with each record.
+    """
     parts: list[str | int] = []
     for field in kind.KEY:
         value = where.get(field)

@@ -204,11 +204,12 @@ class Round(Record):
 
     @property
     def publishes(self) -> bool:
-        """Whether an update takes one transaction, updates:Publish."""
+        """Whether trainers send an update in one transaction, updates:Publish, instead of by commit and reveal."""
         return self.groups is not None or self.sending is not None
 
     @property
     def final(self) -> bool:
+        """Whether the round has ended, by being committed or aborted."""
         return self.status in (COMMITTED, ABORTED)
 
     def usable(self, present: Sequence[str]) -> tuple[str, ...]:
@@ -216,12 +217,13 @@ class Round(Record):
         return tuple(present) if self.groups is None else complete_group_members(self.groups, present)
 
     def effective(self, submitted: tuple[str, ...]) -> Self:
-        """Return the round as the protocol sees it: SEALED as soon as every selected participant has submitted."""
+        """Return the round with its effective status: SEALED as soon as every selected participant has submitted."""
         if self.status == OPEN and all(participant in submitted for participant in self.selected):
             return self.sealed(submitted)
         return self
 
     def sealed(self, submitted: tuple[str, ...]) -> Self:
+        """Return a copy of the round that is closed to further updates, with these submitters, in its first attempt."""
         return replace(self, status=SEALED, attempt=1, set=tuple(sorted(submitted)))
 
 
@@ -417,6 +419,7 @@ class Standing(Record):
 
     @classmethod
     def empty(cls, task: str, participant: str) -> Self:
+        """Return the cumulative scores, all zero, of a participant that has not been scored in the task yet."""
         return cls(task, participant, credit=0, mean=0, doubt=0)
 
 
@@ -452,4 +455,5 @@ class Merit(Record):
 
     @classmethod
     def empty(cls, task: str, participant: str) -> Self:
+        """Return the score accounts, all zero, of a participant that has not been scored in the task yet."""
         return cls(task, participant, Account(0, 0, 0, 0), Account(0, 0, 0, 0))

@@ -38,32 +38,32 @@ class Answer(Value):
 
 
 def fields_of(kind: Any, value: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a class's fields from a JSON object."""
+    """Convert a JSON object to the values of a response class's fields, each parsed by its type hint."""
     if kind not in _READERS:
-        _READERS[kind] = _readers(kind)
+        _READERS[kind] = _json_parsers_by_field(kind)
     return {name: read(value[name]) for name, read in _READERS[kind].items() if name in value}
 
 
-def _readers(kind: Any) -> Mapping[str, Callable[[Any], Any]]:
+def _json_parsers_by_field(kind: Any) -> Mapping[str, Callable[[Any], Any]]:
     hints = get_type_hints(kind)
     names = [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else list(hints)
-    return {name: _reader(hints[name]) for name in names}
+    return {name: _json_parser_for_type(hints[name]) for name in names}
 
 
-def _reader(hint: Any) -> Callable[[Any], Any]:
-    """Return what makes a value of this type from JSON."""
+def _json_parser_for_type(hint: Any) -> Callable[[Any], Any]:
+    """Return a function that converts a JSON value to the Python type `hint`."""
     if hasattr(hint, "from_json"):
         read: Callable[[Any], Any] = hint.from_json
         return read
     origin, inner = get_origin(hint), [argument for argument in get_args(hint) if argument is not NoneType]
     if origin in (Union, UnionType):
-        present = _reader(inner[0])
+        present = _json_parser_for_type(inner[0])
         return lambda value: None if value is None else present(value)
     if origin is tuple:
-        item = _reader(inner[0])
+        item = _json_parser_for_type(inner[0])
         return lambda values: tuple(map(item, values))
     if origin is Mapping:
-        key, item = (int if inner[0] is int else str), _reader(inner[1])
+        key, item = (int if inner[0] is int else str), _json_parser_for_type(inner[1])
         return lambda values: {key(name): item(value) for name, value in values.items()}
     return lambda value: value
 
@@ -76,6 +76,7 @@ class SubmittedUpdate(NamedTuple):
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Self:
+        """Parse a participant's update from the JSON response of a contract query."""
         return cls(**fields_of(cls, value))
 
 
@@ -87,6 +88,7 @@ class Attested(NamedTuple):
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Self:
+        """Parse a validator's attestation from the JSON response of a contract query."""
         return cls(**fields_of(cls, value))
 
 

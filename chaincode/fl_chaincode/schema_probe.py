@@ -1,4 +1,4 @@
-"""Derive the JSON Schema of an argument by running its decoder on a probe.
+"""Derive a contract argument's JSON Schema by running its decoder on a probe, which records what is asked of it.
 
 A `Probe` is passed to the decoder instead of an argument. Each `args.Form` or `args.Fields` that is applied to it
 records its schema and returns an example, so the description cannot differ from the decoder. If the decoder branches on
@@ -31,16 +31,16 @@ class Probe:
         self._path = path
 
     def part(self, *path: str) -> "Probe":
-        """Return the probe for a part of this value, whose schema is at `path` within this one's."""
+        """Return a child probe that records the schema of a field or item, located at `path` in this probe's schema."""
         return Probe(self._run, (*self._path, *path))
 
     def choose(self, choices: Sequence[str]) -> str:
-        """Record this value's choices, and return the one for this run; by default the first."""
+        """Record the values that an enumerated field allows, and return the one to try in this run of the decoder."""
         self._run.choices[self._path] = choices
         return self._run.chosen.get(self._path, choices[0])
 
     def close(self) -> None:
-        """Record that all fields of this object were taken."""
+        """Record that the decoder has read all fields of the JSON object that this probe stands in for."""
         self._run.closed.append(self._path)
 
 
@@ -54,17 +54,18 @@ class _ProbeRun:
 
 
 def describe(what: str, decode: Callable[[str, Any], Any]) -> Schema:
-    """Return the JSON Schema of what a decoder takes."""
+    """Return the JSON Schema of the values that an argument decoder accepts."""
     schema, run = _run_decoder(what, decode, {})
     fields = {path: choices for path, choices in run.choices.items() if path[-2:-1] == ("properties",)}
     for path, choices in sorted(fields.items(), key=lambda item: -len(item[0])):  # the innermost first
-        variants = [_at(_run_decoder(what, decode, {path: choice})[0], path[:-2]) for choice in choices]
+        variants = [_subschema_at_path(_run_decoder(what, decode, {path: choice})[0], path[:-2]) for choice in choices]
         if any(variant != variants[0] for variant in variants):
-            _replace(schema, path[:-2], {"oneOf": _distinct_variants(variants, path[-1], choices)})
+            _replace_subschema(schema, path[:-2], {"oneOf": _distinct_variants(variants, path[-1], choices)})
     return schema
 
 
 def _run_decoder(what: str, decode: Callable[[str, Any], Any], chosen: Mapping[Path, str]) -> tuple[Schema, _ProbeRun]:
+    """Run an argument decoder once on a recording probe, with fixed choices; return the schema and the run."""
     run = _ProbeRun(chosen)
     probe = Probe(run)
     try:
@@ -76,7 +77,7 @@ def _run_decoder(what: str, decode: Callable[[str, Any], Any], chosen: Mapping[P
 
 
 def _distinct_variants(variants: Sequence[Schema], field: str, choices: Sequence[str]) -> list[Schema]:
-    """Return the variants that differ, each with the choices that lead to it."""
+    """Return an argument's distinct schema variants, each with the values of the choice fields that lead to it."""
     distinct: list[Schema] = []
     taken: list[list[str]] = []
     for variant, choice in zip(variants, choices, strict=True):
@@ -91,13 +92,13 @@ def _distinct_variants(variants: Sequence[Schema], field: str, choices: Sequence
     ]
 
 
-def _at(schema: Any, path: Path) -> Any:
+def _subschema_at_path(schema: Any, path: Path) -> Any:
     for name in path:
         schema = schema[int(name)] if isinstance(schema, list) else schema[name]
     return schema
 
 
-def _replace(schema: Schema, path: Path, value: Schema) -> None:
-    target = _at(schema, path)
+def _replace_subschema(schema: Schema, path: Path, value: Schema) -> None:
+    target = _subschema_at_path(schema, path)
     target.clear()
     target.update(value)

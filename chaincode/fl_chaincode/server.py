@@ -29,18 +29,23 @@ class StubState:
         self._stub = stub
 
     def get(self, key: str) -> bytes | None:
+        """Read a key's value from the peer's world state; None if it is absent."""
         return self._stub.get_state(key)
 
     def get_many(self, keys: Sequence[str]) -> list[bytes | None]:
+        """Read the values of several keys from the peer's world state, in order."""
         return self._stub.get_states(keys)
 
     def put(self, key: str, value: bytes) -> None:
+        """Write a key's value through the chaincode stub."""
         self._stub.put_state(key, value)
 
     def delete(self, key: str) -> None:
+        """Delete a key through the chaincode stub."""
         self._stub.del_state(key)
 
     def scan(self, start: str, end: str) -> Entries:
+        """Yield keys and values with start <= key < end, querying the peer again if it may have cut the result."""
         count = REQUERY_THRESHOLD
         while count >= REQUERY_THRESHOLD:
             count = 0
@@ -51,6 +56,7 @@ class StubState:
                     count += 1
 
     def history(self, key: str) -> Modifications:
+        """Yield every committed write to a key, from the peer's history database."""
         with self._stub.get_history_for_key(key) as results:
             for modification in results:
                 yield Modification(
@@ -80,9 +86,11 @@ class QueryState(StubState):
         last_keys.clear()
 
     def get(self, key: str) -> bytes | None:
+        """Return a key's value from this query's cache, fetching it from the peer if necessary."""
         return self.get_many([key])[0]
 
     def get_many(self, keys: Sequence[str]) -> list[bytes | None]:
+        """Return several keys' values; the first fetch also prefetches the keys that the same query read before."""
         if any(key not in self._values for key in keys):
             missing = [key for key in dict.fromkeys((*keys, *self._expected)) if key not in self._values]
             self._values |= zip(missing, super().get_many(missing), strict=True)
@@ -93,11 +101,13 @@ class QueryState(StubState):
 
 
 def _last_keys_of(call: tuple[str, ...]) -> dict[str, None]:
+    """Return the cached set of keys that the same query read before, to prefetch; long calls are not cached."""
     return _cached_keys(call) if sum(map(len, call)) <= MAX_CACHED_CALL_LENGTH else {}
 
 
 @lru_cache(64)  # calls that are repeated; most others name a round, and are never made again
 def _cached_keys(_call: tuple[str, ...]) -> dict[str, None]:
+    """Return the mutable, initially empty set of prefetch keys that an LRU cache keeps for one query."""
     return {}
 
 
@@ -112,7 +122,7 @@ class FLChaincode:
         self._consortium = tuple(consortium)
 
     def invoke(self, stub: Stub) -> Response:
-        """Run one call; a refusal by the rules is status 400 and its message starts with its code."""
+        """Handle a peer's contract call. A rejected call gets status 400, and a message that starts with its code."""
         try:
             outcome = self._dispatch(stub)
         except FLError as error:
@@ -122,6 +132,7 @@ class FLChaincode:
         return Response.success(outcome.payload)
 
     def _dispatch(self, stub: Stub) -> Outcome:
+        """Read the function, arguments and caller from the chaincode stub, and run the contract call."""
         try:
             function, *arguments = stub.parameters or ("",)
         except InvalidArgumentError as error:

@@ -20,7 +20,7 @@ Fraction = Annotated[str, "a decimal below 1"]
 
 
 def fields_of(part: type[Value], *types: Any) -> tuple[str, ...]:
-    """Return the names of a part's fields that are of one of these types, such as `Decimal`, or may be None."""
+    """Return the names of a data class's fields that have one of the given types, including optional ones."""
     hints = typing.get_type_hints(part, include_extras=True)
     known = {field.name: hints[field.name] for field in dataclasses.fields(part)}  # type: ignore[arg-type]
     return tuple(name for name, hint in known.items() if hint in types or any(hint == known | None for known in types))
@@ -59,6 +59,7 @@ class Options(Value):
     """A part of which each variant uses some of the fields; the others are None, and absent from the JSON."""
 
     def to_json(self) -> dict[str, Any]:
+        """Return the options as a JSON object, omitting those that are None."""
         return {name: value for name, value in super().to_json().items() if value is not None}
 
 
@@ -159,13 +160,16 @@ class AggregationSpec(Options):
     heaviest: int | None = None
 
     def weighed(self, included: Sequence[str], refused: Mapping[str, str]) -> int:
-        """Return how many updates the rule has compared: a choice among enough of them may include just one."""
+        """Return how many updates the aggregation rule has compared: those included, and those that Krum excluded.
+
+        A rule that selects among the updates may include just one, although it has compared enough of them.
+        """
         outvoted = [code for code in refused.values() if code == KRUM_EXCLUDED]
         return len(included) + (len(outvoted) if ROBUST[self.rule].chooses else 0)
 
     @property
     def groups(self) -> int:
-        """How many groups a masked task needs, whose means the rule compares."""
+        """The number of masking groups that the aggregation rule needs in order to compare their means."""
         return max(ROBUST[self.rule].groups, 2 * (self.byzantine or 0) + 1)
 
 
@@ -217,12 +221,12 @@ class ScoringSpec(Value):
 
     @property
     def by_standing(self) -> bool:
-        """Whether the rule is ``standing``."""
+        """Whether the task pays by the cumulative scoring rule ``standing``."""
         return self.rule == "standing"
 
     @property
     def by_merit(self) -> bool:
-        """Whether the rule is ``merit``."""
+        """Whether the task pays by the cumulative scoring rule ``merit``."""
         return self.rule == "merit"
 
     @property
@@ -366,12 +370,12 @@ class Task(Record):
 
     @property
     def lot(self) -> str:
-        """The text from which the task's public random choices are drawn. No id contains a colon."""
+        """The seed text of the task's public random choices, such as the selection of trainers. No ID has a colon."""
         return self.id if self.seed is None else f"seed:{self.seed}"
 
     @property
     def joined(self) -> bool:
-        """Whether trainers join it before they can be selected."""
+        """Whether trainers must join the task before they can be selected for its rounds."""
         return self.start is not None or self.masking is not None
 
     @property
@@ -381,7 +385,7 @@ class Task(Record):
 
     @property
     def cost(self) -> tuple[int, ...]:
-        """What an update costs a privacy budget, by the orders of privacy_accountant.py; nothing without noise."""
+        """The privacy cost of one update, as one Rényi divergence for each order; empty for a task without noise."""
         if self.privacy is None:
             return (0,) * len(privacy_accountant.ORDERS)
         steps = self.training.epochs * self.privacy.batches

@@ -36,15 +36,18 @@ Modifications = Generator[Modification, None, None]
 class State(Protocol):
     """The world state as one transaction sees it. Keys are text, values are never empty."""
 
-    def get(self, key: str) -> bytes | None: ...
+    def get(self, key: str) -> bytes | None:
+        """Return a key's value in the world state, or None if the key is absent."""
 
     def get_many(self, keys: Sequence[str]) -> list[bytes | None]:
         """Return the values in the order of the keys; the peer may be asked for all of them at once."""
         ...
 
-    def put(self, key: str, value: bytes) -> None: ...
+    def put(self, key: str, value: bytes) -> None:
+        """Write a key's value to the world state."""
 
-    def delete(self, key: str) -> None: ...
+    def delete(self, key: str) -> None:
+        """Delete a key from the world state."""
 
     def scan(self, start: str, end: str) -> Entries:
         """Return keys and values with start <= key < end, in the byte order of the keys."""
@@ -72,11 +75,13 @@ class KeyReader:
             self._read |= zip(names, self._state.get_many(names), strict=True)
 
     def get(self, kind: type[R], *key: str | int) -> R | None:
+        """Read and decode the ledger record of a class with these key parts; None if there is none."""
         name = kind.key_of(*key)
         data = self._read[name] if name in self._read else self._state.get(name)
         return None if data is None else kind.decode(data)
 
     def get_many(self, kind: type[R], keys: Iterable[Sequence[str | int]]) -> list[R | None]:
+        """Read and decode several ledger records of one class in one request; None for each missing record."""
         names = [kind.key_of(*key) for key in keys]
         self.prefetch(names)
         contents = [self._read[name] for name in names]
@@ -92,11 +97,11 @@ class Reader(KeyReader):
             yield kind.decode(data)
 
     def scan_from(self, start: str, end: str) -> Entries:
-        """Return the values of the keys from start up to but without end, as they were written."""
+        """Return the keys and undecoded values with start <= key < end."""
         return self._state.scan(start, end)
 
     def value(self, key: str) -> bytes | None:
-        """Return the value of a key, as it was written."""
+        """Return the undecoded bytes stored under a ledger key, or None."""
         return self._state.get(key)
 
     def history(self, key: str) -> Modifications:
@@ -105,7 +110,7 @@ class Reader(KeyReader):
 
 
 def key_range(kind: type[Record], *key_prefix: str | int) -> tuple[str, str]:
-    """Return the range of the keys that begin with these parts."""
+    """Return the start and end of the range of ledger keys that begin with these key parts."""
     prefix = kind.key_of(*key_prefix)
     return prefix + "/", prefix + "0"  # "0" is the character after "/"
 
@@ -118,9 +123,11 @@ class Writer(KeyReader):
         self.written = False
 
     def put(self, record: Record) -> None:
+        """Encode a record and write it to the world state under its key."""
         self._state.put(record.key, record.encode())
         self.written = True
 
     def delete(self, record: Record) -> None:
+        """Delete a record from the world state."""
         self._state.delete(record.key)
         self.written = True

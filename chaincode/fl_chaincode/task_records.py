@@ -1,4 +1,4 @@
-"""The ledger records of a task beside its rounds: head, joins, cancellations, elections and validations."""
+"""The ledger records of a task other than its rounds: current state, joins, cancellations, elections, validations."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -99,7 +99,7 @@ class Masking(Record):
 
     @property
     def number(self) -> int:
-        """The number of its table."""
+        """The version number of the data table with which the trainer joined the masked task."""
         return self.table or 1
 
 

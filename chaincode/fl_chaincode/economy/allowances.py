@@ -42,6 +42,7 @@ class SpendingOrder:
 
 
 def approval_order(what: str, text: str) -> ApprovalOrder:
+    """Decode the JSON argument of a request to set another organisation's token allowance."""
     with Fields.of(what, text) as fields:
         return ApprovalOrder(
             request_id=fields.take("request_id", args.identifier),
@@ -52,6 +53,7 @@ def approval_order(what: str, text: str) -> ApprovalOrder:
 
 
 def spending_order(what: str, text: str) -> SpendingOrder:
+    """Decode the JSON argument of a request to pay with another owner's tokens under an allowance."""
     with Fields.of(what, text) as fields:
         return SpendingOrder(
             request_id=fields.take("request_id", args.identifier),
@@ -69,7 +71,7 @@ def approve(state: Writer, caller: Caller, order: ApprovalOrder) -> Approval:
         idempotency.check_same(stored, order)
         return stored
     tokens.check_payee(state, order.spender)
-    allowed = _allowance(state, caller.msp_id, order.spender)
+    allowed = _read_allowance_or_zero(state, caller.msp_id, order.spender)
     if allowed.amount != order.expected:
         raise FLError("FL-TOKEN-EXPECTED", f"{order.spender} may spend {allowed.amount} now, not {order.expected}")
     record = Approval(caller.msp_id, order.request_id, order.spender, order.expected, order.amount)
@@ -79,13 +81,13 @@ def approve(state: Writer, caller: Caller, order: ApprovalOrder) -> Approval:
 
 
 def transfer_from(state: Writer, caller: Caller, order: SpendingOrder) -> Spending:
-    """Pay from an owner's entries what the owner has allowed the caller; the change goes back to the owner."""
+    """Transfer another owner's tokens within the caller's allowance; the change goes back to the owner."""
     stored = state.get(Spending, caller.msp_id, order.request_id)
     if stored is not None:
         idempotency.check_same(stored, order)
         return stored
     access.check_owner(state, order.owner)  # a suspended owner's tokens cannot be spent by others either
-    allowed = _allowance(state, order.owner, caller.msp_id)
+    allowed = _read_allowance_or_zero(state, order.owner, caller.msp_id)
     if allowed.amount < order.amount:
         raise FLError("FL-TOKEN-ALLOWANCE", f"{order.owner} lets {caller.msp_id} spend {allowed.amount}")
     tokens.check_payee(state, order.to)
@@ -99,8 +101,8 @@ def transfer_from(state: Writer, caller: Caller, order: SpendingOrder) -> Spendi
 
 def allowance(state: Reader, owner: str, spender: str) -> Allowed:
     """Return what a spender may still spend of an owner's tokens."""
-    return {"owner": owner, "spender": spender, "amount": _allowance(state, owner, spender).amount}
+    return {"owner": owner, "spender": spender, "amount": _read_allowance_or_zero(state, owner, spender).amount}
 
 
-def _allowance(state: KeyReader, owner: str, spender: str) -> Allowance:
+def _read_allowance_or_zero(state: KeyReader, owner: str, spender: str) -> Allowance:
     return state.get(Allowance, owner, spender) or Allowance(owner, spender, 0)

@@ -12,12 +12,13 @@ from fl_chaincode.state import KeyReader
 
 
 def ballot(state: KeyReader, caller: Caller, kind: str, owner: str, request_id: str, outcome: str) -> Ballot:
-    """Return the vote of a member of the consortium; the caller of this function writes it."""
+    """Build, but do not store, a consortium member's vote on the outcome of a disputed order or offer."""
     access.check_member(access.consortium(state), caller.msp_id)
     return Ballot(kind, owner, request_id, outcome, caller.msp_id)
 
 
 def was_cast(state: KeyReader, ballot: Ballot) -> bool:
+    """Return whether this vote in a market dispute is already on the ledger."""
     return (
         state.get(Ballot, ballot.kind, ballot.owner, ballot.request_id, ballot.outcome, ballot.organisation) is not None
     )

@@ -12,13 +12,13 @@ from fl_chaincode.state import Writer
 
 
 def lock(state: Writer, kind: str, owner: str, request_id: str, inputs: Sequence[str], amount: int, cause: str) -> None:
-    """Lock tokens of the owner's entries; what they hold above the amount comes back as one entry."""
+    """Put an amount of an owner's tokens into escrow for an order or offer; the change returns to the owner."""
     tokens.spend(state, owner, inputs, amount, cause)
     state.put(Lock(kind, owner, request_id, amount))
 
 
 def release(state: Writer, kind: str, owner: str, request_id: str, to: str, cause: str) -> None:
-    """Pay the locked tokens to their new owner."""
+    """Pay the tokens that an order or offer holds in escrow to their new owner."""
     held = state.get(Lock, kind, owner, request_id)
     if held is None:
         raise FLError("FL-TOKEN-LOCK", f"nothing is locked for the {kind} {request_id} of {owner}")

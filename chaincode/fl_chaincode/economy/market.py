@@ -7,18 +7,18 @@ from fl_chaincode.state import Reader
 
 
 def volumes(state: Reader) -> Volumes:
-    """Return what was sold in each currency and of each provider's services, and what is locked now.
+    """Return the market's sales by currency and by provider's service, and the tokens that are now in escrow.
 
     Sums are decimal text, because the same tokens can be traded any number of times.
     """
     return {
-        "offers": _offers(state),
-        "orders": _orders(state),
+        "offers": _settled_offer_totals_by_currency(state),
+        "orders": _settled_order_totals_by_provider(state),
         "locked": {kind: sum(lock.amount for lock in state.scan(Lock, kind)) for kind in (OFFER, ORDER)},
     }
 
 
-def _offers(state: Reader) -> dict[str, TradedTokens]:
+def _settled_offer_totals_by_currency(state: Reader) -> dict[str, TradedTokens]:
     traded: dict[str, list[Offer]] = {}
     for offer in state.scan(Offer):
         if offer.status == SETTLED:
@@ -28,14 +28,14 @@ def _offers(state: Reader) -> dict[str, TradedTokens]:
             "trades": len(offers),
             "tokens": str(sum(offer.amount for offer in offers)),
             "money": str(sum(offer.price for offer in offers)),
-            "lowest": _unit_price(_cheapest(offers)),
-            "highest": _unit_price(_most_expensive(offers)),
+            "lowest": _unit_price(_offer_with_lowest_unit_price(offers)),
+            "highest": _unit_price(_offer_with_highest_unit_price(offers)),
         }
         for currency, offers in traded.items()
     }
 
 
-def _cheapest(offers: list[Offer]) -> Offer:
+def _offer_with_lowest_unit_price(offers: list[Offer]) -> Offer:
     cheapest = offers[0]
     for offer in offers[1:]:
         if offer.price * cheapest.amount < cheapest.price * offer.amount:  # prices per token, without dividing
@@ -43,7 +43,7 @@ def _cheapest(offers: list[Offer]) -> Offer:
     return cheapest
 
 
-def _most_expensive(offers: list[Offer]) -> Offer:
+def _offer_with_highest_unit_price(offers: list[Offer]) -> Offer:
     highest = offers[0]
     for offer in offers[1:]:
         if offer.price * highest.amount > highest.price * offer.amount:
@@ -56,7 +56,7 @@ def _unit_price(offer: Offer) -> UnitPrice:
     return {"price": offer.price, "amount": offer.amount}
 
 
-def _orders(state: Reader) -> dict[str, dict[str, SoldService]]:
+def _settled_order_totals_by_provider(state: Reader) -> dict[str, dict[str, SoldService]]:
     sold: dict[str, dict[str, list[Order]]] = {}
     for order in state.scan(Order):
         if order.status == SETTLED:

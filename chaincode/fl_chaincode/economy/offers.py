@@ -1,4 +1,4 @@
-"""Offers: tokens for money; docs/market.md has the states.
+"""Offers to sell tokens for money: make, take, confirm, cancel and dispute them (see docs/market.md).
 
 The ledger locks and moves the tokens. The money moves elsewhere, under a reference that the buyer names when it takes
 the offer and that the seller repeats when it confirms the payment.
@@ -33,6 +33,7 @@ class OfferRequest:
 
 
 def offer_request(what: str, text: str) -> OfferRequest:
+    """Decode the JSON argument of a new offer to sell tokens for money."""
     with Fields.of(what, text) as fields:
         return OfferRequest(
             request_id=fields.take("request_id", args.identifier),
@@ -45,7 +46,7 @@ def offer_request(what: str, text: str) -> OfferRequest:
 
 
 def make(state: Writer, caller: Caller, request: OfferRequest) -> Offer:
-    """Offer tokens for money, and lock them."""
+    """Offer tokens for sale for money, and hold them in escrow until the offer ends."""
     stored = state.get(Offer, caller.msp_id, request.request_id)
     if stored is not None:
         idempotency.check_same(stored, request)
@@ -65,8 +66,8 @@ def make(state: Writer, caller: Caller, request: OfferRequest) -> Offer:
 
 
 def take(state: Writer, caller: Caller, seller: str, request_id: str, reference: str) -> Offer:
-    """Take an open offer and name the reference under which the money is paid."""
-    offer = _offer(state, seller, request_id)
+    """Accept an open token offer as its buyer, and name the payment reference under which the money is sent."""
+    offer = _read_offer(state, seller, request_id)
     if offer.buyer == caller.msp_id:
         if offer.reference != reference:
             raise FLError("FL-CONFLICT", f"{caller.msp_id} has taken this offer with another reference")
@@ -82,26 +83,26 @@ def take(state: Writer, caller: Caller, seller: str, request_id: str, reference:
 
 def withdraw(state: Writer, caller: Caller, request_id: str) -> Offer:
     """Withdraw the caller's offer, if no buyer has taken it yet."""
-    offer = _offer(state, caller.msp_id, request_id)
+    offer = _read_offer(state, caller.msp_id, request_id)
     if offer.status == WITHDRAWN:
         return offer
     _check_status(offer, OPEN)
-    return _end(state, offer, WITHDRAWN, "seller")
+    return _end_offer(state, offer, WITHDRAWN, "seller")
 
 
 def confirm(state: Writer, caller: Caller, request_id: str, reference: str) -> Offer:
-    """Confirm, as the seller, that the money has come under the agreed reference: the buyer gets the tokens."""
-    offer = _offer(state, caller.msp_id, request_id)
+    """Confirm, as a token offer's seller, that the money has arrived; the buyer then gets the tokens."""
+    offer = _read_offer(state, caller.msp_id, request_id)
     if offer.status not in (TAKEN, SETTLED):
         _check_status(offer, TAKEN)
     if offer.reference != reference:
         raise FLError("FL-OFFER-REFERENCE", "the buyer named another reference")
-    return offer if offer.status == SETTLED else _end(state, offer, SETTLED, "confirmation")
+    return offer if offer.status == SETTLED else _end_offer(state, offer, SETTLED, "confirmation")
 
 
 def cancel(state: Writer, caller: Caller, seller: str, request_id: str) -> Offer:
-    """Ask to cancel a taken offer; when buyer and seller have both asked, the seller gets the tokens back."""
-    offer = _offer(state, seller, request_id)
+    """Ask to cancel an accepted token offer; once buyer and seller have both asked, the seller gets the tokens."""
+    offer = _read_offer(state, seller, request_id)
     if caller.msp_id not in (offer.seller, offer.buyer):
         raise FLError("FL-MARKET-PARTY", f"{caller.msp_id} neither sells nor buys here")
     if offer.status == CANCELLED or (offer.status == TAKEN and caller.msp_id in offer.cancelled_by):
@@ -109,14 +110,14 @@ def cancel(state: Writer, caller: Caller, seller: str, request_id: str) -> Offer
     _check_status(offer, TAKEN)
     requested = replace(offer, cancelled_by=tuple(sorted((*offer.cancelled_by, caller.msp_id))))
     if len(requested.cancelled_by) == 2:
-        return _end(state, requested, CANCELLED, "agreement")
+        return _end_offer(state, requested, CANCELLED, "agreement")
     state.put(requested)
     return requested
 
 
 def vote(state: Writer, caller: Caller, seller: str, request_id: str, outcome: str) -> Ballot:
-    """Vote, as a member of the consortium, to settle or to cancel a taken offer."""
-    offer = _offer(state, seller, request_id)
+    """Vote, as a member of the consortium, to settle or to cancel a disputed token offer."""
+    offer = _read_offer(state, seller, request_id)
     ballot = disputes.ballot(state, caller, OFFER, seller, request_id, outcome)
     if not disputes.was_cast(state, ballot):
         _check_status(offer, TAKEN)
@@ -125,22 +126,22 @@ def vote(state: Writer, caller: Caller, seller: str, request_id: str, outcome: s
 
 
 def decide(state: Writer, _caller: Caller, seller: str, request_id: str, outcome: str) -> Offer:
-    """Carry out what a majority of the consortium has voted for."""
-    offer = _offer(state, seller, request_id)
+    """Settle or cancel a disputed token offer, as a majority of the consortium has voted."""
+    offer = _read_offer(state, seller, request_id)
     status = {SETTLE: SETTLED, CANCEL: CANCELLED}[outcome]
     if offer.status == status:
         return offer
     _check_status(offer, TAKEN)
     disputes.check_majority(state, OFFER, seller, request_id, outcome)
-    return _end(state, offer, status, "vote")
+    return _end_offer(state, offer, status, "vote")
 
 
 def read(state: Reader, seller: str, request_id: str) -> Offer:
-    """Return an offer."""
-    return _offer(state, seller, request_id)
+    """Return an offer to sell tokens for money."""
+    return _read_offer(state, seller, request_id)
 
 
-def _offer(state: KeyReader, seller: str, request_id: str) -> Offer:
+def _read_offer(state: KeyReader, seller: str, request_id: str) -> Offer:
     stored = state.get(Offer, seller, request_id)
     if stored is None:
         raise FLError("FL-OFFER-UNKNOWN", f"{seller} has made no offer {request_id}")
@@ -148,11 +149,13 @@ def _offer(state: KeyReader, seller: str, request_id: str) -> Offer:
 
 
 def _check_status(offer: Offer, needed: str) -> None:
+    """Reject a token offer that is not in the required status."""
     if offer.status != needed:
         raise FLError("FL-OFFER-STATUS", f"the offer {offer.request_id} of {offer.seller} is {offer.status}")
 
 
-def _end(state: Writer, offer: Offer, status: str, ended_by: str) -> Offer:
+def _end_offer(state: Writer, offer: Offer, status: str, ended_by: str) -> Offer:
+    """Give an offer its final status, and release its tokens: to the buyer if settled, otherwise to the seller."""
     payee = offer.buyer if status == SETTLED and offer.buyer else offer.seller
     locks.release(state, OFFER, offer.seller, offer.request_id, payee, offer.key)
     ended = replace(offer, status=status, ended_by=ended_by)

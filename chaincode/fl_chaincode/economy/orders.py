@@ -1,4 +1,4 @@
-"""Job orders: compute at a listed price, paid into a lock when placed; docs/market.md has the states.
+"""Orders for compute jobs, whose price in tokens stays in escrow until the order ends (see docs/market.md).
 
 The buyer's confirmation or a majority's vote pays the provider; the provider or a majority's vote refunds the buyer.
 """
@@ -37,6 +37,7 @@ class OrderRequest:
 
 
 def order_request(what: str, text: str) -> OrderRequest:
+    """Decode the JSON argument of a new order for a compute job."""
     with Fields.of(what, text) as fields:
         return OrderRequest(
             request_id=fields.take("request_id", args.identifier),
@@ -50,7 +51,7 @@ def order_request(what: str, text: str) -> OrderRequest:
 
 
 def place(state: Writer, caller: Caller, request: OrderRequest) -> Order:
-    """Order a job and lock what it costs, at the version of the price list that the buyer has seen."""
+    """Order a compute job and put its price in escrow, at the version of the price list that the buyer has seen."""
     stored = state.get(Order, caller.msp_id, request.request_id)
     if stored is not None:
         idempotency.check_same(stored, request)
@@ -61,7 +62,7 @@ def place(state: Writer, caller: Caller, request: OrderRequest) -> Order:
     order = Order(
         buyer=caller.msp_id,
         **vars(request),
-        amount=_cost(state, request),
+        amount=_order_cost(state, request),
         status=PLACED,
         ended_by=None,
     )
@@ -71,21 +72,21 @@ def place(state: Writer, caller: Caller, request: OrderRequest) -> Order:
 
 
 def confirm(state: Writer, caller: Caller, request_id: str) -> Order:
-    """Confirm that the caller's order was carried out: the provider gets what is locked."""
-    return _end(state, _order(state, caller.msp_id, request_id), SETTLE, "confirmation")
+    """Confirm, as the buyer, that a compute order was carried out; the provider gets the tokens in escrow."""
+    return _end_order(state, _read_order(state, caller.msp_id, request_id), SETTLE, "confirmation")
 
 
 def refund(state: Writer, caller: Caller, buyer: str, request_id: str) -> Order:
     """Refund an order as its provider: the locked tokens return to the buyer."""
-    order = _order(state, buyer, request_id)
+    order = _read_order(state, buyer, request_id)
     if caller.msp_id != order.provider:
         raise FLError("FL-MARKET-PARTY", f"{order.provider} is the provider of this order")
-    return _end(state, order, REFUND, "provider")
+    return _end_order(state, order, REFUND, "provider")
 
 
 def vote(state: Writer, caller: Caller, buyer: str, request_id: str, outcome: str) -> Ballot:
-    """Vote, as a member of the consortium, to settle or to refund an order that has not ended."""
-    order = _order(state, buyer, request_id)
+    """Vote, as a member of the consortium, to settle or to refund a compute order that has not ended."""
+    order = _read_order(state, buyer, request_id)
     ballot = disputes.ballot(state, caller, ORDER, buyer, request_id, outcome)
     if not disputes.was_cast(state, ballot):
         _check_placed(order)
@@ -94,26 +95,27 @@ def vote(state: Writer, caller: Caller, buyer: str, request_id: str, outcome: st
 
 
 def decide(state: Writer, _caller: Caller, buyer: str, request_id: str, outcome: str) -> Order:
-    """Carry out what a majority of the consortium has voted for."""
-    order = _order(state, buyer, request_id)
+    """Settle or refund a disputed compute order, as a majority of the consortium has voted."""
+    order = _read_order(state, buyer, request_id)
     if order.status == PLACED:
         disputes.check_majority(state, ORDER, buyer, request_id, outcome)
-    return _end(state, order, outcome, "vote")
+    return _end_order(state, order, outcome, "vote")
 
 
 def read(state: Reader, buyer: str, request_id: str) -> Order:
-    """Return an order."""
-    return _order(state, buyer, request_id)
+    """Return an order for a compute job."""
+    return _read_order(state, buyer, request_id)
 
 
-def _order(state: KeyReader, buyer: str, request_id: str) -> Order:
+def _read_order(state: KeyReader, buyer: str, request_id: str) -> Order:
     stored = state.get(Order, buyer, request_id)
     if stored is None:
         raise FLError("FL-ORDER-UNKNOWN", f"{buyer} has placed no order {request_id}")
     return stored
 
 
-def _cost(state: KeyReader, request: OrderRequest) -> int:
+def _order_cost(state: KeyReader, request: OrderRequest) -> int:
+    """Return an order's price in tokens; reject it if the price list has changed or lacks the service."""
     listed = prices.current(state, request.provider)
     if request.version != listed.version:
         raise FLError("FL-PRICE-CHANGED", f"the price list of {request.provider} has version {listed.version}")
@@ -123,7 +125,8 @@ def _cost(state: KeyReader, request: OrderRequest) -> int:
     return between(1, MAX_INTEGER)("the price of the order", price * request.quantity)
 
 
-def _end(state: Writer, order: Order, outcome: str, ended_by: str) -> Order:
+def _end_order(state: Writer, order: Order, outcome: str, ended_by: str) -> Order:
+    """Settle or refund a compute order, releasing its tokens to the provider or the buyer; a repeat does nothing."""
     if order.status == _STATUS[outcome]:
         return order
     _check_placed(order)
@@ -135,5 +138,6 @@ def _end(state: Writer, order: Order, outcome: str, ended_by: str) -> Order:
 
 
 def _check_placed(order: Order) -> None:
+    """Reject a compute order that has already been settled or refunded."""
     if order.status != PLACED:
         raise FLError("FL-ORDER-ENDED", f"the order {order.request_id} of {order.buyer} is {order.status}")

@@ -22,6 +22,7 @@ class PriceRequest:
 
 
 def price_request(what: str, text: str) -> PriceRequest:
+    """Decode the JSON argument with which a compute provider publishes its price list."""
     with Fields.of(what, text) as fields:
         return PriceRequest(
             request_id=fields.take("request_id", args.identifier),
@@ -50,6 +51,7 @@ def read(state: Reader, provider: str) -> PriceList:
 
 
 def current(state: KeyReader, provider: str) -> PriceList:
+    """Return a compute provider's current price list; raise `FLError` if it has published none."""
     stored = state.get(PriceList, provider)
     if stored is None:
         raise FLError("FL-PRICE-UNKNOWN", f"{provider} has published no prices")

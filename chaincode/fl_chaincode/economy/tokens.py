@@ -38,6 +38,7 @@ class TransferOrder:
 
 
 def issue_order(what: str, text: str) -> IssueOrder:
+    """Decode the JSON argument of a vote to issue new tokens to an organisation."""
     with Fields.of(what, text) as fields:
         return IssueOrder(
             request_id=fields.take("request_id", args.identifier),
@@ -47,6 +48,7 @@ def issue_order(what: str, text: str) -> IssueOrder:
 
 
 def transfer_order(what: str, text: str) -> TransferOrder:
+    """Decode the JSON argument of a token transfer: the entries to spend, the payee and the amount."""
     with Fields.of(what, text) as fields:
         return TransferOrder(
             request_id=fields.take("request_id", args.identifier),
@@ -77,7 +79,7 @@ def issue(state: Writer, caller: Caller, order: IssueOrder) -> Issue:
     issued = len([vote for vote in votes if vote in members.organisations]) >= members.majority
     record = Issue(order.request_id, order.to, order.amount, votes, issued)
     if issued:
-        supply = _supply(state) + order.amount
+        supply = _read_total_supply(state) + order.amount
         if supply > MAX_INTEGER:
             raise FLError("FL-TOKEN-SUPPLY", f"the supply would be {supply}")
         state.put(Supply(supply))
@@ -87,7 +89,7 @@ def issue(state: Writer, caller: Caller, order: IssueOrder) -> Issue:
 
 
 def transfer(state: Writer, caller: Caller, order: TransferOrder) -> Transfer:
-    """Pay from the caller's entries; what they hold above the amount comes back as one entry."""
+    """Transfer tokens from the caller's unspent entries; the change returns to the caller as one new entry."""
     key = Transfer.key_of(caller.msp_id, order.request_id)
     stored = state.get(Transfer, caller.msp_id, order.request_id)
     if stored is not None:
@@ -102,6 +104,7 @@ def transfer(state: Writer, caller: Caller, order: TransferOrder) -> Transfer:
 
 
 def check_payee(state: KeyReader, organisation: str) -> None:
+    """Reject a token payment to an organisation that is not registered."""
     if state.get(Participant, organisation) is None:  # a misspelt payee would lose the tokens for ever
         raise FLError("FL-PARTICIPANT-UNKNOWN", f"{organisation} is not registered")
 
@@ -115,7 +118,7 @@ def pay(state: Writer, owner: str, inputs: Sequence[str], to: str, amount: int, 
 
 
 def spend(state: Writer, owner: str, inputs: Sequence[str], amount: int, cause: str) -> Entry | None:
-    """Delete the owner's entries, which must cover the amount, and write and return the change.
+    """Delete unspent token entries that cover an amount, and write and return the entry for the owner's change.
 
     The caller of this function writes where the amount goes.
     """
@@ -136,25 +139,25 @@ def spend(state: Writer, owner: str, inputs: Sequence[str], amount: int, cause: 
 
 
 def entry(owner: str, amount: int, cause: str, part: str) -> Entry:
-    """Return a new entry; its id follows from the record that makes it, its part in that, and its owner."""
+    """Build an unspent token entry (UTXO), whose ID is derived from its originating record, its part and owner."""
     return Entry(id=H("fl/entry/v1", cause, part, owner), owner=owner, amount=amount, cause=cause)
 
 
 def balance_of(state: Reader, owner: str) -> Balance:
-    """Return the sum of a participant's unspent entries."""
+    """Return a participant's token balance: the sum of its unspent entries."""
     return {"participant": owner, "balance": sum(entry.amount for entry in state.scan(Entry, owner))}
 
 
 def entries(state: Reader, owner: str) -> list[Entry]:
-    """Return a participant's unspent entries, whose ids a payment names."""
+    """Return a participant's unspent token entries (UTXOs); a payment names the IDs of those that it spends."""
     return list(state.scan(Entry, owner))
 
 
 def total_supply(state: Reader) -> TotalSupply:
     """Return the total supply: all tokens ever issued, because none are destroyed."""
-    return {"supply": _supply(state)}
+    return {"supply": _read_total_supply(state)}
 
 
-def _supply(state: KeyReader) -> int:
+def _read_total_supply(state: KeyReader) -> int:
     stored = state.get(Supply)
     return stored.supply if stored else 0

@@ -28,6 +28,7 @@ class DeclarationClaim:
 
 
 def declaration_claim(what: str, text: str) -> DeclarationClaim:
+    """Decode the JSON argument with which an organisation declares its training data for a purpose."""
     with Fields.of(what, text) as fields:
         return DeclarationClaim(
             purpose=fields.take("purpose", args.identifier),
@@ -39,7 +40,7 @@ def declaration_claim(what: str, text: str) -> DeclarationClaim:
 
 
 def submit(state: Writer, caller: Caller, claim: DeclarationClaim) -> Declaration:
-    """Declare the caller's data for a purpose, in place of what it declared for it before.
+    """Declare the caller's training data for a purpose, replacing its previous declaration for that purpose.
 
     The caller numbers its declarations, so that a delayed repetition cannot bring back one that was replaced.
     """
@@ -59,7 +60,7 @@ def submit(state: Writer, caller: Caller, claim: DeclarationClaim) -> Declaratio
 
 
 def revoke(state: Writer, caller: Caller, purpose: str, number: int) -> Declaration:
-    """Revoke one of the caller's declarations for good. A suspended or withdrawn organisation may do so, too."""
+    """Permanently revoke one of the caller's data declarations, even if the caller is suspended or withdrawn."""
     stored = read(state, caller.msp_id, purpose, number)
     revoked = replace(stored, revoked=True)
     if revoked != stored:
@@ -71,7 +72,7 @@ def covering_declarations(
     state: KeyReader, purpose: str, round_number: int, participants: Sequence[str]
 ) -> dict[str, int]:
     """Return the number of each participant's newest declaration for a purpose, if it covers the round."""
-    newest = _newest(state, purpose, participants)
+    newest = _newest_declarations(state, purpose, participants)
     return {
         participant: declaration.number
         for participant, declaration in newest.items()
@@ -80,10 +81,10 @@ def covering_declarations(
 
 
 def check_assignment(state: KeyReader, task: Task) -> None:
-    """Refuse a task of which a trainer has no valid declaration for its purpose."""
+    """Reject a task if one of its trainers has no valid data declaration for the task's purpose."""
     if task.purpose is None:
         return
-    newest = _newest(state, task.purpose, task.trainers)
+    newest = _newest_declarations(state, task.purpose, task.trainers)
     for trainer in task.trainers:
         if trainer not in newest:
             raise FLError("FL-DECLARATION-UNKNOWN", f"{trainer} has declared no data for {task.purpose}")
@@ -93,13 +94,14 @@ def check_assignment(state: KeyReader, task: Task) -> None:
 def check_round(
     state: KeyReader, declared: Mapping[str, int], task: Task, participant: str, number: int
 ) -> Declaration:
-    """Return the declaration under which a participant trains in a round; refuse one that was revoked since."""
+    """Return the data declaration under which a participant trains in a round; reject it if since revoked."""
     stored = read(state, participant, task.purpose or "", declared[participant])
     _check_covers_round(stored, number)
     return stored
 
 
 def _check_covers_round(declaration: Declaration, round_number: int) -> None:
+    """Reject a data declaration that is revoked, or that expired before this round."""
     subject = f"declaration {declaration.number} of {declaration.participant} for {declaration.purpose}"
     if declaration.revoked:
         raise FLError("FL-DECLARATION-REVOKED", f"{subject} is revoked")
@@ -107,7 +109,8 @@ def _check_covers_round(declaration: Declaration, round_number: int) -> None:
         raise FLError("FL-DECLARATION-ENDED", f"{subject} has ended with round {declaration.last_round}")
 
 
-def _newest(state: KeyReader, purpose: str, participants: Sequence[str]) -> dict[str, Declaration]:
+def _newest_declarations(state: KeyReader, purpose: str, participants: Sequence[str]) -> dict[str, Declaration]:
+    """Return each participant's newest data declaration for a purpose, omitting those that have none."""
     pointers = state.get_many(Declared, [(participant, purpose) for participant in participants])
     keys = [(pointer.participant, purpose, pointer.number) for pointer in pointers if pointer is not None]
     return {
@@ -118,7 +121,7 @@ def _newest(state: KeyReader, purpose: str, participants: Sequence[str]) -> dict
 
 
 def read(state: KeyReader, participant: str, purpose: str, number: int) -> Declaration:
-    """Return one declaration of a participant."""
+    """Return one of a participant's declarations of its training data."""
     stored = state.get(Declaration, participant, purpose, number)
     if stored is None:
         raise FLError("FL-DECLARATION-UNKNOWN", f"{participant} has no declaration {number} for {purpose}")
@@ -126,12 +129,12 @@ def read(state: KeyReader, participant: str, purpose: str, number: int) -> Decla
 
 
 def list_participant(state: Reader, participant: str) -> list[Declaration]:
-    """Return all declarations of a participant, by purpose and number."""
+    """Return all of a participant's declarations of its training data, by purpose and number."""
     return list(state.scan(Declaration, participant))
 
 
 def with_revocations(state: Reader, task: Task, model: Model) -> Model:
-    """Return a model with the revoked declarations that went into it or into a model that it was trained from."""
+    """Return a model marked with the revoked data declarations that it, or a model before it, was trained on."""
     if task.purpose is None:
         return model
     revoked = frozenset(

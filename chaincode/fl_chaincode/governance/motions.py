@@ -52,6 +52,7 @@ class MotionOrder:
 
 
 def motion_order(what: str, text: str) -> MotionOrder:
+    """Decode the JSON argument of a vote for a consortium motion, such as admitting or removing a member."""
     with Fields.of(what, text) as fields:
         kind = fields.take("kind", args.one_of(*MOTIONS))
         changes_channel = kind in ON_THE_CHANNEL
@@ -96,20 +97,20 @@ def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
 def oppose(state: Writer, caller: Caller, request_id: str) -> Motion:
     """Vote against a motion that is not yet carried; this replaces the caller's vote for it."""
     access.check_member(access.consortium(state), caller.msp_id)
-    stored = _read_undecided(state, request_id)
+    stored = _read_undecided_motion(state, request_id)
     against = tuple(sorted((*_other_voters(stored.against or (), caller.msp_id), caller.msp_id)))
     return _put_if_changed(state, stored, _without_vote(stored, caller.msp_id, against))
 
 
 def retract(state: Writer, caller: Caller, request_id: str) -> Motion:
     """Retract the caller's vote for or against a motion that is not yet carried."""
-    stored = _read_undecided(state, request_id)
+    stored = _read_undecided_motion(state, request_id)
     against = _other_opponents(stored.against, caller.msp_id)
     return _put_if_changed(state, stored, _without_vote(stored, caller.msp_id, against))
 
 
 def _with_signature(stored: Motion | None, organisation: str, signature: str | None) -> Mapping[str, str] | None:
-    """Return the signatures with this organisation's replaced: an outdated configuration update is signed again."""
+    """Return a motion's signatures of a channel update, with this organisation's added or replaced."""
     signatures = stored.signatures if stored else None
     return signatures if signature is None else {**(signatures or {}), organisation: signature}
 
@@ -120,7 +121,8 @@ def _without_vote(stored: Motion, organisation: str, against: tuple[str, ...] | 
     return replace(stored, votes=_other_voters(stored.votes, organisation), against=against, signatures=signatures)
 
 
-def _read_undecided(state: Writer, request_id: str) -> Motion:
+def _read_undecided_motion(state: Writer, request_id: str) -> Motion:
+    """Return a motion from the ledger; reject one that has already been carried."""
     stored = read(state, request_id)
     if stored.carried:
         raise FLError("FL-MOTION-VOID", f"the motion {request_id} has been carried")
@@ -128,12 +130,14 @@ def _read_undecided(state: Writer, request_id: str) -> Motion:
 
 
 def _put_if_changed(state: Writer, stored: Motion, motion: Motion) -> Motion:
+    """Write a motion to the ledger only if it differs from the stored one, and return it."""
     if motion != stored:
         state.put(motion)
     return motion
 
 
 def _other_voters(voters: tuple[str, ...], organisation: str) -> tuple[str, ...]:
+    """Return the voters without this organisation."""
     return tuple(voter for voter in voters if voter != organisation)
 
 
@@ -151,7 +155,7 @@ def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
         _set_members(state, members, (*members.organisations, motion.subject))
     elif motion.kind == REMOVE:
         access.check_member(members, motion.subject)
-        _remove(state, members, motion.subject)
+        _remove_consortium_member(state, members, motion.subject)
     elif motion.kind == SUSPEND:
         participants.suspend_by_majority(state, motion.subject)
     elif motion.kind == REINSTATE:
@@ -159,12 +163,12 @@ def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
     elif motion.kind == DISMISS:
         participants.dismiss_by_majority(state, motion.subject)
         if motion.subject in members.organisations:
-            _remove(state, members, motion.subject)
+            _remove_consortium_member(state, members, motion.subject)
     elif motion.kind == CANCEL:
         cancellation.force(state, motion.subject)
 
 
-def _remove(state: Writer, members: Consortium, organisation: str) -> None:
+def _remove_consortium_member(state: Writer, members: Consortium, organisation: str) -> None:
     if len(members.organisations) <= MIN_MEMBERS:
         raise FLError("FL-CONSORTIUM-SMALL", f"a consortium has at least {MIN_MEMBERS} members")
     _set_members(state, members, _other_voters(members.organisations, organisation))

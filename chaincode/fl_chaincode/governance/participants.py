@@ -26,6 +26,7 @@ class Profile:
 
 
 def profile(what: str, text: str) -> Profile:
+    """Decode the JSON argument with which an organisation registers: name, description, contact and admission."""
     with Fields.of(what, text) as fields:
         return Profile(
             name=fields.take("name", line(100, shortest=1)),
@@ -45,6 +46,7 @@ class ProfileChange:
 
 
 def profile_change(what: str, text: str) -> ProfileChange:
+    """Decode the JSON argument that changes an organisation's name, description or contact."""
     with Fields.of(what, text) as fields:
         return ProfileChange(
             name=fields.take("name", line(100, shortest=1)) if "name" in fields else None,
@@ -113,7 +115,7 @@ def suspend(state: Writer, caller: Caller) -> Participant:
 
 
 def reinstate(state: Writer, caller: Caller) -> Participant:
-    """End the suspension that the caller's own organisation began."""
+    """Reactivate the caller's own organisation after it has suspended itself."""
     stored = _read_unless_withdrawn(state, caller.msp_id)
     if stored.suspended_by == CONSORTIUM:
         raise FLError("FL-PARTICIPANT-STATUS", f"{caller.msp_id} was suspended by the consortium, which reinstates it")
@@ -121,12 +123,13 @@ def reinstate(state: Writer, caller: Caller) -> Participant:
 
 
 def withdraw(state: Writer, caller: Caller) -> Participant:
-    """End the participation of the caller's own organisation for good; what it has done and owns stays."""
+    """Permanently withdraw the caller's own organisation; its past records and its tokens remain."""
     stored = read(state, caller.msp_id)
     return _put_if_changed(state, stored, replace(stored, status=WITHDRAWN, suspended_by=None))
 
 
 def suspend_by_majority(state: Writer, organisation: str) -> None:
+    """Suspend an organisation because the consortium's majority has voted for it."""
     stored = _read_unless_withdrawn(state, organisation)
     if stored.suspended_by == CONSORTIUM:
         raise FLError("FL-MOTION-VOID", f"{organisation} is suspended by the consortium already")
@@ -134,13 +137,14 @@ def suspend_by_majority(state: Writer, organisation: str) -> None:
 
 
 def dismiss_by_majority(state: Writer, organisation: str) -> None:
-    """Suspend an organisation that leaves the channel; one that never registered, or has withdrawn, needs nothing."""
+    """Suspend an organisation that was voted out of the channel, unless it is unregistered or has withdrawn."""
     stored = state.get(Participant, organisation)
     if stored is not None and stored.status != WITHDRAWN and stored.suspended_by != CONSORTIUM:
         state.put(replace(stored, status=SUSPENDED, suspended_by=CONSORTIUM))
 
 
 def reinstate_by_majority(state: Writer, organisation: str) -> None:
+    """Make a suspended organisation active again because the consortium's majority has voted for it."""
     stored = _read_unless_withdrawn(state, organisation)
     if stored.status != SUSPENDED:
         raise FLError("FL-MOTION-VOID", f"{organisation} is not suspended")
@@ -148,6 +152,7 @@ def reinstate_by_majority(state: Writer, organisation: str) -> None:
 
 
 def _read_unless_withdrawn(state: KeyReader, organisation: str) -> Participant:
+    """Return an organisation's participant record; raise `FLError` if it has withdrawn."""
     stored = read(state, organisation)
     if stored.status == WITHDRAWN:
         raise FLError("FL-PARTICIPANT-STATUS", f"{organisation} has withdrawn, which is final")
@@ -155,13 +160,14 @@ def _read_unless_withdrawn(state: KeyReader, organisation: str) -> Participant:
 
 
 def _put_if_changed(state: Writer, stored: Participant | None, participant: Participant) -> Participant:
+    """Write a participant record to the ledger only if it differs from the stored one, and return it."""
     if participant != stored:
         state.put(participant)
     return participant
 
 
 def read(state: KeyReader, organisation: str) -> Participant:
-    """Return an organisation's record."""
+    """Return an organisation's participant record, with its profile and status."""
     stored = state.get(Participant, organisation)
     if stored is None:
         raise FLError("FL-PARTICIPANT-UNKNOWN", f"{organisation} is not registered")

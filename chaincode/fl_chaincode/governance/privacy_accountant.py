@@ -43,10 +43,12 @@ def cost(noise: str, batches: int, steps: int) -> tuple[int, ...]:
         batches: The inverse of the sampling rate: a record is in a step with probability 1/batches.
         steps: The number of steps.
     """
-    return tuple(min(MAX_INTEGER, _cost(order, Decimal(noise), batches, steps)) for order in ORDERS)
+    return tuple(
+        min(MAX_INTEGER, _renyi_divergence_at_order(order, Decimal(noise), batches, steps)) for order in ORDERS
+    )
 
 
-def _cost(order: int, noise: Decimal, batches: int, steps: int) -> int:
+def _renyi_divergence_at_order(order: int, noise: Decimal, batches: int, steps: int) -> int:
     c = _EXACT
     twice_variance = c.multiply(Decimal(2), c.multiply(noise, noise))
     if batches == 1:
@@ -75,7 +77,10 @@ def limit(epsilon: str, delta: str) -> tuple[int, int]:
 
 @lru_cache(256)
 def _conversion_offsets(delta: str) -> tuple[int, ...]:
-    """Return how much larger a divergence may be than epsilon, by order, in billionths; it is below 0 for most."""
+    """Return, for each Rényi order, the largest allowed divergence minus epsilon, in billionths.
+
+    These offsets convert between Rényi and (epsilon, delta) differential privacy. Most are negative.
+    """
     c, offsets = _EXACT, []
     for order in ORDERS:
         first = c.divide(c.ln(c.multiply(Decimal(delta), Decimal(order))), Decimal(order - 1))
@@ -85,7 +90,7 @@ def _conversion_offsets(delta: str) -> tuple[int, ...]:
 
 
 def is_valid_budget(epsilon: str, delta: str) -> bool:
-    """Return whether these make a budget: 0 < epsilon <= 100 with six decimals at most, 0 < delta <= 0.001."""
+    """Return whether a privacy budget is valid: 0 < epsilon <= 100 (six decimals at most), 0 < delta <= 0.001."""
     value, decimals = Decimal(epsilon), len(epsilon.partition(".")[2].rstrip("0"))
     if not 0 < value <= _MAX_EPSILON or decimals > _MAX_DECIMALS or not 0 < Decimal(delta) <= _MAX_DELTA:
         return False
@@ -93,12 +98,12 @@ def is_valid_budget(epsilon: str, delta: str) -> bool:
 
 
 def compose(spent: Sequence[int], more: Sequence[int], times: int = 1) -> tuple[int, ...]:
-    """Return `spent` plus `times` charges of `more`, by order."""
+    """Compose privacy costs: return the Rényi divergences `spent + times * more`, one for each order."""
     return tuple(min(MAX_INTEGER, before + times * other) for before, other in zip(spent, more, strict=True))
 
 
 def fits(epsilon: str, delta: str, spent: Sequence[int]) -> bool:
-    """Return whether a budget covers what is spent."""
+    """Return whether the spent Rényi divergences stay within an (epsilon, delta) privacy budget."""
     index, allowed = limit(epsilon, delta)
     return spent[index] <= allowed
 

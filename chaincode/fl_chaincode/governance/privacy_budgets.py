@@ -38,6 +38,7 @@ class BudgetClaim:
 
 
 def budget_claim(what: str, text: str) -> BudgetClaim:
+    """Decode the JSON argument that sets a privacy budget: purpose, epsilon and delta."""
     with Fields.of(what, text) as fields:
         return BudgetClaim(
             purpose=fields.take("purpose", args.identifier),
@@ -47,7 +48,7 @@ def budget_claim(what: str, text: str) -> BudgetClaim:
 
 
 def declare(state: Writer, caller: Caller, claim: BudgetClaim) -> Budget:
-    """Set the caller's budget for a purpose, or change it; what is spent stays spent."""
+    """Set or change the caller's privacy budget for a purpose; the amount already spent is kept."""
     if not privacy_accountant.is_valid_budget(claim.epsilon, claim.delta):
         raise FLError("FL-PRIVACY-SPEC", f"epsilon {claim.epsilon} with delta {claim.delta} is not a budget")
     stored = state.get(Budget, caller.msp_id, claim.purpose)
@@ -71,11 +72,15 @@ class SpentClaim:
 
 
 def spent_claim(what: str, text: str) -> SpentClaim:
+    """Decode the JSON argument that reports how much of a purpose's privacy budget is already spent."""
     with Fields.of(what, text) as fields:
-        return SpentClaim(purpose=fields.take("purpose", args.identifier), spent=fields.take("spent", _by_order))
+        return SpentClaim(
+            purpose=fields.take("purpose", args.identifier), spent=fields.take("spent", _decode_divergences)
+        )
 
 
-def _by_order(what: str, value: Any) -> tuple[int, ...]:
+def _decode_divergences(what: str, value: Any) -> tuple[int, ...]:
+    """Decode a list of spent Rényi divergences, with one integer for each of the accountant's orders."""
     spent = tuple(args.elements(what, value, args.between(0, MAX_INTEGER)))
     if not isinstance(value, Probe) and len(spent) != len(privacy_accountant.ORDERS):
         raise args.invalid(what, f"a list of {len(privacy_accountant.ORDERS)} numbers")
@@ -83,10 +88,10 @@ def _by_order(what: str, value: Any) -> tuple[int, ...]:
 
 
 def recall(state: Writer, caller: Caller, claim: SpentClaim) -> Budget:
-    """Raise the caller's spent amount for a purpose after a restore of the ledger; it is never lowered."""
+    """Raise the recorded spending of the caller's privacy budget after the ledger was restored; never lower it."""
     stored = state.get(Budget, caller.msp_id, claim.purpose)
     if stored is None:
-        raise _unknown_budget(caller.msp_id, claim.purpose)
+        raise _missing_budget_error(caller.msp_id, claim.purpose)
     missing = tuple(max(0, reported - known) for reported, known in zip(claim.spent, stored.spent, strict=True))
     if not any(missing):
         return stored
@@ -110,21 +115,21 @@ def pay_again(state: Writer, caller: Caller, task_id: str, number: int) -> Charg
     if paid.again is not None and paid.again >= number:
         return paid
     again = replace(paid, again=number)
-    state.put(_after_charge(task, _budget(state, task, caller.msp_id)))
+    state.put(_after_charge(task, _read_privacy_budget(state, task, caller.msp_id)))
     state.put(again)
     return again
 
 
 def read(state: Reader, participant: str, purpose: str) -> SpentBudget:
-    """Return a participant's budget for a purpose, and the epsilon of what is spent, in millionths."""
+    """Return a participant's privacy budget for a purpose, and the epsilon spent so far, in millionths."""
     stored = state.get(Budget, participant, purpose)
     if stored is None:
-        raise _unknown_budget(participant, purpose)
+        raise _missing_budget_error(participant, purpose)
     return {"budget": stored, "used": stored.used}
 
 
 def list_participant(state: Reader, participant: str) -> list[SpentBudget]:
-    """Return all budgets of a participant, by purpose, and the epsilon of what is spent of each, in millionths."""
+    """Return a participant's privacy budgets, by purpose, each with the epsilon spent so far, in millionths."""
     return [{"budget": budget, "used": budget.used} for budget in state.scan(Budget, participant)]
 
 
@@ -134,7 +139,7 @@ def check_task(state: KeyReader, task: Task) -> None:
         return
     state.prefetch(Budget.key_of(trainer, task.purpose or "") for trainer in task.trainers)
     for trainer in task.trainers:
-        budget = _budget(state, task, trainer)
+        budget = _read_privacy_budget(state, task, trainer)
         after = budget.after(task.cost, task.rounds)
         if not after.fits:
             spent = f"{trainer} would have spent {_format_epsilon(after.used)} of {budget.epsilon} for {budget.purpose}"
@@ -155,17 +160,17 @@ def payers(state: KeyReader, task: Task, trainers: Sequence[str], j: int) -> tup
 
 
 def charge(state: Writer, task: Task, participant: str, j: int) -> None:
-    """Charge a participant for its first update for the j-th model of a task."""
+    """Charge a participant's privacy budget for its first update towards a task's j-th model."""
     if task.privacy is None:
         return
     paid = state.get(Charge, task.id, participant)
     if paid is None or paid.j < j:
-        state.put(_after_charge(task, _budget(state, task, participant)))
+        state.put(_after_charge(task, _read_privacy_budget(state, task, participant)))
         state.put(Charge(task.id, participant, j))
 
 
 def _after_charge(task: Task, budget: Budget) -> Budget:
-    """Return a budget after an update; refuse one that does not cover it."""
+    """Return a privacy budget with the cost of one update charged; reject a budget that cannot cover it."""
     after = budget.after(task.cost)
     if not after.fits:
         left = (
@@ -175,14 +180,14 @@ def _after_charge(task: Task, budget: Budget) -> Budget:
     return after
 
 
-def _budget(state: KeyReader, task: Task, participant: str) -> Budget:
+def _read_privacy_budget(state: KeyReader, task: Task, participant: str) -> Budget:
     stored = state.get(Budget, participant, task.purpose or "")
     if stored is None:
-        raise _unknown_budget(participant, task.purpose or "")
+        raise _missing_budget_error(participant, task.purpose or "")
     return stored
 
 
-def _unknown_budget(participant: str, purpose: str) -> FLError:
+def _missing_budget_error(participant: str, purpose: str) -> FLError:
     return FLError("FL-PRIVACY-UNKNOWN", f"{participant} has no privacy budget for {purpose}")
 
 

@@ -1,4 +1,4 @@
-"""The rule ``merit``: scores add up over a task, and count as far as the scorers agree. docs/pay.md explains it.
+"""The payment rule ``merit``: scores accumulate over a task, and count as far as the scorers agree (docs/pay.md).
 
 Each update gets two scores from every other organisation: how much it helped, and how much of that was new. Each kind
 has an account, which is compared with a typical member's. Everything is an integer; 1,000,000 is average.
@@ -73,7 +73,7 @@ class Assessment:
 
 
 def assess(units: Units, openings: Mapping[str, Opening], before: Mapping[str, Merit]) -> Assessment:
-    """Add a round's scores to the accounts.
+    """Add a round's contribution scores to each organisation's cumulative accounts under the rule ``merit``.
 
     Args:
         units: the scored updates or masked groups, with their members.
@@ -91,13 +91,13 @@ def assess(units: Units, openings: Mapping[str, Opening], before: Mapping[str, M
 
 
 def neutral_points(account: Account) -> int:
-    """Return the points that are added to both sides of a comparison, so that doubtful scores move it little."""
+    """Return the prior that is added to both sides of a score ratio, so that uncertain scores keep it near 1."""
     scale = account.typical + account.disagreement // DISAGREEMENT_DIVISOR
     return account.doubt * account.doubt // scale if scale else 0
 
 
 def ratio(account: Account) -> int:
-    """Return an account as a multiple of a typical member's, from 0 to 2; an empty one is average."""
+    """Return an organisation's cumulative score as a multiple, from 0 to 2, of a typical member's; 1 if unscored."""
     if not account.typical:
         return AVERAGE
     added = neutral_points(account)
@@ -105,12 +105,12 @@ def ratio(account: Account) -> int:
 
 
 def unscaled_contribution(merit: Merit) -> int:
-    """Return an organisation's unscaled contribution: the ratio for helping, capped by that for new work."""
+    """Return an organisation's unscaled contribution: its score ratio for helping, capped by that for new work."""
     return min(ratio(merit.helped), NEW_WEIGHT * ratio(merit.new))
 
 
 def _scale_to_mean_one(results: Mapping[str, int]) -> dict[str, int]:
-    """Return results scaled so that they average 1; if all are 0, each is average."""
+    """Scale the organisations' contributions so that they average 1; if all are 0, each becomes 1."""
     total = sum(results.values())
     return {unit: value * len(results) * AVERAGE // total if total else AVERAGE for unit, value in results.items()}
 
@@ -127,7 +127,7 @@ def _small_scorers(openings: Mapping[str, Opening]) -> frozenset[str]:
 
 
 def _tally(units: Units, scores_by_scorer: ScoresByScorer, small: frozenset[str]) -> dict[str, Tally]:
-    """Summarise one kind of scores, for each update that at least two other organisations scored."""
+    """Summarise a round's scores of one kind, for each update that at least two other organisations scored."""
     others = {
         unit: {
             scorer: clamp(scores[unit], MAX_SCORE)
@@ -156,12 +156,13 @@ def _add_round(before: Merit, helped: Tally, new: Tally) -> Merit:
     """Return an organisation's accounts with one round's scores added."""
     return replace(
         before,
-        helped=_add(before.helped, helped, CAUTION * helped.typical_disagreement),
-        new=_add(before.new, new, new.disagreement),
+        helped=_add_to_account(before.helped, helped, CAUTION * helped.typical_disagreement),
+        new=_add_to_account(before.new, new, new.disagreement),
     )
 
 
-def _add(before: Account, round_: Tally, doubt: int) -> Account:
+def _add_to_account(before: Account, round_: Tally, doubt: int) -> Account:
+    """Add one round's own and typical score, doubt and disagreement to an organisation's cumulative account."""
     return Account(
         own=clamp(before.own + round_.counted, MAX_INTEGER),
         typical=clamp(before.typical + max(1, round_.typical), MAX_INTEGER),

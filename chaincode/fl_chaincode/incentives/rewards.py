@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 
 def round_share(budget: int, j: int, rounds: int) -> int:
-    """Return what the j-th of so many models may pay; over all of them this sums to the budget."""
+    """Return the part of a task's reward budget that its j-th model may pay; all parts sum to the budget."""
     return budget * j // rounds - budget * (j - 1) // rounds
 
 
@@ -14,7 +14,7 @@ def lower_median(values: Sequence[int]) -> int:
 
 
 def payments(share: int, scores: Mapping[str, int], cap_percent: int) -> dict[str, int]:
-    """Divide a share in proportion to the positive scores.
+    """Divide a round's reward tokens among participants in proportion to their positive scores.
 
     Left-over units go to the largest remainders, with ties broken by participant ID. Each payment is then capped at
     cap_percent of an equal share among all scored participants, rounded down. The excess is not redistributed.

@@ -32,17 +32,18 @@ class OpeningClaim:
 
 
 def opening_claim(what: str, text: str) -> OpeningClaim:
+    """Decode the JSON argument with which a validator reveals its committed scores and metrics."""
     with Fields.of(what, text) as fields:
-        return _opening(fields)
+        return _decode_score_opening(fields)
 
 
 def numbered_opening(what: str, value: Any) -> tuple[int, OpeningClaim]:
-    """Decode an opening inside an attestation, which names its round."""
+    """Decode the revealed scores of an earlier round, and that round's number, from inside an attestation."""
     with Fields(what, value) as fields:
-        return fields.integer("round", 1, args.MAX_NUMBER), _opening(fields)
+        return fields.integer("round", 1, args.MAX_NUMBER), _decode_score_opening(fields)
 
 
-def _opening(fields: Fields) -> OpeningClaim:
+def _decode_score_opening(fields: Fields) -> OpeningClaim:
     return OpeningClaim(
         nonce=fields.take("nonce", args.digest),
         scores=fields.mapping("scores", args.msp_id, _INTEGER),
@@ -52,7 +53,7 @@ def _opening(fields: Fields) -> OpeningClaim:
 
 
 def open_scores(state: Writer, caller: Caller, task_id: str, number: int, claim: OpeningClaim) -> Opening:
-    """Open the caller's score commitment of a committed round.
+    """Reveal the contribution scores to which the calling validator committed in a round that is now committed.
 
     An opening that comes after the settlement stays as evidence and pays nobody.
     """

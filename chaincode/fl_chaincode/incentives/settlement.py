@@ -1,4 +1,4 @@
-"""Settlement: opened scores become payments from the task's escrow, once a round.
+"""Settle committed rounds: turn the validators' revealed scores into payments from the task's escrow.
 
 By the rule ``leave-one-out`` the medians of a round's scores divide its share. By ``merit`` and ``standing`` they add
 up over the task (merit_rule.py, standing_rule.py), and rounds are settled in their order.
@@ -45,7 +45,7 @@ class Evidence:
 
 
 def settle(state: Writer, _caller: Caller, task_id: str, number: int) -> Settlement:
-    """Settle a committed round whose committed scores are all open, or that q validators voted to settle as it is."""
+    """Pay a committed round's rewards once all scores are revealed, or a quorum has voted not to wait for them."""
     stored = state.get(Settlement, task_id, number)
     if stored is not None:
         return stored
@@ -69,7 +69,7 @@ def settle(state: Writer, _caller: Caller, task_id: str, number: int) -> Settlem
 
 
 def settlement_if_ready(state: KeyReader, task: Task, round_: Round, totals: CumulativeScores) -> Settlement | None:
-    """Return the settlement of a committed round if nothing more can come in for it; the caller writes it."""
+    """Compute, but do not store, a committed round's payments if no more scores can arrive; otherwise None."""
     evidence = gather_evidence(state, round_)
     return (
         compute_settlement(task, round_, evidence, totals) if evidence.all_attested and not evidence.unopened else None
@@ -77,6 +77,7 @@ def settlement_if_ready(state: KeyReader, task: Task, round_: Round, totals: Cum
 
 
 def gather_evidence(state: KeyReader, round_: Round) -> Evidence:
+    """Collect the inputs of a round's settlement: its model, and the agreeing validators' revealed scores."""
     model = lookup.model(state, round_.task, round_.j)
     attestations = current_attestations(round_, lookup.attestations(state, round_))
     agreeing = [attestation for attestation in attestations if agrees(attestation, model)]
@@ -105,7 +106,7 @@ def agrees(attestation: Attestation, model: Model) -> bool:
 def compute_settlement(
     task: Task, round_: Round, evidence: Evidence, totals: CumulativeScores | None = None
 ) -> Settlement:
-    """Compute a settlement. An organisation's vote on its own update does not count.
+    """Compute a committed round's scores and token payments. An organisation's score of itself does not count.
 
     Args:
         task: the task.
@@ -131,11 +132,12 @@ def compute_settlement(
     )
     if task.scoring.is_cumulative:
         return _by_contribution(task, round_, evidence, totals or CumulativeScores(task.id), settlement)
-    scores = _medians(evidence)
+    scores = _median_scores(evidence)
     return replace(settlement, scores=scores, payments=rewards.payments(share, scores, task.scoring.cap_percent))
 
 
-def _medians(evidence: Evidence) -> dict[str, int]:
+def _median_scores(evidence: Evidence) -> dict[str, int]:
+    """Return, for each included participant, the lower median of the scores that other validators gave it."""
     return {
         participant: rewards.lower_median(
             [
@@ -151,7 +153,7 @@ def _medians(evidence: Evidence) -> dict[str, int]:
 def _by_contribution(
     task: Task, round_: Round, evidence: Evidence, totals: CumulativeScores, settlement: Settlement
 ) -> Settlement:
-    """Return the settlement with scores, grades and payments: for checking and scoring, and by grade for updates."""
+    """Return a round's settlement under cumulative scoring: it pays validators, and trainers by contribution."""
     units = scored_units(evidence.model.included, round_.groups)
     openings = complete_openings(task, units, evidence.openings)
     settlement = (_by_merit_rule if task.scoring.by_merit else _by_standing_rule)(units, openings, totals, settlement)
@@ -167,6 +169,7 @@ def _by_contribution(
 def _by_merit_rule(
     units: Units, openings: Mapping[str, Opening], totals: CumulativeScores, settlement: Settlement
 ) -> Settlement:
+    """Add a round's scores to the totals by the rule ``merit``, and put scores and grades into its settlement."""
     assessment = merit_rule.assess(units, openings, totals.of(Merit, tuple(units)))
     totals.update(assessment.merits)
     return replace(settlement, scores=assessment.scores, grades=assessment.grades)
@@ -175,6 +178,7 @@ def _by_merit_rule(
 def _by_standing_rule(
     units: Units, openings: Mapping[str, Opening], totals: CumulativeScores, settlement: Settlement
 ) -> Settlement:
+    """Add a round's scores to the totals by the rule ``standing``, and put scores and grades into its settlement."""
     scores = {scorer: opening.scores for scorer, opening in openings.items()}
     assessment = assess(units, scores, totals.of(Standing, tuple(units)))
     totals.update(assessment.standings)
@@ -183,7 +187,7 @@ def _by_standing_rule(
 
 
 def complete_openings(task: Task, units: Units, openings: Mapping[str, Opening]) -> dict[str, Opening]:
-    """Return the openings that count: those with every score of every update."""
+    """Return the revealed scores of only those validators that gave every required score to every update."""
     return {
         scorer: opening
         for scorer, opening in openings.items()
@@ -192,18 +196,18 @@ def complete_openings(task: Task, units: Units, openings: Mapping[str, Opening])
 
 
 def checking_share(task: Task, share: int) -> int:
-    """Return the part of a round's share that pays for checking and scoring."""
+    """Return the part of a round's reward tokens that pays validators for checking and scoring."""
     return share * (task.scoring.checking_percent or 0) // 100
 
 
 def member_grades(units: Units, grades: Mapping[str, int], included: Sequence[str]) -> dict[str, int]:
-    """Return each included organisation's grade: its group's in a masked round, and average if nothing was scored."""
+    """Return each included organisation's contribution: its group's if masked, the average if none was scored."""
     earned = {member: grades[unit] for unit, members in units.items() for member in members}
     return earned or dict.fromkeys(included, AVERAGE)
 
 
 def cumulative_record_type(task: Task) -> type[Merit] | type[Standing]:
-    """Return the kind of record in which a task's scores add up."""
+    """Return the record class, `Merit` or `Standing`, that holds a task's cumulative scores."""
     return Merit if task.scoring.by_merit else Standing
 
 
@@ -218,7 +222,7 @@ def cumulative_keys(task: Task, round_: Round) -> list[str]:
 
 
 def scored_units(included: Sequence[str], groups: Groups | None) -> Units:
-    """Return what is scored of a model: each included participant's update by itself, or in a masked round each group.
+    """Return the units that get a score in a round: single participants' updates, or groups if it is masked.
 
     A group is named after its first member. A single group has nothing to be compared with, so it is not scored.
     """
@@ -229,6 +233,7 @@ def scored_units(included: Sequence[str], groups: Groups | None) -> Units:
 
 
 def without_unsettled(head: Head, number: int) -> Head:
+    """Return a task's head record with one round removed from its list of unsettled rounds."""
     return replace(head, unsettled=tuple(other for other in head.unsettled if other != number))
 
 
@@ -239,7 +244,7 @@ def pay(
     settlements: Sequence[Settlement] = (),
     totals: CumulativeScores | None = None,
 ) -> None:
-    """Write settlements and what follows from them; with the task's last one, the escrow's rest returns to the sponsor.
+    """Write rounds' settlements and pay their tokens; after the task's last, refund the rest to its creator.
 
     Args:
         state: the ledger.

@@ -60,7 +60,7 @@ class CumulativeScores:
         self.changed: dict[str, Standing | Merit] = {}
 
     def of(self, kind: type[ScoreRecord], names: Sequence[str]) -> dict[str, ScoreRecord]:
-        """Return the present records of these organisations, in their order. A task has only one kind."""
+        """Return these organisations' current cumulative score records, in the order given."""
         unknown = [name for name in names if name not in self._cache]
         stored = self._state.get_many(kind, [(self._task, name) for name in unknown]) if self._state else ()
         self._cache |= {name: kind.empty(self._task, name) for name in unknown}
@@ -68,7 +68,7 @@ class CumulativeScores:
         return {name: cast("ScoreRecord", self._cache[name]) for name in names}
 
     def update(self, records: Mapping[str, Standing | Merit]) -> None:
-        """Record the values that a settlement has computed, and note which of them have changed."""
+        """Keep the cumulative score records that a settlement has computed, and note which have changed."""
         changed = {name: record for name, record in records.items() if record != self._cache[name]}
         self._cache |= changed
         self.changed |= changed
@@ -90,12 +90,12 @@ def assess(units: Units, scores_by_scorer: ScoresByScorer, standings: Mapping[st
     after = dict(standings)
     for unit, members in units.items():
         others = sorted(given[unit] for scorer, given in bounded.items() if scorer not in members)
-        scores[unit], after[unit] = _add(standings[unit], others, gain, gain // len(units))
+        scores[unit], after[unit] = _add_to_standing(standings[unit], others, gain, gain // len(units))
     return Assessment(gain, scores, after)
 
 
-def _add(before: Standing, scores: Sequence[int], gain: int, average: int) -> tuple[int, Standing]:
-    """Return the score that counts, and the record with that score added."""
+def _add_to_standing(before: Standing, scores: Sequence[int], gain: int, average: int) -> tuple[int, Standing]:
+    """Add a round's score to an organisation's cumulative record; return the counted score and the new record."""
     half = len(scores) // 2
     if len(scores) < MIN_SCORERS:
         return 0, before

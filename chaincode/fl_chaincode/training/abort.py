@@ -15,7 +15,7 @@ from fl_chaincode.training.quorum import current_attestations, fetched_by_quorum
 
 
 def abort(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
-    """Abort a round if q validators have voted to abort its present attempt.
+    """Abort a round if a quorum of its validators has voted to abort its current attempt.
 
     No votes are needed if the task is about to end and nobody has submitted to the round: nothing is lost then.
     """
@@ -56,13 +56,14 @@ def awaited(state: Reader, task_id: str, number: int) -> list[str]:
 
 
 def _participants_key(round_: Round) -> tuple[int, frozenset[str], dict[str, int]]:
+    """Return a round's validator term, trainers and data declarations, to compare it with a repeat of it."""
     return round_.term, frozenset(round_.selected), dict(round_.declarations)
 
 
 def rerun(
     state: Writer, round_: Round, missed: tuple[str, ...], refused: Mapping[str, str] = MappingProxyType({})
 ) -> Round:
-    """Write the aborted round and its successor. Trainers that failed move to the end of the selection order."""
+    """Record a round as aborted and open its repeat, with the failed trainers last in the selection order."""
     invalid = {participant: code for participant, code in refused.items() if participant not in missed}
     aborted = replace(round_, status=ABORTED, missed=missed, refused=invalid)
     state.put(aborted)
@@ -76,7 +77,7 @@ def rerun(
 
 
 def blamed_by_quorum(round_: Round, votes: Sequence[Vote]) -> dict[str, str]:
-    """Return the participants whose updates q votes to abort call invalid with the same code, and that code.
+    """Return the participants whose updates a quorum of abort votes calls invalid, with the agreed error code.
 
     With too few valid updates nothing can be attested, so the votes give the reason. Fewer than q cannot blame anyone.
     """
@@ -90,13 +91,14 @@ def blamed_by_quorum(round_: Round, votes: Sequence[Vote]) -> dict[str, str]:
 
 
 def _is_task_ending(state: KeyReader, round_: Round) -> bool:
+    """Return whether a round's task is to end with it, because of early stopping or a cancellation."""
     if lookup.head(state, round_.task).stopped is not None:
         return True
     return cancellation.is_in_force(state, lookup.task(state, round_.task), round_)
 
 
 def missed(state: KeyReader, round_: Round) -> tuple[str, ...]:
-    """Return who failed to submit, to reveal or to be fetched, in order of selection.
+    """Return a round's trainers that did not submit or reveal, or whose update could not be fetched.
 
     What can be fetched is judged as Commit judges it, by q of the attestations of this attempt; where fewer than q
     have attested, nobody can be blamed for it.

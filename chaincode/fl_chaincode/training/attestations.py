@@ -32,6 +32,7 @@ class AttestationClaim:
 
 
 def attestation_claim(what: str, text: str) -> AttestationClaim:
+    """Decode the JSON argument with which a validator attests its recomputed result of a round."""
     with Fields.of(what, text) as fields:
         record = {
             "attempt": fields.integer("attempt", 1, args.MAX_NUMBER),
@@ -53,7 +54,7 @@ def attestation_claim(what: str, text: str) -> AttestationClaim:
 
 
 def submit_keys(caller: Caller, task_id: str, number: int, claim: AttestationClaim) -> list[str]:
-    """Return the keys that `submit` always reads, for prefetching."""
+    """Return the ledger keys that every submission of an attestation reads, so that they can be prefetched."""
     keys = [Round.key_of(task_id, number), Attestation.key_of(task_id, number, caller.msp_id)]
     for earlier, _ in claim.openings:
         keys.append(Round.key_of(task_id, earlier))
@@ -62,7 +63,7 @@ def submit_keys(caller: Caller, task_id: str, number: int, claim: AttestationCla
 
 
 def submit(state: Writer, caller: Caller, task_id: str, number: int, claim: AttestationClaim) -> Attestation:
-    """Attest a sealed round. The same call can reveal the caller's scores of earlier rounds."""
+    """Record a validator's attestation of a sealed round's result. It can also reveal scores of earlier rounds."""
     round_ = lookup.effective_round(state, lookup.started_round(state, task_id, number))
     if caller.msp_id not in round_.validators:
         raise FLError("FL-VALIDATOR-OUTSIDE", f"{caller.msp_id} is not a validator of round {number}")
@@ -80,6 +81,7 @@ def submit(state: Writer, caller: Caller, task_id: str, number: int, claim: Atte
 
 
 def _check_phase_and_version(round_: Round, attestation: Attestation, stored: Attestation | None) -> None:
+    """Reject an attestation if the round takes none now, or if its attempt or version number is wrong."""
     if round_.status == OPEN:
         raise FLError("FL-ROUND-OPEN", f"round {round_.number} still takes updates")
     if round_.status == ABORTED:
@@ -94,6 +96,7 @@ def _check_phase_and_version(round_: Round, attestation: Attestation, stored: At
 
 
 def _check_content(state: Writer, round_: Round, attestation: Attestation) -> None:
+    """Reject an attestation whose result hash or list of updates does not fit its other fields and the round."""
     if attestation.result != result_digest(
         attestation.task,
         attestation.round,
@@ -125,7 +128,7 @@ def _check_content(state: Writer, round_: Round, attestation: Attestation) -> No
 
 
 def read(state: Reader, task_id: str, number: int, organisation: str) -> Attested:
-    """Return one organisation's attestation of a round, and the scores that it opened."""
+    """Return one validator's attestation of a round, and the scores that it has revealed."""
     lookup.round_record(state, task_id, number)
     stored = state.get(Attestation, task_id, number, organisation)
     if stored is None:
@@ -134,7 +137,7 @@ def read(state: Reader, task_id: str, number: int, organisation: str) -> Atteste
 
 
 def list_round(state: Reader, task_id: str, number: int) -> list[Attested]:
-    """Return all attestations of a round, each with the opened scores."""
+    """Return all attestations of a round, each with the scores that its validator has revealed."""
     round_ = lookup.round_record(state, task_id, number)
     openings = lookup.openings(state, round_)
     return [

@@ -24,7 +24,7 @@ def cancel(state: Writer, caller: Caller, task_id: str, reason: str | None = Non
     """
     task = lookup.task(state, task_id)
     if reason is not None:
-        return _withdraw(state, caller, task, reason)
+        return _withdraw_task_results(state, caller, task, reason)
     wanted = Cancellation(task_id, caller.msp_id)
     if caller.msp_id == task.sponsor:
         access.check_role(caller, "coordinator")
@@ -42,7 +42,8 @@ def cancel(state: Writer, caller: Caller, task_id: str, reason: str | None = Non
     return wanted
 
 
-def _withdraw(state: Writer, caller: Caller, task: Task, reason: str) -> Cancellation:
+def _withdraw_task_results(state: Writer, caller: Caller, task: Task, reason: str) -> Cancellation:
+    """Record, once, the reason for which a task's creator withdraws its results; reject any other caller."""
     if caller.msp_id != task.sponsor:
         raise FLError("FL-TASK-SPONSOR", f"the creator of task {task.id} is {task.sponsor}")
     access.check_role(caller, "coordinator")
@@ -60,6 +61,7 @@ def keys(task: Task, round_: Round) -> list[str]:
 
 
 def _eligible_organisations(task: Task, round_: Round) -> tuple[str, ...]:
+    """Return the organisations that may ask to cancel a task: its creator and the round's validators."""
     return (task.sponsor, *(validator for validator in round_.validators if validator != task.sponsor))
 
 
@@ -72,17 +74,17 @@ def wanted_by(state: KeyReader, task: Task, round_: Round) -> tuple[str, ...]:
 
 
 def is_decided(task: Task, round_: Round, wanted: tuple[str, ...]) -> bool:
-    """Whether the task is to end with this round."""
+    """Return whether the given requests suffice to cancel a task: its creator's, or those of a validator quorum."""
     return task.sponsor in wanted or len(wanted) >= round_.q
 
 
 def is_in_force(state: KeyReader, task: Task, round_: Round) -> bool:
-    """Whether the task is to end with this round, as the ledger has it."""
+    """Return whether the ledger holds enough cancellation requests to end the task with this round."""
     return is_decided(task, round_, wanted_by(state, task, round_))
 
 
 def force(state: Writer, task_id: str) -> None:
-    """End a task at once, by a majority of the consortium; rounds are settled with the scores that are open by now."""
+    """Cancel a task at once on the consortium's vote, and settle its rounds with the scores revealed so far."""
     task, head = lookup.task(state, task_id), lookup.head(state, task_id)
     if head.status != RUNNING and not head.unsettled:
         raise FLError("FL-TASK-ENDED", f"task {task_id} is {head.status}, and settled")

@@ -27,7 +27,7 @@ from fl_chaincode.training.quorum import Decision, current_attestations, decide,
 
 
 def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate: str | None = None) -> Round:
-    """Decide a SEALED round.
+    """Commit a sealed round's model if a quorum of validators attests it; retry or abort a stuck round.
 
     Args:
         state: the ledger.
@@ -51,7 +51,7 @@ def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate:
     silence_counts = len(lookup.voters(state, round_, CLOSE, round_.attempt)) >= round_.q
     decision = decide(round_, attestations, silence_counts, aggregate)
     if decision.kind == "commit":
-        return _commit(state, round_, decision, aggregate)
+        return _write_committed_round(state, round_, decision, aggregate)
     if decision.kind == "fix":
         return _fix_included(state, round_, current_attestations(round_, attestations))
     if decision.kind == "dispute":
@@ -63,7 +63,7 @@ def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate:
 
 
 def _fix_included(state: Writer, round_: Round, attestations: list[Attestation]) -> Round:
-    """Fix what is included as what q validators can serve, and let everybody attest that."""
+    """Start a new attempt with only the updates that a quorum could fetch; abort the round if they are too few."""
     included = fetched_by_quorum(round_, abort.revealed_digests(state, round_), attestations)
     if len(round_.usable(included)) < round_.min_updates:
         return abort.rerun(state, round_, abort.missed(state, round_))
@@ -72,10 +72,11 @@ def _fix_included(state: Writer, round_: Round, attestations: list[Attestation])
     return fixed
 
 
-def _commit(state: Writer, round_: Round, decision: Decision, aggregate: str | None) -> Round:
+def _write_committed_round(state: Writer, round_: Round, decision: Decision, aggregate: str | None) -> Round:
+    """Write the agreed model, settle the rounds that are ready, and open the next round or end the task."""
     state.prefetch((Task.key_of(round_.task), Head.key_of(round_.task)))
     task = lookup.task(state, round_.task)
-    model = _model(round_, decision, aggregate)
+    model = _build_model_record(round_, decision, aggregate)
     arrived = (*model.included, *model.refused)
     committed = replace(
         round_,
@@ -84,7 +85,7 @@ def _commit(state: Writer, round_: Round, decision: Decision, aggregate: str | N
         missed=tuple(participant for participant in round_.selected if participant not in arrived),
     )
     totals = CumulativeScores(task.id, state)
-    head, settlements = _settle_earlier(state, task, _advance(state, committed, model), totals)
+    head, settlements = _settle_earlier(state, task, _head_after_commit(state, committed, model), totals)
     if task.scoring.rule == "none":  # nobody will open anything
         evidence = settlement.Evidence(model, openings={}, unopened=(), all_attested=True)
         settlements.append(settlement.compute_settlement(task, committed, evidence, totals))
@@ -99,7 +100,7 @@ def _commit(state: Writer, round_: Round, decision: Decision, aggregate: str | N
     return committed
 
 
-def _model(round_: Round, decision: Decision, aggregate: str | None) -> Model:
+def _build_model_record(round_: Round, decision: Decision, aggregate: str | None) -> Model:
     winner = decision.winners[0]
     return Model(
         task=round_.task,
@@ -120,7 +121,8 @@ def _model(round_: Round, decision: Decision, aggregate: str | None) -> Model:
     )
 
 
-def _advance(state: KeyReader, committed: Round, model: Model) -> Head:
+def _head_after_commit(state: KeyReader, committed: Round, model: Model) -> Head:
+    """Return a task's head record pointing to the newly committed model, with its round listed as unsettled."""
     head = lookup.head(state, committed.task)
     return replace(
         head,
@@ -134,7 +136,7 @@ def _advance(state: KeyReader, committed: Round, model: Model) -> Head:
 def _settle_earlier(
     state: KeyReader, task: Task, head: Head, totals: CumulativeScores
 ) -> tuple[Head, list[Settlement]]:
-    """Settle earlier rounds in the same transaction if everything that they wait for is there.
+    """Compute the payments of earlier unsettled rounds whose scores have all been revealed by now.
 
     With q below the number of validators, the last opening of a round often arrives only after the next commit, so
     more than one round may be waiting. If scores add up over the task, each waits for those before it.

@@ -27,7 +27,7 @@ TARGET, PATIENCE = "target", "patience"
 
 
 def advance(state: KeyReader, task: Task, head: Head, settlements: Sequence[Settlement]) -> Head:
-    """Apply the stop rule to every newly settled model, in order, and return the updated head.
+    """Apply a task's early stopping rule to each newly settled model, in order; return the task's updated head.
 
     Args:
         state: the ledger before this transaction.
@@ -51,6 +51,7 @@ def advance(state: KeyReader, task: Task, head: Head, settlements: Sequence[Sett
 
 
 def _stored_settlement(state: KeyReader, head: Head, j: int) -> Settlement | None:
+    """Read the settlement of the round that produced a task's j-th model; None if there is none yet."""
     model = state.get(Model, head.task, j)  # None for the one that this transaction commits
     return state.get(Settlement, head.task, model.round) if model else None
 
@@ -58,7 +59,7 @@ def _stored_settlement(state: KeyReader, head: Head, j: int) -> Settlement | Non
 def judge(
     rule: StopSpec, head: Head, j: int, value: int | None, exact: tuple[int | None, int | None] | None = None
 ) -> Head:
-    """Return the head with the j-th model judged by its metric.
+    """Compare the j-th model's metric with the best so far and the target; return the task's updated head.
 
     Args:
         rule: The task's stop rule.
@@ -81,6 +82,7 @@ def judge(
 
 
 def _is_better(rule: StopSpec, value: int, best: int | None) -> bool:
+    """Return whether a metric improves on the best so far by at least the early stopping rule's `min_delta`."""
     if best is None:
         return True
     gain = best - value if rule.direction == "min" else value - best
@@ -88,6 +90,7 @@ def _is_better(rule: StopSpec, value: int, best: int | None) -> bool:
 
 
 def _has_reached_target(rule: StopSpec, value: int) -> bool:
+    """Return whether a metric has reached the early stopping rule's target, if the rule has one."""
     if rule.target is None:
         return False
     target = rule.target * MILLIONTH

@@ -33,6 +33,7 @@ class ElectionClaim:
 
 
 def election_claim(what: str, text: str) -> ElectionClaim:
+    """Decode the JSON argument of a vote for a task's next validators and quorum."""
     with Fields.of(what, text) as fields:
         return ElectionClaim(
             term=fields.integer("term", 0, args.MAX_NUMBER),
@@ -60,7 +61,7 @@ def vote(state: Writer, caller: Caller, task_id: str, claim: ElectionClaim) -> E
 
 
 def check_quorum(validators: tuple[str, ...], q: int) -> None:
-    """Refuse a q that is not a majority of the validators, or more than all of them."""
+    """Reject a quorum `q` that is not a majority of the validators, or that exceeds their number."""
     if not len(validators) // 2 < q <= len(validators):
         raise FLError("FL-TASK-QUORUM", f"q = {q} is not a majority of {len(validators)} validators")
 
@@ -72,7 +73,7 @@ def next_electorate(state: KeyReader, ended: Round) -> Electorate:
     task.
     """
     present = Electorate(ended.validators, ended.q, ended.term)
-    votes = _votes(state, ended)
+    votes = _read_election_votes(state, ended)
     for leader in votes:
         same = [vote for vote in votes if (vote.validators, vote.q) == (leader.validators, leader.q)]
         if len(same) >= ended.q and (leader.validators, leader.q) != (present.validators, present.q):
@@ -83,12 +84,13 @@ def next_electorate(state: KeyReader, ended: Round) -> Electorate:
 
 
 def proposed_changes(state: KeyReader, round_: Round) -> list[Election]:
-    """Return the votes for others than the round's validators."""
+    """Return the election votes that propose to change a round's validators or quorum."""
     present = (round_.validators, round_.q)
-    return [vote for vote in _votes(state, round_) if (vote.validators, vote.q) != present]
+    return [vote for vote in _read_election_votes(state, round_) if (vote.validators, vote.q) != present]
 
 
 def _are_all_eligible(state: KeyReader, election: Election) -> bool:
+    """Return whether all proposed validators are active participants and members of the consortium."""
     members = state.get(Consortium)
     participants = state.get_many(Participant, [(validator,) for validator in election.validators])
     return members is not None and all(
@@ -97,12 +99,13 @@ def _are_all_eligible(state: KeyReader, election: Election) -> bool:
     )
 
 
-def _votes(state: KeyReader, round_: Round) -> list[Election]:
+def _read_election_votes(state: KeyReader, round_: Round) -> list[Election]:
     keys = [(round_.task, round_.term, validator) for validator in round_.validators]
     return [election for election in state.get_many(Election, keys) if election is not None]
 
 
 def _current_round(state: KeyReader, task_id: str) -> Round:
+    """Return a task's current round; raise `FLError` if the task has ended."""
     head = lookup.head(state, task_id)
     if head.status != RUNNING:
         raise FLError("FL-TASK-ENDED", f"task {task_id} is {head.status}")
@@ -110,6 +113,8 @@ def _current_round(state: KeyReader, task_id: str) -> Round:
 
 
 def read(state: Reader, task_id: str) -> responses.Electorate:
-    """Return a task's present validators, and who has voted for which others."""
+    """Return a task's current validators, and their votes for a different set of validators."""
     round_ = lookup.round_record(state, task_id, lookup.head(state, task_id).round)
-    return responses.Electorate(task_id, round_.term, round_.validators, round_.q, tuple(_votes(state, round_)))
+    return responses.Electorate(
+        task_id, round_.term, round_.validators, round_.q, tuple(_read_election_votes(state, round_))
+    )

@@ -96,5 +96,6 @@ def start(state: Writer, caller: Caller, task_id: str) -> Round:
 
 
 def _open_first_round(state: Writer, task: Task, waiting: Round, joined: tuple[str, ...]) -> Round:
+    """Build a waiting task's first open round, selecting its trainers from those that have joined."""
     electorate = Electorate(waiting.validators, waiting.q, waiting.term)
     return selection.open_round(state, task, FIRST_ROUND, waiting.j, waiting.base, electorate, joined=joined)

@@ -29,6 +29,7 @@ class RehearsalClaim:
 
 
 def rehearsal_claim(what: str, text: str) -> RehearsalClaim:
+    """Decode the JSON argument of a secure aggregation rehearsal: masked zeros and optional pairwise secrets."""
     with Fields.of(what, text) as fields:
         return RehearsalClaim(
             masked=fields.take("masked", args.elements_in_hex(ELEMENTS)),

@@ -31,6 +31,7 @@ class MaskingClaim:
 
 
 def masking_claim(what: str, text: str) -> MaskingClaim:
+    """Decode the JSON argument with which a trainer joins a masked task: public key, weight and approval."""
     with Fields.of(what, text) as fields:
         public, num_examples = fields.take("public", args.digest), fields.integer("num_examples", 1)
         approval = fields.take("approval", args.digest) if "approval" in fields else None
@@ -64,7 +65,7 @@ def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table
 
 
 def masked_task(state: KeyReader, task_id: str) -> Task:
-    """Return a task; refuse one whose updates are plain."""
+    """Read a task from the ledger; reject it if it does not use secure aggregation."""
     task = lookup.task(state, task_id)
     if task.masking is None:
         raise FLError("FL-TASK-PLAIN", f"updates of task {task_id} are plain: nobody needs a key")
@@ -79,6 +80,7 @@ def _check_key(public: str) -> None:
 
 
 def _check_declared(state: Writer, task: Task, participant: str, weight: int) -> None:
+    """Reject a joining trainer that has no valid data declaration, or claims more weight than it declared."""
     number = declarations.covering_declarations(state, task.purpose or "", joining.FIRST_ROUND, [participant]).get(
         participant
     )

@@ -25,7 +25,7 @@ MILLIONTH = ONE // 10**6
 
 
 def encode_digits(digits: int, exponent: int) -> int:
-    """Return the number that stands for d.dddddd * 10^exponent. `digits` has the value's sign."""
+    """Encode a metric d.dddddd * 10^exponent as one integer that sorts like it. `digits` has the metric's sign."""
     size: int = (exponent + EXPONENT + 1) * 10**DIGITS + abs(digits)
     return size if digits > 0 else -size
 

@@ -37,6 +37,7 @@ class ValidationClaim:
 
 
 def validation_claim(what: str, text: str) -> ValidationClaim:
+    """Decode the JSON argument in which an organisation reports a model's performance on its own records."""
     with Fields.of(what, text) as fields:
         return ValidationClaim(
             number=fields.integer("number", 1, args.MAX_NUMBER),

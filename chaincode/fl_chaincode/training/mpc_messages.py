@@ -35,6 +35,7 @@ class Messages:
 
 
 def messages(what: str, text: str) -> Messages:
+    """Decode the JSON argument with the digests and sizes of a party's multi-party computation messages."""
     with Fields.of(what, text) as fields:
         return Messages(
             digests=fields.mapping("digests", _message, args.digest),
@@ -43,13 +44,13 @@ def messages(what: str, text: str) -> Messages:
 
 
 def post_keys(caller: Caller, task_id: str, number: int, exchange: int, _messages: Messages) -> list[str]:
-    """Return the keys that `post` always reads, for prefetching."""
+    """Return the ledger keys that every posting of message digests reads, so that they can be prefetched."""
     own = Exchange.key_of(task_id, number, exchange, caller.msp_id)
     return [Task.key_of(task_id), Round.key_of(task_id, number), own]
 
 
 def post(state: Writer, caller: Caller, task_id: str, number: int, exchange: int, claim: Messages) -> Exchange:
-    """Post the digests of the messages that the caller has written in an exchange."""
+    """Post the digests of the messages that the caller has written in one step of a multi-party computation."""
     round_ = lookup.started_round(state, task_id, number)
     if lookup.task(state, task_id).crossing is None:
         raise FLError("FL-TASK-CROSSING", f"task {task_id} has no exchanges")
@@ -73,6 +74,7 @@ def post(state: Writer, caller: Caller, task_id: str, number: int, exchange: int
 
 
 def _check_messages(round_: Round, organisation: str, exchange: int, claim: Messages) -> None:
+    """Reject a party's posted message digests if they exceed the limits, or if a name misstates the authors."""
     if exchange > MAX_EXCHANGES:
         raise invalid("number", f"at most {MAX_EXCHANGES}")
     if len(claim.digests) > MAX_MESSAGES or claim.digests.keys() != claim.sizes.keys():
@@ -85,8 +87,9 @@ def _check_messages(round_: Round, organisation: str, exchange: int, claim: Mess
 
 
 def _check_exchange_complete(state: KeyReader, round_: Round, exchange: int) -> None:
-    records = _records(state, round_, exchange)
-    missing = _missing(round_, records)
+    """Reject a call unless all parties have posted matching message digests for a step of the MPC protocol."""
+    records = _read_exchange_records(state, round_, exchange)
+    missing = _parties_yet_to_post(round_, records)
     if missing:
         raise FLError("FL-EXCHANGE-WAITING", f"{', '.join(missing)} has not posted exchange {exchange}")
     for name, authors in inconsistent_messages(round_, records).items():
@@ -94,7 +97,7 @@ def _check_exchange_complete(state: KeyReader, round_: Round, exchange: int) -> 
 
 
 def party_order(round_: Round) -> list[str]:
-    """Return a round's trainers in the order of their party numbers, 0 to 3."""
+    """Return the trainers of a linked analysis's round in the order of their party numbers, 0 to 3."""
     return sorted(round_.selected, key=lambda trainer: party_rank(round_.task, round_.number, trainer))
 
 
@@ -120,18 +123,21 @@ def inconsistent_messages(round_: Round, records: Sequence[Exchange]) -> dict[st
 
 
 def exchange_progress(state: KeyReader, task: Task, round_: Round) -> Exchanging | None:
-    """Return how far the exchanges of an open round are; None where it has none."""
+    """Return how far an open round's multi-party computation has got; None if the round has none."""
     if task.crossing is None or round_.status != OPEN:
         return None
     last = _last_exchange_of(state, round_, round_.selected[0])
-    following = _missing(round_, _records(state, round_, last + 1))
+    following = _parties_yet_to_post(round_, _read_exchange_records(state, round_, last + 1))
     if last == 0 or len(following) < len(round_.selected):  # somebody has posted it, or nobody has posted any
         return Exchanging(last + 1, following)
-    return Exchanging(last, _missing(round_, _records(state, round_, last)))
+    return Exchanging(last, _parties_yet_to_post(round_, _read_exchange_records(state, round_, last)))
 
 
 def _last_exchange_of(state: KeyReader, round_: Round, organisation: str) -> int:
-    """Return the number of an organisation's last exchange; 0 for none. They follow each other without a gap."""
+    """Return the number of the last MPC protocol step that an organisation has posted; 0 for none.
+
+    An organisation's steps are numbered without a gap.
+    """
     last = 0
     for step in (_SEARCH_STRIDE, 1):
         numbers = range(last + 1, min(MAX_EXCHANGES, last + _SEARCH_STRIDE * step) + 1, step)
@@ -142,17 +148,18 @@ def _last_exchange_of(state: KeyReader, round_: Round, organisation: str) -> int
 
 
 def read(state: Reader, task_id: str, number: int, exchange: int) -> Exchanged:
-    """Return an exchange: who has posted what, who is missing, and whose digests differ."""
+    """Return one step of a multi-party computation: the posted digests, the missing parties and any mismatches."""
     round_ = lookup.round_record(state, task_id, number)
-    records = _records(state, round_, exchange)
-    return Exchanged(tuple(records), _missing(round_, records), inconsistent_messages(round_, records))
+    records = _read_exchange_records(state, round_, exchange)
+    return Exchanged(tuple(records), _parties_yet_to_post(round_, records), inconsistent_messages(round_, records))
 
 
-def _records(state: KeyReader, round_: Round, exchange: int) -> list[Exchange]:
+def _read_exchange_records(state: KeyReader, round_: Round, exchange: int) -> list[Exchange]:
+    """Return the message digests that the parties have posted for one step of the MPC protocol."""
     keys = [(round_.task, round_.number, exchange, organisation) for organisation in sorted(round_.selected)]
     return [record for record in state.get_many(Exchange, keys) if record is not None]
 
 
-def _missing(round_: Round, records: Sequence[Exchange]) -> tuple[str, ...]:
+def _parties_yet_to_post(round_: Round, records: Sequence[Exchange]) -> tuple[str, ...]:
     posted = [record.organisation for record in records]
     return tuple(organisation for organisation in sorted(round_.selected) if organisation not in posted)

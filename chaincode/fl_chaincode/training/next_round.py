@@ -28,7 +28,7 @@ def open_next_or_end(state: Writer, task: Task, head: Head, ended: Round, moved:
 
 
 def next_round_or_head(state: KeyReader, task: Task, head: Head, ended: Round, moved: Sequence[str]) -> Round | Head:
-    """Return what `open_next_or_end` is to write: the next round, or the head of a task that ends."""
+    """Build, but do not store, a task's next round, or its final head record if the task ends instead."""
     if head.j == task.rounds or head.stopped is not None:
         return replace(head, status=FINISHED)
     if cancellation.is_in_force(state, task, ended):
@@ -40,6 +40,6 @@ def next_round_or_head(state: KeyReader, task: Task, head: Head, ended: Round, m
 
 
 def _can_pay(state: KeyReader, task: Task, j: int) -> bool:
-    """Whether the privacy budgets of enough trainers pay for the j-th model; masked, those of whole groups."""
+    """Return whether enough trainers, or whole groups if masked, have privacy budget left for the j-th model."""
     payers = privacy_budgets.payers(state, task, task.trainers, j)
     return len(complete_group_members(task.groups, payers) if task.groups else payers) >= task.min_updates

@@ -25,16 +25,16 @@ def in_task(state: Reader, task: Task, head: Head, round_: Round, me: str) -> It
         joined = lookup.joined_trainers(state, task)
         if len(joined) >= task.min_updates:
             absent = [trainer for trainer in task.trainers if trainer not in joined]
-            yield _choice("tasks:Start", task=task.id, round=round_.number, absent=absent)
+            yield _optional_action("tasks:Start", task=task.id, round=round_.number, absent=absent)
     if me in round_.validators and state.get(Election, task.id, round_.term, me) is None:
         # each of them once
         wanted = {(election.validators, election.q): None for election in elections.proposed_changes(state, round_)}
         for validators, q in wanted:
             about = {"term": round_.term, "validators": validators, "q": q}
-            yield _choice("validators:Vote", task=task.id, round=round_.number, **about)
+            yield _optional_action("validators:Vote", task=task.id, round=round_.number, **about)
     ending = cancellation.wanted_by(state, task, round_)
     if ending and me not in ending and not cancellation.is_decided(task, round_, ending):
-        yield _choice("tasks:Cancel", task=task.id, round=round_.number)
+        yield _optional_action("tasks:Cancel", task=task.id, round=round_.number)
 
 
 def in_consortium(state: Reader, me: str) -> Iterator[Action]:
@@ -45,14 +45,15 @@ def in_consortium(state: Reader, me: str) -> Iterator[Action]:
     for motion in state.scan(Motion):
         if motion.votes and not motion.carried and me not in (*motion.votes, *(motion.against or ())):
             about = {"request_id": motion.request_id, "kind": motion.kind, "subject": motion.subject}
-            yield _choice("consortium:Vote", **about)
+            yield _optional_action("consortium:Vote", **about)
     for issue in state.scan(Issue):
         if not issue.issued and me not in issue.votes:
-            yield _choice("tokens:Issue", request_id=issue.request_id, to=issue.to, amount=issue.amount)
-    yield from _disputes(state, me)
+            yield _optional_action("tokens:Issue", request_id=issue.request_id, to=issue.to, amount=issue.amount)
+    yield from _open_dispute_votes(state, me)
 
 
-def _disputes(state: Reader, me: str) -> Iterator[Action]:
+def _open_dispute_votes(state: Reader, me: str) -> Iterator[Action]:
+    """Yield the possible votes in each running market dispute in which an organisation has not voted yet."""
     voters: dict[tuple[str, str, str], dict[str, list[str]]] = {}
     for ballot in state.scan(Ballot):
         outcomes = voters.setdefault((ballot.kind, ballot.owner, ballot.request_id), {})
@@ -64,8 +65,9 @@ def _disputes(state: Reader, me: str) -> Iterator[Action]:
         kind, owner, request_id = deal
         who, what = ("buyer", "order") if kind == ORDER else ("seller", "offer")
         for outcome in outcomes:
-            yield _choice(f"{kind}s:Vote", **{who: owner, what: request_id, "outcome": outcome})
+            yield _optional_action(f"{kind}s:Vote", **{who: owner, what: request_id, "outcome": outcome})
 
 
-def _choice(function: str, **about: Any) -> Action:
+def _optional_action(function: str, **about: Any) -> Action:
+    """Build a to-do entry for a contract call that an organisation may make, but need not."""
     return cast(Action, {"function": function, "when": CHOICE, **about})

@@ -60,54 +60,60 @@ class TaskSnapshot:
 
 
 def actions(snapshot: TaskSnapshot, organisation: str) -> list[Action]:
-    """Return what an organisation is to do in a task, the most urgent first; [] for one that has no part in it."""
+    """Return the contract calls that are due from an organisation in a task, the most urgent first."""
     due = [*_settlement_actions(snapshot, organisation)]
     if snapshot.head.status == RUNNING:
         if organisation in snapshot.absent and not snapshot.ending:
-            due.append(_action(snapshot.round, "tasks:Join" if snapshot.task.masking is None else "masks:Join"))
+            due.append(_build_action(snapshot.round, "tasks:Join" if snapshot.task.masking is None else "masks:Join"))
         due += [*_trainer_actions(snapshot, organisation), *_validator_actions(snapshot, organisation)]
     return due
 
 
 def _trainer_actions(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
+    """Yield the contract calls that are due from a trainer in the current round, such as submitting its update."""
     round_ = snapshot.round
     if me not in round_.selected or round_.final or me in snapshot.barred:
         return
     enough = len(round_.selected) >= round_.min_updates and not (snapshot.ending and not snapshot.submitted)
     if round_.status == OPEN and snapshot.behind:
         if me in snapshot.behind:
-            yield _action(round_, "exchanges:Post")
+            yield _build_action(round_, "exchanges:Post")
     elif round_.status == OPEN:
         if me not in snapshot.submitted and enough:
-            yield _action(round_, "updates:Publish" if round_.publishes else "updates:Submit")
+            yield _build_action(round_, "updates:Publish" if round_.publishes else "updates:Submit")
     elif me in (round_.set or ()) and me not in snapshot.revealed and round_.included is None:
-        yield _action(round_, "updates:Reveal")
+        yield _build_action(round_, "updates:Reveal")
 
 
 def _validator_actions(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
+    """Yield the contract calls that are due from a validator in the current round, such as attesting it."""
     round_ = snapshot.round
     if me not in round_.validators or round_.final:
         return
     aborted = len(snapshot.voted(ABORT)) >= round_.q and round_.status != WAITING
     if aborted or (snapshot.ending and not snapshot.submitted):
-        yield _action(round_, "rounds:Abort")
+        yield _build_action(round_, "rounds:Abort")
         return
     if round_.status == WAITING:
         return
-    yield from (_while_open if round_.status == OPEN else _while_sealed)(snapshot, me)
+    yield from (_validator_actions_in_open_round if round_.status == OPEN else _validator_actions_in_sealed_round)(
+        snapshot, me
+    )
 
 
-def _while_open(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
+def _validator_actions_in_open_round(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
+    """Yield a validator's next call while a round takes updates: vote to close it, seal it, or vote to abort it."""
     round_ = snapshot.round
     if len(snapshot.voted(CLOSE)) < round_.q:
-        yield from _vote(snapshot, me, CLOSE)
+        yield from _vote_action_unless_cast(snapshot, me, CLOSE)
     elif len(round_.usable(snapshot.submitted)) >= round_.min_updates:
-        yield _action(round_, "rounds:Seal")
+        yield _build_action(round_, "rounds:Seal")
     else:
-        yield from _vote(snapshot, me, ABORT)
+        yield from _vote_action_unless_cast(snapshot, me, ABORT)
 
 
-def _while_sealed(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
+def _validator_actions_in_sealed_round(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
+    """Yield the contract calls that are due from a validator once a round is closed to further updates."""
     round_ = snapshot.round
     current = {
         attestation.organisation: attestation for attestation in current_attestations(round_, snapshot.attestations)
@@ -118,18 +124,19 @@ def _while_sealed(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
     awaited = round_.set or () if round_.included is None else round_.included
     complete = all(participant in snapshot.revealed for participant in awaited)
     if any(results.count(result) >= round_.q for result in results) or (stuck and round_.status != DISPUTED):
-        yield _action(round_, "rounds:Commit")
+        yield _build_action(round_, "rounds:Commit")
     elif me not in current:
-        yield _action(round_, "attestations:Submit", NOW if complete else PATIENCE)
+        yield _build_action(round_, "attestations:Submit", NOW if complete else PATIENCE)
     elif round_.status == DISPUTED:
-        yield _action(round_, "attestations:Submit")  # sum anew; a correction has the next version
+        yield _build_action(round_, "attestations:Submit")  # sum anew; a correction has the next version
     else:
-        yield from _vote(snapshot, me, CLOSE)
+        yield from _vote_action_unless_cast(snapshot, me, CLOSE)
     if round_.status == DISPUTED or me not in current:
-        yield from _vote(snapshot, me, ABORT)
+        yield from _vote_action_unless_cast(snapshot, me, ABORT)
 
 
 def _settlement_actions(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
+    """Yield the contract calls that are due from a validator so that committed rounds can be settled and paid."""
     idle = NOW if snapshot.head.status != RUNNING else PATIENCE  # while a task runs, this rides along with other calls
     for unsettled in snapshot.unsettled:
         round_, mine = unsettled.round, unsettled.attestations.get(me)
@@ -142,20 +149,22 @@ def _settlement_actions(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
             and organisation not in unsettled.openings
         ]
         if mine is None or mine.attempt != round_.attempt:
-            yield _action(round_, "attestations:Submit")
+            yield _build_action(round_, "attestations:Submit")
         elif mine.score_commitment is not None and me not in unsettled.openings:
-            yield _action(round_, "scores:Open", idle)
+            yield _build_action(round_, "scores:Open", idle)
         elif not unopened or len(unsettled.settle_votes) >= round_.q:
             if unsettled is snapshot.unsettled[0] or not snapshot.task.scoring.is_cumulative:
-                yield _action(round_, "rounds:Settle", idle)
+                yield _build_action(round_, "rounds:Settle", idle)
         elif me not in unsettled.settle_votes:
-            yield _action(round_, "rounds:Vote", PATIENCE, kind=SETTLE, attempt=round_.attempt)
+            yield _build_action(round_, "rounds:Vote", PATIENCE, kind=SETTLE, attempt=round_.attempt)
 
 
-def _vote(snapshot: TaskSnapshot, me: str, kind: str) -> Iterator[Action]:
+def _vote_action_unless_cast(snapshot: TaskSnapshot, me: str, kind: str) -> Iterator[Action]:
+    """Yield a to-do entry to vote on a round after the waiting time, unless the validator has already voted."""
     if me not in snapshot.voted(kind):
-        yield _action(snapshot.round, "rounds:Vote", PATIENCE, kind=kind, attempt=snapshot.round.attempt)
+        yield _build_action(snapshot.round, "rounds:Vote", PATIENCE, kind=kind, attempt=snapshot.round.attempt)
 
 
-def _action(round_: Round, function: str, when: str = NOW, **vote: Any) -> Action:
+def _build_action(round_: Round, function: str, when: str = NOW, **vote: Any) -> Action:
+    """Build a to-do entry: the contract function to call for a round, and when to call it."""
     return cast(Action, {"task": round_.task, "round": round_.number, "function": function, "when": when, **vote})

@@ -28,7 +28,7 @@ class Decision:
 def decide(
     round_: Round, attestations: Mapping[str, Attestation], silence_counts: bool, aggregate: str | None
 ) -> Decision:
-    """Decide a SEALED round.
+    """Decide from the validators' attestations whether to commit a sealed round, fix its updates, dispute or wait.
 
     Args:
         round_: the round, as `Round.effective` returns it.
@@ -60,13 +60,13 @@ def decide(
 
 
 def current_attestations(round_: Round, attestations: Mapping[str, Attestation]) -> list[Attestation]:
-    """Return those of the round's validators and attempt, in the order of the organisations."""
+    """Return the attestations that a round's validators made in its current attempt, sorted by organisation."""
     latest = [attestations[organisation] for organisation in round_.validators if organisation in attestations]
     return [attestation for attestation in latest if attestation.attempt == round_.attempt]
 
 
 def is_proven(attestation: Attestation, aggregate: str | None) -> bool:
-    """Whether the organisation had the aggregate digest A when it attested."""
+    """Return whether an attestation's proof shows that its validator knew the digest of the round's aggregate."""
     if aggregate is None:
         return False
     return attestation.proof == proof(
@@ -87,6 +87,6 @@ def fetched_by_quorum(
 
 
 def _is_consistent(round_: Round, attestation: Attestation) -> bool:
-    """Whether a result covers exactly the updates that the round has fixed, if it has fixed any."""
+    """Return whether an attestation covers exactly the updates to which its round was restricted, if it was."""
     covered = tuple(sorted((*attestation.included, *attestation.refused)))
     return round_.included is None or covered == round_.included

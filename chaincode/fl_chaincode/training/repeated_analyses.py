@@ -23,7 +23,7 @@ _ORGANISATIONS = re.compile(r'"organisations":[0-9]+')
 
 
 def check(state: KeyReader, task: Task) -> None:
-    """Reject a task with `series` unless it repeats that first analysis, with at least three earlier participants."""
+    """Reject a repeated analysis unless it has the first one's plan and at least three earlier participants."""
     if task.series is None:
         return
     first = lookup.task(state, task.series)
@@ -31,7 +31,9 @@ def check(state: KeyReader, task: Task) -> None:
         raise FLError("FL-TASK-SERIES", f"task {first.id} is no study")
     if first.series is not None:
         raise FLError("FL-TASK-SERIES", f"the first study of this series is {first.series}, not {first.id}")
-    for part, now, then in zip(("data", "purpose", "model", "crossing"), _plan(task), _plan(first), strict=True):
+    for part, now, then in zip(
+        ("data", "purpose", "model", "crossing"), _plan_to_repeat(task), _plan_to_repeat(first), strict=True
+    ):
         if now != then:
             raise FLError("FL-TASK-SERIES", f"task {task.id} has another {part} than {first.id}")
     if not lookup.round_record(state, first.id, 1).selected:
@@ -41,8 +43,11 @@ def check(state: KeyReader, task: Task) -> None:
         raise FLError("FL-TASK-SERIES", f"fewer than {MIN_RENEWED} of its trainers took part before: begin a new study")
 
 
-def _plan(task: Task) -> tuple[object, ...]:
-    """Return what a repetition must keep: all that defines its totals, except the number of members."""
+def _plan_to_repeat(task: Task) -> tuple[object, ...]:
+    """Return the settings that a repeated analysis must share with the first: all that define its totals.
+
+    The number of members is not among them.
+    """
     model = (task.model.kind, task.model.loss, _ORGANISATIONS.sub("", task.model.architecture))
     return task.data, task.purpose, model, task.crossing
 
@@ -56,7 +61,7 @@ def renewal_status(state: KeyReader, task: Task, joined: Sequence[Masking]) -> R
 
 
 def renew(state: Writer, task: Task, joined: Sequence[Masking]) -> bool:
-    """Return whether a task of a series may open now, and if so record its table versions."""
+    """Return whether a repeated analysis has enough new data to start, and if so record its table versions."""
     if len(renewal_status(state, task, joined).renewed) < MIN_RENEWED:
         return False
     before = _series_so_far(state, task)
@@ -68,7 +73,7 @@ def renew(state: Writer, task: Task, joined: Sequence[Masking]) -> bool:
 
 
 def _series_so_far(state: KeyReader, task: Task) -> Series:
-    """Return the stored series, or for the first repetition one made from the first analysis's join records."""
+    """Return the record of an analysis's repetitions so far, or build it from the first analysis's join records."""
     first = task.series or task.id
     stored = state.get(Series, first)
     if stored is not None:

@@ -26,7 +26,7 @@ def vote(
     attempt: int,
     refused: Mapping[str, str] = MappingProxyType({}),
 ) -> Vote:
-    """Vote to close, to abort or to settle; a vote to abort can say whose updates are invalid.
+    """Vote, as a validator, to close, abort or settle a round; a vote to abort can name invalid updates.
 
     It reads nothing that other votes write, so two votes never conflict. A vote for a round or an attempt that does not
     exist yet counts as soon as it does. Votes of organisations that no longer validate the round are not counted.
@@ -43,7 +43,7 @@ def vote(
 
 
 def seal(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
-    """Seal a round that q validators voted to close, with those who have submitted."""
+    """Close a round to further updates after a quorum of its validators has voted to close it."""
     stored = lookup.started_round(state, task_id, number)
     if stored.status == ABORTED:
         raise FLError("FL-ROUND-FINAL", f"round {number} is aborted")
@@ -63,11 +63,11 @@ def seal(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
 
 
 def read(state: Reader, task_id: str, number: int) -> Round:
-    """Return a round as the protocol sees it: sealed as soon as every selected participant has submitted."""
+    """Return a round; its status counts as sealed as soon as every selected participant has submitted."""
     return lookup.effective_round(state, lookup.round_record(state, task_id, number))
 
 
 def list_task(state: Reader, task_id: str) -> list[Round]:
-    """Return all rounds of a task, each as the protocol sees it."""
+    """Return all rounds of a task; a round counts as sealed once every selected participant has submitted."""
     lookup.task(state, task_id)
     return [lookup.effective_round(state, round_) for round_ in state.scan(Round, task_id)]

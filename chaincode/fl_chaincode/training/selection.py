@@ -34,7 +34,7 @@ def open_round(
     joined: Sequence[str] | None = None,
     before: Round | None = None,
 ) -> Round:
-    """Return a new round for the j-th model; the caller writes it.
+    """Select the trainers for a task's j-th model, and return the new round's record without storing it.
 
     Args:
         state: where the trainers' status and declarations are read.
@@ -88,12 +88,12 @@ def open_round(
 
 
 def _complete_groups(task: Task, eligible: Sequence[str]) -> Groups:
-    """Return the groups of which everybody can take part: the others could not be summed."""
+    """Return the masking groups whose members can all take part; an incomplete group's masks would not cancel."""
     return tuple(group for group in task.groups if all(trainer in eligible for trainer in group))
 
 
 def waiting_round(task: Task, electorate: Electorate) -> Round:
-    """Return the first round of a task that waits for its trainers."""
+    """Build the first round of a task in the status WAITING, in which it stays until its trainers have joined."""
     return Round(
         task=task.id,
         number=1,
@@ -114,7 +114,7 @@ def waiting_round(task: Task, electorate: Electorate) -> Round:
 
 
 def turns_after(before: Round | None) -> dict[str, int]:
-    """Return how often each trainer has been selected so far, without those who never were.
+    """Return how often each trainer has been selected up to and including a round, omitting zero counts.
 
     An aborted round counts only for those who failed in it: the others earned nothing, and a re-run asks them again.
     """
@@ -135,7 +135,7 @@ def order(
     moved: Sequence[str],
     turns: Mapping[str, int] | None = None,
 ) -> list[str]:
-    """Order eligible trainers by turns and rank; those who were moved last, and among themselves as they were moved."""
+    """Sort trainers for selection: by how often they were selected, then by hash; those that failed come last."""
     counts = turns or {}
     ranked = sorted(eligible, key=lambda trainer: (counts.get(trainer, 0), selection_rank(task_id, j, base, trainer)))
     return [trainer for trainer in ranked if trainer not in moved] + [
@@ -144,10 +144,10 @@ def order(
 
 
 def move_to_end(moved: Sequence[str], missed: Sequence[str]) -> tuple[str, ...]:
-    """Move those who failed in this run to the end of the order, keeping their order among themselves."""
+    """Move the trainers that failed in a round to the end of the selection order, keeping their relative order."""
     return (*(trainer for trainer in moved if trainer not in missed), *missed)
 
 
 def invalid_senders(refused: Mapping[str, str]) -> tuple[str, ...]:
-    """Return whose updates were refused for their content, sorted; see `BLAMELESS` for the others."""
+    """Return the trainers whose updates were rejected through their own fault (a code not in `BLAMELESS`), sorted."""
     return tuple(sorted(participant for participant, code in refused.items() if code not in BLAMELESS))

@@ -33,13 +33,14 @@ class PublishClaim:
 
 
 def publish_claim(what: str, text: str) -> PublishClaim:
+    """Decode the JSON argument of updates:Publish: the update's digest, size and, unless masked, weight."""
     with Fields.of(what, text) as fields:
         digest, size = fields.take("digest", args.digest), fields.integer("size", 1)
         return PublishClaim(digest, size, fields.integer("num_examples", 1) if "num_examples" in fields else None)
 
 
 def publish_keys(caller: Caller, task_id: str, number: int, _claim: PublishClaim) -> list[str]:
-    """Return the keys that `publish` always reads, for prefetching."""
+    """Return the ledger keys that every call of updates:Publish reads, so that they can be prefetched."""
     own = [kind.key_of(task_id, number, caller.msp_id) for kind in (Update, Reveal)]
     return [Round.key_of(task_id, number), *own]
 
@@ -70,6 +71,7 @@ def publish(state: Writer, caller: Caller, task_id: str, number: int, claim: Pub
 
 
 def _check_form(round_: Round, claim: PublishClaim) -> None:
+    """Reject a one-step update in a commit-reveal round, or one that wrongly gives or omits `num_examples`."""
     if not round_.publishes:
         raise FLError("FL-TASK-PLAIN", f"updates of task {round_.task} are plain: commit to one, then reveal it")
     if round_.groups is None and claim.num_examples is None:
@@ -79,6 +81,7 @@ def _check_form(round_: Round, claim: PublishClaim) -> None:
 
 
 def _joined_weight(state: Writer, task_id: str, participant: str) -> int:
+    """Return the weight (number of examples) with which a trainer joined a masked task."""
     joined = state.get(Masking, task_id, participant)
     if joined is None:
         raise FLError("FL-TASK-WAITING", f"{participant} has not joined task {task_id}")

@@ -50,7 +50,7 @@ _DECIMALS = fields_of(AggregationSpec, Decimal)
 
 
 def specification(what: str, text: str) -> Task:
-    """Decode the argument of tasks:Create; the sponsor is left empty.
+    """Decode and validate a task's specification, the argument of tasks:Create; its sponsor is left empty.
 
     Raises:
         FLError: FL-JSON-INVALID, FL-JSON-FIELD or FL-ARGUMENT-INVALID for a form; FL-TASK-SPEC, FL-TASK-QUORUM or
@@ -67,36 +67,39 @@ def specification(what: str, text: str) -> Task:
             min_updates=fields.integer("min_updates", 1),
             rounds=fields.integer("rounds", 1, 1_000_000),
             patience_s=fields.integer("patience_s", 1, 10_000_000),
-            model=_model(fields.nested("model")),
-            training=_training(fields.nested("training")),
-            server=_server(fields.nested("server")),
-            quantisation=_quantisation(fields.nested("quantisation")),
+            model=_decode_model_spec(fields.nested("model")),
+            training=_decode_training_spec(fields.nested("training")),
+            server=_decode_server_optimiser_spec(fields.nested("server")),
+            quantisation=_decode_quantisation_spec(fields.nested("quantisation")),
             max_examples=fields.integer("max_examples", 1),
-            aggregation=_aggregation(fields.nested("aggregation")),
-            scoring=_scoring(fields.nested("scoring")),
+            aggregation=_decode_aggregation_spec(fields.nested("aggregation")),
+            scoring=_decode_scoring_spec(fields.nested("scoring")),
             budget=fields.integer("budget", 0),
             horizon_rounds=fields.integer("horizon_rounds", 1, args.MAX_NUMBER),
             sponsor="",
             purpose=fields.take("purpose", args.nullable(args.identifier)) if "purpose" in fields else None,
-            stop=fields.take("stop", args.nullable(_stop)) if "stop" in fields else None,
+            stop=fields.take("stop", args.nullable(_decode_early_stopping_spec)) if "stop" in fields else None,
             data=fields.take("data", args.nullable(args.text(MAX_DATA))) if "data" in fields else None,
             start=fields.take("start", args.nullable(args.one_of("joined"))) if "start" in fields else None,
-            masking=fields.take("masking", args.nullable(_masking)) if "masking" in fields else None,
+            masking=fields.take("masking", args.nullable(_decode_masking_spec)) if "masking" in fields else None,
             metrics=fields.sorted_unique("metrics", args.name, low=1) if "metrics" in fields else None,
             worst=fields.integer("worst", 2, 1_000_000) if "worst" in fields else None,
-            privacy=fields.take("privacy", args.nullable(_privacy)) if "privacy" in fields else None,
-            crossing=fields.take("crossing", args.nullable(_crossing)) if "crossing" in fields else None,
+            privacy=fields.take("privacy", args.nullable(_decode_privacy_spec)) if "privacy" in fields else None,
+            crossing=fields.take("crossing", args.nullable(_decode_linked_analysis_spec))
+            if "crossing" in fields
+            else None,
             worth=fields.take("worth", args.nullable(args.one_of("none"))) if "worth" in fields else None,
             series=fields.take("series", args.nullable(args.identifier)) if "series" in fields else None,
             seed=fields.integer("seed", 0) if "seed" in fields else None,
             own=fields.sorted_unique("own", args.text(200), low=1) if "own" in fields else None,
             sending=fields.take("sending", args.nullable(args.one_of("sealed"))) if "sending" in fields else None,
         )
-    _check(task)
+    _check_task_consistency(task)
     return task
 
 
-def _check(task: Task) -> None:
+def _check_task_consistency(task: Task) -> None:
+    """Reject a task specification whose settings contradict each other, or whose sums could overflow."""
     if not len(task.validators) // 2 < task.q <= len(task.validators):
         raise FLError("FL-TASK-QUORUM", f"q = {task.q} is not a majority of {len(task.validators)} validators")
     if not task.min_updates <= task.k <= len(task.trainers):
@@ -123,11 +126,12 @@ def _check(task: Task) -> None:
 
 
 def _check_training(training: TrainingSpec) -> None:
+    """Reject training settings that do not fit the algorithm (`mu`, `v`), or an invalid learning rate decay."""
     if (training.algorithm == FEDPROX) != (training.mu is not None):
         raise FLError("FL-TASK-SPEC", "training.mu belongs to the algorithm fedprox, which needs it")
     if training.v is not None and training.algorithm != SCAFFOLD:
         raise FLError("FL-TASK-SPEC", "training.v belongs to the algorithm scaffold")
-    if (training.decay is None) != (training.decay_every is None) or _is_zero(training.decay or "1"):
+    if (training.decay is None) != (training.decay_every is None) or _is_zero_decimal(training.decay or "1"):
         raise FLError("FL-TASK-SPEC", "training.decay is above 0, and is given together with decay_every")
 
 
@@ -136,7 +140,7 @@ def _check_privacy(task: Task, noise: str) -> None:
     if task.purpose is None:
         raise FLError("FL-TASK-PRIVACY", "a task with noise names its purpose, whose budgets pay for it")
     whole, _, places = noise.partition(".")
-    if _is_zero(whole) and _is_zero(places[:2]):
+    if _is_zero_decimal(whole) and _is_zero_decimal(places[:2]):
         raise FLError("FL-TASK-PRIVACY", f"the noise is {noise}: below 0.01 it hides nothing")
     if len(whole.lstrip("0")) > MAX_NOISE_DIGITS:
         raise FLError("FL-TASK-PRIVACY", f"the noise is {noise}: beyond a million nothing can be learnt")
@@ -181,10 +185,11 @@ def _check_crossing(task: Task) -> None:
 
 
 def _masking_error(why: str) -> FLError:
+    """Return the FL-TASK-MASKING error for settings that secure aggregation cannot support."""
     return FLError("FL-TASK-MASKING", why)
 
 
-def _model(fields: Fields) -> ModelSpec:
+def _decode_model_spec(fields: Fields) -> ModelSpec:
     with fields:
         return ModelSpec(
             kind=fields.take("kind", args.identifier),
@@ -195,48 +200,50 @@ def _model(fields: Fields) -> ModelSpec:
         )
 
 
-def _training(fields: Fields) -> TrainingSpec:
+def _decode_training_spec(fields: Fields) -> TrainingSpec:
     with fields:
         return TrainingSpec(
             optimizer=fields.take("optimizer", args.name),
-            learning_rate=fields.take("learning_rate", _rate),
+            learning_rate=fields.take("learning_rate", _decode_positive_decimal),
             epochs=fields.integer("epochs", 1, 1_000_000),
             batch_size=fields.integer("batch_size", 1),
-            **{name: _setting(fields, name) for name in (*SETTINGS, "mu", "decay") if name in fields},
+            **{name: _decode_optimiser_setting(fields, name) for name in (*SETTINGS, "mu", "decay") if name in fields},
             algorithm=fields.take("algorithm", args.one_of(*ALGORITHMS)) if "algorithm" in fields else None,
             decay_every=fields.integer("decay_every", 1, 1_000_000) if "decay_every" in fields else None,
             v=fields.integer("v", SCAFFOLD_RULE, SCAFFOLD_RULE) if "v" in fields else None,
         )
 
 
-def _server(fields: Fields) -> ServerSpec:
+def _decode_server_optimiser_spec(fields: Fields) -> ServerSpec:
     with fields:
         step = fields.take("step", args.one_of(*STEPS))
-        rate = fields.take("learning_rate", _rate)
-        options = {name: _setting(fields, name) for name in STEPS[step]}
-    if "epsilon" in options and _is_zero(options["epsilon"]):
+        rate = fields.take("learning_rate", _decode_positive_decimal)
+        options = {name: _decode_optimiser_setting(fields, name) for name in STEPS[step]}
+    if "epsilon" in options and _is_zero_decimal(options["epsilon"]):
         # Adagrad's preconditioner never shrinks; that of the others can become 0.
         if step != "fedadagrad":
             raise invalid("server.epsilon", "above 0")
-        if _is_zero(options["initial_preconditioner_value"]):
+        if _is_zero_decimal(options["initial_preconditioner_value"]):
             raise invalid("server.epsilon", "above 0 where initial_preconditioner_value is 0")
     return ServerSpec(step, rate, **options)
 
 
-def _setting(fields: Fields, name: str) -> str:
-    return fields.take(name, _fraction if name in _FRACTIONS else args.decimal)
+def _decode_optimiser_setting(fields: Fields, name: str) -> str:
+    return fields.take(name, _decode_decimal_below_one if name in _FRACTIONS else args.decimal)
 
 
-def _quantisation(fields: Fields) -> QuantisationSpec:
+def _decode_quantisation_spec(fields: Fields) -> QuantisationSpec:
     with fields:
         return QuantisationSpec(f=fields.integer("f", 0, 52), bound=fields.integer("bound", 1, MAX_BOUND))
 
 
-def _aggregation(fields: Fields) -> AggregationSpec:
+def _decode_aggregation_spec(fields: Fields) -> AggregationSpec:
     with fields:
         rule = fields.take("rule", args.one_of(*RULES))
         options: dict[str, Any] = {
-            name: fields.take(name, _rate) if name in _DECIMALS else fields.integer(name, 1, args.MAX_LIST)
+            name: fields.take(name, _decode_positive_decimal)
+            if name in _DECIMALS
+            else fields.integer(name, 1, args.MAX_LIST)
             for name in RULES[rule]
         }
         if ROBUST[rule].weighted and "heaviest" in fields:
@@ -244,7 +251,7 @@ def _aggregation(fields: Fields) -> AggregationSpec:
     return AggregationSpec(rule, **options)
 
 
-def _scoring(fields: Fields) -> ScoringSpec:
+def _decode_scoring_spec(fields: Fields) -> ScoringSpec:
     with fields:
         rule = fields.take("rule", args.one_of(*SCORING))
         cap = fields.integer("cap_percent", 100, 100_000) if "cap_percent" in fields else 200
@@ -255,7 +262,7 @@ def _scoring(fields: Fields) -> ScoringSpec:
         )
 
 
-def _masking(what: str, value: Any) -> MaskingSpec:
+def _decode_masking_spec(what: str, value: Any) -> MaskingSpec:
     with Fields(what, value) as fields:
         return MaskingSpec(
             groups=fields.integer("groups", 1, args.MAX_LIST),
@@ -263,21 +270,21 @@ def _masking(what: str, value: Any) -> MaskingSpec:
         )
 
 
-def _privacy(what: str, value: Any) -> PrivacySpec:
+def _decode_privacy_spec(what: str, value: Any) -> PrivacySpec:
     with Fields(what, value) as fields:
         return PrivacySpec(
             batches=fields.integer("batches", 1, 1_000_000),
-            clip=fields.take("clip", _rate),
-            noise=fields.take("noise", _rate),
+            clip=fields.take("clip", _decode_positive_decimal),
+            noise=fields.take("noise", _decode_positive_decimal),
         )
 
 
-def _crossing(what: str, value: Any) -> CrossingSpec:
+def _decode_linked_analysis_spec(what: str, value: Any) -> CrossingSpec:
     with Fields(what, value) as fields:
         return CrossingSpec(v=fields.integer("v", 1, 1))
 
 
-def _stop(what: str, value: Any) -> StopSpec:
+def _decode_early_stopping_spec(what: str, value: Any) -> StopSpec:
     with Fields(what, value) as fields:
         return StopSpec(
             metric=fields.take("metric", args.name),
@@ -289,19 +296,19 @@ def _stop(what: str, value: Any) -> StopSpec:
         )
 
 
-def _rate(what: str, value: Any) -> str:
+def _decode_positive_decimal(what: str, value: Any) -> str:
     rate = args.decimal(what, value)
-    if _is_zero(rate):
+    if _is_zero_decimal(rate):
         raise invalid(what, "above 0")
     return rate
 
 
-def _fraction(what: str, value: Any) -> str:
+def _decode_decimal_below_one(what: str, value: Any) -> str:
     fraction = args.decimal(what, value)
-    if not _is_zero(fraction.partition(".")[0]):
+    if not _is_zero_decimal(fraction.partition(".")[0]):
         raise invalid(what, "below 1")
     return fraction
 
 
-def _is_zero(decimal: str) -> bool:
+def _is_zero_decimal(decimal: str) -> bool:
     return not decimal.strip("0.")

@@ -36,12 +36,12 @@ def status(state: Reader, caller: Caller, task_id: str) -> TaskStatus:
     rounds = (Round.key_of(task_id, number) for number in (head.round, *head.unsettled))
     state.prefetch([Model.key_of(task_id, head.j), *rounds])
     stored = lookup.round_record(state, task_id, head.round)
-    state.prefetch(_keys(state, task, head, stored))
-    reveals = _reveals(state, stored)
+    state.prefetch(_status_keys(state, task, head, stored))
+    reveals = _read_revealed_updates(state, stored)
     wanted = cancellation.wanted_by(state, task, stored)
     cancelled = cancellation.is_decided(task, stored, wanted)
     exchange = mpc_messages.exchange_progress(state, task, lookup.effective_round(state, stored))
-    snapshot = _snapshot(state, task, head, stored, tuple(reveals), cancelled, exchange)
+    snapshot = _read_task_snapshot(state, task, head, stored, tuple(reveals), cancelled, exchange)
     answer: TaskStatus = {
         "task": task,
         "state": _state(snapshot),
@@ -67,8 +67,8 @@ def status(state: Reader, caller: Caller, task_id: str) -> TaskStatus:
     return answer
 
 
-def _keys(state: Reader, task: Task, head: Head, round_: Round) -> Iterator[str]:
-    """Yield the keys of all that the answer is made of, beside the votes."""
+def _status_keys(state: Reader, task: Task, head: Head, round_: Round) -> Iterator[str]:
+    """Yield the ledger keys that tasks:Status reads, except the current round's votes, for prefetching."""
     yield from (Reveal.key_of(task.id, round_.number, participant) for participant in round_.selected)
     yield from (*lookup.update_keys(round_), *lookup.attestation_keys(round_), *cancellation.keys(task, round_))
     for number in head.unsettled:
@@ -78,7 +78,7 @@ def _keys(state: Reader, task: Task, head: Head, round_: Round) -> Iterator[str]
 
 
 def todo(state: Reader, caller: Caller) -> list[Action]:
-    """Return what the caller's organisation is to do now in every task that is not over, and what it may vote on."""
+    """Return the contract calls that are due from the caller's organisation in all tasks, and its open votes."""
     if not _is_active(state, caller):
         return []
     actions: list[Action] = []
@@ -88,13 +88,16 @@ def todo(state: Reader, caller: Caller) -> list[Action]:
             stored = lookup.round_record(state, task.id, head.round)
             cancelled = cancellation.is_in_force(state, task, stored)
             exchange = mpc_messages.exchange_progress(state, task, lookup.effective_round(state, stored))
-            snapshot = _snapshot(state, task, head, stored, tuple(_reveals(state, stored)), cancelled, exchange)
+            snapshot = _read_task_snapshot(
+                state, task, head, stored, tuple(_read_revealed_updates(state, stored)), cancelled, exchange
+            )
             actions += pending_actions.actions(snapshot, caller.msp_id)
             actions += open_votes.in_task(state, task, head, stored, caller.msp_id)
     return [*actions, *open_votes.in_consortium(state, caller.msp_id)]
 
 
 def _is_active(state: Reader, caller: Caller) -> bool:
+    """Return whether the caller's organisation is registered, and neither suspended nor withdrawn."""
     participant = state.get(Participant, caller.msp_id)
     return participant is not None and participant.status == ACTIVE
 
@@ -106,7 +109,7 @@ def _state(snapshot: TaskSnapshot) -> str:
     return CREATED if fresh else head.status
 
 
-def _snapshot(
+def _read_task_snapshot(
     state: Reader,
     task: Task,
     head: Head,
@@ -115,6 +118,7 @@ def _snapshot(
     cancelled: bool,
     exchange: Exchanging | None,
 ) -> TaskSnapshot:
+    """Read a task's current round, votes and attestations, from which each organisation's due calls follow."""
     submitted = lookup.submitters(state, stored)
     round_ = stored.effective(submitted)
     present = task.trainers if not task.joined or head.status != RUNNING else lookup.joined_trainers(state, task)
@@ -126,19 +130,19 @@ def _snapshot(
         round=round_,
         submitted=submitted,
         revealed=revealed,
-        votes=_votes(state, round_),
+        votes=_voters_by_kind_and_attempt(state, round_),
         attestations=lookup.attestations(state, round_),
-        unsettled=tuple(_unsettled(state, committed) for committed in unpaid),
-        agreeing={committed.number: _agreeing(state, committed) for committed in unpaid},
+        unsettled=tuple(_read_unsettled_round(state, committed) for committed in unpaid),
+        agreeing={committed.number: _agreeing_scorers(state, committed) for committed in unpaid},
         ending=cancelled or head.stopped is not None,
         absent=absent,
-        barred=_barred(state, task, round_),
+        barred=_barred_trainers(state, task, round_),
         behind=() if exchange is None else exchange.missing,
     )
 
 
-def _barred(state: Reader, task: Task, round_: Round) -> tuple[str, ...]:
-    """Return who was selected and cannot submit any more: its declaration is revoked, or its budget is spent."""
+def _barred_trainers(state: Reader, task: Task, round_: Round) -> tuple[str, ...]:
+    """Return the selected trainers that cannot submit, as their data is revoked or their privacy budget spent."""
     keys = [(participant, task.purpose or "", number) for participant, number in sorted(round_.declarations.items())]
     revoked = [
         declaration.participant
@@ -149,7 +153,7 @@ def _barred(state: Reader, task: Task, round_: Round) -> tuple[str, ...]:
     return (*revoked, *(trainer for trainer in round_.selected if trainer not in payers))
 
 
-def _reveals(state: Reader, round_: Round) -> dict[str, Revealed]:
+def _read_revealed_updates(state: Reader, round_: Round) -> dict[str, Revealed]:
     reveals = state.get_many(Reveal, [(round_.task, round_.number, participant) for participant in round_.selected])
     return {
         reveal.participant: Revealed(reveal.digest, reveal.size, reveal.num_examples)
@@ -158,7 +162,7 @@ def _reveals(state: Reader, round_: Round) -> dict[str, Revealed]:
     }
 
 
-def _votes(state: Reader, round_: Round) -> dict[str, dict[int, list[str]]]:
+def _voters_by_kind_and_attempt(state: Reader, round_: Round) -> dict[str, dict[int, list[str]]]:
     votes: dict[str, dict[int, list[str]]] = {}
     for vote in state.scan(Vote, round_.task, round_.number):
         if vote.organisation in round_.validators:
@@ -166,7 +170,8 @@ def _votes(state: Reader, round_: Round) -> dict[str, dict[int, list[str]]]:
     return votes
 
 
-def _unsettled(state: Reader, round_: Round) -> Unsettled:
+def _read_unsettled_round(state: Reader, round_: Round) -> Unsettled:
+    """Read the attestations, revealed scores and settlement votes of a round that is committed but unpaid."""
     return Unsettled(
         round=round_,
         attestations=lookup.attestations(state, round_),
@@ -175,6 +180,7 @@ def _unsettled(state: Reader, round_: Round) -> Unsettled:
     )
 
 
-def _agreeing(state: Reader, round_: Round) -> tuple[str, ...]:
+def _agreeing_scorers(state: Reader, round_: Round) -> tuple[str, ...]:
+    """Return the validators that attested a round's committed result and committed to scores, sorted."""
     evidence = settlement.gather_evidence(state, round_)
     return tuple(sorted((*evidence.openings, *evidence.unopened)))

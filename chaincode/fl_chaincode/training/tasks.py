@@ -54,6 +54,7 @@ def create(state: Writer, caller: Caller, specification: Task, inputs: tuple[str
 
 
 def _check_organisations(state: KeyReader, task: Task) -> None:
+    """Reject a task unless its validators are consortium members, and they and its trainers are all active."""
     members = access.consortium(state)
     for validator in task.validators:
         access.check_member(members, validator)

@@ -28,6 +28,7 @@ class RevealClaim:
 
 
 def reveal_claim(what: str, text: str) -> RevealClaim:
+    """Decode the JSON argument with which a trainer reveals its update: digest, size, weight and nonce."""
     with Fields.of(what, text) as fields:
         return RevealClaim(
             digest=fields.take("digest", args.digest),
@@ -38,12 +39,12 @@ def reveal_claim(what: str, text: str) -> RevealClaim:
 
 
 def submit_keys(caller: Caller, task_id: str, number: int, _commitment: str) -> list[str]:
-    """Return the keys that `submit` always reads, for prefetching."""
+    """Return the ledger keys that every call of updates:Submit reads, so that they can be prefetched."""
     return [Round.key_of(task_id, number), Update.key_of(task_id, number, caller.msp_id)]
 
 
 def reveal_keys(caller: Caller, task_id: str, number: int, _claim: RevealClaim) -> list[str]:
-    """Return the keys that `reveal` always reads, for prefetching."""
+    """Return the ledger keys that every call of updates:Reveal reads, so that they can be prefetched."""
     own = [kind.key_of(task_id, number, caller.msp_id) for kind in (Update, Reveal)]
     return [Task.key_of(task_id), Round.key_of(task_id, number), *own]
 
@@ -71,7 +72,7 @@ def submit(state: Writer, caller: Caller, task_id: str, number: int, commitment:
 
 
 def reveal(state: Writer, caller: Caller, task_id: str, number: int, claim: RevealClaim) -> Reveal:
-    """Reveal the caller's update by opening its commitment, which makes the digest known for the first time."""
+    """Reveal the digest and weight of the caller's model update, which must match its earlier commitment."""
     round_ = lookup.effective_round(state, lookup.started_round(state, task_id, number))
     _refuse_published(round_)
     opened = Reveal(task_id, number, caller.msp_id, claim.digest, claim.size, claim.num_examples, claim.nonce)
@@ -94,13 +95,14 @@ def reveal(state: Writer, caller: Caller, task_id: str, number: int, claim: Reve
 
 
 def _refuse_published(round_: Round) -> None:
+    """Reject a commit or reveal in a round whose updates are sent in one step, with updates:Publish."""
     if round_.publishes:
         how = "sealed" if round_.groups is None else "masked"
         raise FLError("FL-TASK-MASKED", f"updates of task {round_.task} are {how}, and published in one step")
 
 
 def check_weight(state: Writer, task: Task, round_: Round, participant: str, weight: int) -> None:
-    """Refuse an update that weighs more than the task or its declaration allows, or whose declaration is revoked."""
+    """Reject an update whose weight exceeds the task's or the data declaration's limit, or whose data is revoked."""
     if participant in round_.declarations:
         declaration = declarations.check_round(state, round_.declarations, task, participant, round_.number)
         check_declared(task, declaration.num_examples, participant, weight)
@@ -118,6 +120,7 @@ def check_declared(task: Task, declared: int, participant: str, weight: int) -> 
 
 
 def _check_opening(state: Writer, caller: Caller, round_: Round, claim: RevealClaim) -> None:
+    """Reject a revealed update that does not match the trainer's commitment, or whose weight is not allowed."""
     task = lookup.task(state, round_.task)
     number, base = round_.number, round_.base
     check_weight(state, task, round_, caller.msp_id, claim.num_examples)

@@ -20,9 +20,11 @@ class Welch(Study, Analysis):
     width = 12
 
     def _read(self, options):
+        """Read the option `by`, the name of the column whose two groups are compared."""
         self.fields["by"] = options.name("by")
 
     def _prepare(self):
+        """Check that the grouping column has two groups and that the target is a number."""
         columns = {column.name: column for column in self.terms.schema.features}
         self.by = columns.get(self.fields["by"])
         if self.by is None or len(self.by.answers) != 2:
@@ -32,18 +34,22 @@ class Welch(Study, Analysis):
 
     @property
     def count(self):
+        """Return how many totals an organisation sends: three for each of the two groups."""
         return 6
 
     def usable(self, table):
+        """Return the records that have both a target and a group, in groups that are large enough."""
         known = complete(table, (), needed=(self.target.name, self.by.name))
         return table.take(in_large_groups(table, (self.by,), known))
 
     def totals(self, table, before=None):
+        """Return the count, sum and sum of squares of the target in each of the two groups."""
         values = table.values[self.target.name].astype(object)
         groups = [values[table.values[self.by.name] == group] for group in (0, 1)]
         return np.array([total for x in groups for total in (len(x), x.sum(), (x * x).sum())], object)
 
     def report(self, model):
+        """Return the difference of the means, with its interval and p-value, from the combined totals."""
         names = self.by.answers
         step = 10**self.target.decimals
         numbers, means, variances = [], [], []
@@ -72,19 +78,24 @@ class Welch(Study, Analysis):
         )
 
     def planned(self):
+        """Return a clause that tells approvers which means will be compared."""
         return f"the means of {self.outcome} are compared by {self.by.name}"
 
     def answer(self, report, context):
+        """Return a headline that says whether the data show a difference in the means."""
         p, (_, difference, interval, _) = report.records[0]["p"], report.lines[0]
         verb = "show" if p < 0.05 else "do not show"
         sentence = f"The data {verb} a difference in the mean of {self.outcome} by {self.by.name}."
         return Headline(sentence, f"It is {difference} (95% interval: {interval}).", p=p, claims=p < 0.05)
 
     def picture(self, report):
+        """Show the result as a forest plot."""
         return Picture.FOREST
 
     def methods(self, report):
+        """Yield the sentence that describes the test in a paper's methods section."""
         yield f"The groups of {self.by.name} were compared with Welch's t-test, which allows unequal variances."
 
     def limits(self, report):
+        """Yield the limitation that the comparison is not adjusted for anything."""
         yield "The comparison is not adjusted for the organisation, nor for any other column."

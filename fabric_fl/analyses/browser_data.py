@@ -37,7 +37,9 @@ GIVEN = ("per", "from", "to")
 
 
 def recomputation_metadata(study: Study, model: Model, report: Report) -> dict[str, Any] | None:
-    """Return what a browser needs to recompute a committed model; None for other packages' analyses or no table.
+    """Return the metadata with which a browser recomputes an analysis's results from a committed model.
+
+    The result is None for an analysis that a plug-in adds, and for a report without table rows.
 
     Args:
         study: The analysis.
@@ -52,7 +54,8 @@ def recomputation_metadata(study: Study, model: Model, report: Report) -> dict[s
     return common | describe(study, model, report) | published
 
 
-def _regression(study: Regression, _model: Model, report: Report) -> dict[str, Any]:
+def _legacy_regression_metadata(study: Regression, _model: Model, report: Report) -> dict[str, Any]:
+    """Return what a browser needs to recompute a first-generation regression from its totals."""
     center, scale = _scaling(study)
     return {
         "how": "regression",
@@ -66,7 +69,8 @@ def _regression(study: Regression, _model: Model, report: Report) -> dict[str, A
     }
 
 
-def _rounds(study: FederatedRegression, model: Model, report: Report) -> dict[str, Any]:
+def _regression_metadata(study: FederatedRegression, model: Model, report: Report) -> dict[str, Any]:
+    """Return what a browser needs to recompute a multi-round regression from its totals."""
     fit = fit_of(study, model)
     records = [record for record in report.records if record["term"] != "intercept"]
     rows = [
@@ -96,51 +100,57 @@ def _rounds(study: FederatedRegression, model: Model, report: Report) -> dict[st
         "alone": study.univariable.blocks,
         "tested": list(tested_columns(study, fit)),
         "room": study.max_fit_totals,
-        "stages": _stages(study.stages),
-        "compared": _compared(Additions(study, fit.state), fit.known, report),
+        "stages": _stage_layouts(study.stages),
+        "compared": _comparison_metadata(Additions(study, fit.state), fit.known, report),
     }
 
 
-def _stages(stages: Stages) -> list[list[tuple[str, int]]]:
+def _stage_layouts(stages: Stages) -> list[list[tuple[str, int]]]:
+    """Return the name and size of each block of totals, for each stage that follows a regression's fit."""
     return [list(stage.items()) for stage in stages.stages]
 
 
-def _compared(additions: Additions, known: Known, report: Report) -> dict[str, Any] | None:
-    """Return which totals hold the risks or means that a report has among its facts."""
+def _comparison_metadata(additions: Additions, known: Known, report: Report) -> dict[str, Any] | None:
+    """Return what a browser needs to recompute a report's standardised risks or means; None if it has none."""
     about, risks, mix = additions.about, additions.risks, additions.standardised_curves
     names = [name for name in report.facts if name.startswith("standardised ")]
     if about is None or not names:
         return None
     if mix is not None:
-        return {"names": names, **_steps(mix, known)}
+        return {"names": names, **_time_grid_metadata(mix, known)}
     if risks is not None:
         return {"names": names, "sets": risks.sets}
     means = LinearMeans(additions.study, additions.state)
     return {"names": names, "forms": [means.form({about.name: setting}).tolist() for setting in about.settings]}
 
 
-def _steps(mix: StandardisedCurves, known: Known) -> dict[str, Any]:
+def _time_grid_metadata(mix: StandardisedCurves, known: Known) -> dict[str, Any]:
+    """Return the time grid, interval ends and horizon from which a browser recomputes standardised survival curves."""
     steps, grid = mix.steps(known), [time.value for time in mix.timeline.times]
     squares = "adjusted squares" if mix.uses_model else "curve squares"
     return {"grid": grid, "ends": steps.ends, "horizon": steps.horizon, "squares": squares}
 
 
-def _weighted(study: WeightedCurves, model: Model, _report: Report) -> dict[str, Any]:
+def _weighted_curves_metadata(study: WeightedCurves, model: Model, _report: Report) -> dict[str, Any]:
+    """Return what a browser needs to recompute weighted Kaplan-Meier curves from their totals."""
     known = study.known(model)
     mix = study.mix(known)
-    layout = {"length": study.length, "stages": _stages(study.stages), "groups": mix.compared.groups}
-    return {"how": "weighted", **layout, **_steps(mix, known)}
+    layout = {"length": study.length, "stages": _stage_layouts(study.stages), "groups": mix.compared.groups}
+    return {"how": "weighted", **layout, **_time_grid_metadata(mix, known)}
 
 
-def _survival(study: Survival, _model: Model, _report: Report) -> dict[str, Any]:
+def _legacy_survival_metadata(study: Survival, _model: Model, _report: Report) -> dict[str, Any]:
+    """Return the groups and time steps from which a browser recomputes first-generation survival curves."""
     return {"how": "curves", "groups": study.groups, "steps": study.steps, "step": study.step}
 
 
-def _curves(study: Curves, model: Model, report: Report) -> dict[str, Any]:
-    return {**_survival(study.counted_by(model), model, report), "length": study.length}
+def _pooled_curves_metadata(study: Curves, model: Model, report: Report) -> dict[str, Any]:
+    """Return what a browser needs to recompute pooled Kaplan-Meier curves from their totals."""
+    return {**_legacy_survival_metadata(study.counted_by(model), model, report), "length": study.length}
 
 
-def _life_table(study: LifeTable, model: Model, _report: Report) -> dict[str, Any]:
+def _life_table_metadata(study: LifeTable, model: Model, _report: Report) -> dict[str, Any]:
+    """Return what a browser needs to recompute a life table from its totals."""
     shared_state, _ = study.unpack_model(model)
     ends = study.borders[study.steps(shared_state) + 1] / 10.0**study.time.decimals
     return {
@@ -151,7 +161,8 @@ def _life_table(study: LifeTable, model: Model, _report: Report) -> dict[str, An
     }
 
 
-def _summary(study: Summary, _model: Model, _report: Report) -> dict[str, Any]:
+def _legacy_summary_metadata(study: Summary, _model: Model, _report: Report) -> dict[str, Any]:
+    """Return what a browser needs to recompute first-generation summary statistics from their totals."""
     rows = [
         {"term": factor.name, "place": place, "sign": 1, "gap": None, "base": None}
         | {"center": factor.center, "scale": factor.scale}
@@ -160,7 +171,8 @@ def _summary(study: Summary, _model: Model, _report: Report) -> dict[str, Any]:
     return {"how": "summary", "columns": len(rows), "rows": rows}
 
 
-def _description(study: Description, model: Model, _report: Report) -> dict[str, Any]:
+def _summary_metadata(study: Description, model: Model, _report: Report) -> dict[str, Any]:
+    """Return what a browser needs to recompute summary statistics from their totals."""
     return {
         "how": "summary",
         "length": study.length,
@@ -169,7 +181,8 @@ def _description(study: Description, model: Model, _report: Report) -> dict[str,
     }
 
 
-def _trees(study: Trees, model: Model, report: Report) -> dict[str, Any]:
+def _trees_metadata(study: Trees, model: Model, report: Report) -> dict[str, Any]:
+    """Return what a browser needs to recompute the feature importances or the scorecard of boosted trees."""
     layout: dict[str, Any] = {name: getattr(study, name) for name in ("trees", "depth", "bins", "rate", "penalty")}
     layout |= {
         "how": "trees",
@@ -198,13 +211,13 @@ def _scaling(study: Study) -> tuple[float, float]:
 
 
 _DESCRIBERS: Mapping[type[Study], Callable[..., dict[str, Any]]] = {
-    Regression: _regression,
-    FederatedRegression: _rounds,
-    Survival: _survival,
-    Curves: _curves,
-    LifeTable: _life_table,
-    WeightedCurves: _weighted,
-    Summary: _summary,
-    Description: _description,
-    Trees: _trees,
+    Regression: _legacy_regression_metadata,
+    FederatedRegression: _regression_metadata,
+    Survival: _legacy_survival_metadata,
+    Curves: _pooled_curves_metadata,
+    LifeTable: _life_table_metadata,
+    WeightedCurves: _weighted_curves_metadata,
+    Summary: _legacy_summary_metadata,
+    Description: _summary_metadata,
+    Trees: _trees_metadata,
 }

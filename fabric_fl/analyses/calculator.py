@@ -91,28 +91,30 @@ class Calculator:
 
 
 def calculator_of(study: Study, model: Model) -> Calculator:
-    """Return the calculator of a committed model. `Analysis.calculator` knows which kinds have one.
+    """Return the risk calculator of a committed regression or tree model, which predicts one person's outcome.
 
     Raises:
         StudyError: The model has no calculator (FL-CALCULATOR); the message says why.
     """
     if isinstance(study, Trees):
-        return _of_trees(study, study.grown(model))
+        return _trees_calculator(study, study.grown(model))
     if isinstance(study, FederatedRegression):
-        return _of_rounds(study, model)
+        return _federated_regression_calculator(study, model)
     if isinstance(study, Regression):
         fit = study.fit(model)
         terms = zip(study.predictors.terms, fit.beta.tolist(), strict=True)
         weighed = [(weight, term.factors) for term, weight in terms]
-        return _of_regression(study, study.predictors, weighed, 0.0, {}, study.time)
+        return _calculator_from_coefficients(study, study.predictors, weighed, 0.0, {}, study.time)
     raise _no_calculator_error(f"a {study.kind} analysis has no calculator: it makes no prediction for a person")
 
 
 def _no_calculator_error(message: str) -> StudyError:
+    """Return the error for a model from which no risk calculator can be built."""
     return StudyError(message, code="FL-CALCULATOR", remedy="`fabric-fl results TASK` shows what it has found.")
 
 
-def _of_rounds(study: FederatedRegression, model: Model) -> Calculator:
+def _federated_regression_calculator(study: FederatedRegression, model: Model) -> Calculator:
+    """Build the risk calculator of a committed multi-round regression, with its covariance if that is known."""
     fit = fit_of(study, model)
     predictors, joined = study.predictors(fit.state), dict[str, dict[int, int]]()
     for column, level, other in study.design.joins(study.verdicts(fit.state).why):
@@ -121,12 +123,12 @@ def _of_rounds(study: FederatedRegression, model: Model) -> Calculator:
     start = 0.0 if study.common else fit.intercept
     which = "the one that predicts as many outcomes as occurred in all" if "predicted" in fit.known else "their mean"
     notes = () if study.common else (f"Each organisation has its own intercept. This calculator uses {which}.",)
-    calculator = _of_regression(study, predictors, weighed, start, joined, study.time, notes)
+    calculator = _calculator_from_coefficients(study, predictors, weighed, start, joined, study.time, notes)
     return replace(calculator, covariance=_covariance(study, fit))
 
 
 def _covariance(study: FederatedRegression, fit: Fit) -> tuple[tuple[float, ...], ...]:
-    """Return the covariance of a logistic calculator's start and weights; nothing if the totals do not give it."""
+    """Return the covariance matrix of a logistic risk calculator's intercept and coefficients; () if unknown."""
     state, scores = fit.state, fit.known.get("logits", np.zeros(0))
     if study.kind != LOGISTIC or fit.spread is None or study.is_robust(state) or not (study.common or scores.any()):
         return ()
@@ -139,7 +141,7 @@ def _covariance(study: FederatedRegression, fit: Fit) -> tuple[tuple[float, ...]
     return tuple(map(tuple, covariance.tolist()))
 
 
-def _of_regression(
+def _calculator_from_coefficients(
     study: Study,
     predictors: Predictors,
     weighed: Sequence[tuple[float, tuple[Factor, ...]]],
@@ -148,6 +150,7 @@ def _of_regression(
     time: str | None,
     notes: tuple[str, ...] = (),
 ) -> Calculator:
+    """Build a risk calculator from a regression's intercept and coefficients, with an input field per column."""
     columns = predictors.columns
     places = {column.name: place for place, column in enumerate(columns)}
 
@@ -175,7 +178,8 @@ def _of_regression(
     )
 
 
-def _of_trees(study: Trees, grown: Ensemble) -> Calculator:
+def _trees_calculator(study: Trees, grown: Ensemble) -> Calculator:
+    """Build a risk calculator from the leaves of boosted trees, with an input field for each column that they use."""
     number = isinstance(study.target, Number)
     center, scale = map(float, study.terms.scaling[study.target.name]) if number else (0.0, 1.0)
     used = {(code - 1) // study.bins for code in grown.splits.reshape(-1).tolist() if code}
@@ -221,7 +225,7 @@ def _of_trees(study: Trees, grown: Ensemble) -> Calculator:
 
 
 def _field(terms: DataSpec, column: Column, joined: Mapping[int, int], *, needed: bool) -> Field:
-    """Return a column's input field, with its initial value and usual range from the initial counts."""
+    """Return the risk calculator's input field for a column, with default and range from the initial counts."""
     counts = None if terms.counts is None else terms.counts[column.name][1:]
     common: dict[str, Any] = {"name": column.name, "needed": needed, "joined": dict(joined)}
     if not isinstance(column, Number):

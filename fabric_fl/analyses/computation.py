@@ -79,15 +79,15 @@ class Study(ABC):
 
     @abstractmethod
     def _read(self, options: Options) -> None:
-        """Read the options."""
+        """Read and store the analysis's options from the task's `model` section. Subclasses implement this."""
 
     @abstractmethod
     def _prepare(self) -> None:
-        """Reject options that do not fit the schema, and prepare what follows from them."""
+        """Check the analysis's options against the schema, and set the attributes that are derived from them."""
 
     @property
     def architecture(self) -> str:
-        """Return the options as the task's record has them."""
+        """Return the analysis's options as canonical JSON, the form in which the task stores them on the ledger."""
         return canonical(self.fields)
 
     @property
@@ -97,7 +97,7 @@ class Study(ABC):
 
     @property
     def size(self) -> int:
-        """Return how many numbers the model has."""
+        """Return the length of the model's vector: the number of totals times the digits per total."""
         return self.width * self.count
 
     @property
@@ -118,7 +118,7 @@ class Study(ABC):
 
     @property
     def chance(self) -> KeyedUniform:
-        """Return the organisation's keyed random function, which `at_home` sets."""
+        """Return the keyed random function with which the organisation rounds its counts. `at_home` sets it."""
         if self._chance is None:
             raise StudyError("an analysis counts in the name of an organisation: see Study.at_home")
         return self._chance
@@ -129,10 +129,11 @@ class Study(ABC):
         return ()
 
     def missing(self, table: Table) -> dict[str, Mask]:
-        """Return for each of `required` which records have no usable value."""
+        """Return, for each required column, a mask of the records that have no usable value in it."""
         return {name: ~table.given(name) for name in self.required}
 
     def _ineligible(self, table: Table) -> dict[str, Mask]:
+        """Return, by column, a mask of the records with a level in which the plan calls the outcome impossible."""
         return {name: np.isin(table.values[name], codes) for name, codes in self.impossible.items()}
 
     def eligible(self, table: Table) -> Table:
@@ -140,7 +141,7 @@ class Study(ABC):
         return table.take(~np.any([*self._ineligible(table).values()], axis=0)) if self.impossible else table
 
     def own_flow(self, table: Table, records: Table, held_out: Table | None = None) -> OwnFlow:
-        """Count an organisation's people exactly.
+        """Return the exact numbers of an organisation's people who are available, excluded and analysed.
 
         Args:
             table: All its records, except those that are held out.
@@ -152,18 +153,24 @@ class Study(ABC):
         return OwnFlow.of(table, analysed, self.missing(table), tested, self._ineligible(table))
 
     def with_flow(self, flow: OwnFlow) -> Study:
-        """Return the analysis with the organisation's flow, if the table of `at_home` is not all that it has."""
+        """Return a copy of the analysis that reports the given counts of available, excluded and analysed people.
+
+        This is needed if the table that was passed to `at_home` is only part of the organisation's records.
+        """
         own = copy(self)
         own._own_flow = flow
         return own
 
     @property
     def flow_count(self) -> int:
-        """Return the number of totals, at the end of the model, that count the participant flow."""
+        """Return how many totals, at the end of the model, count the available, excluded and analysed people."""
         return Flow.size(self.required, self.impossible) if self.has_flow else 0
 
     def flow_totals(self) -> list[int]:
-        """Return an organisation's flow counts. They are repeated in each round, so that the newest model has them."""
+        """Return an organisation's counts of available, excluded and analysed people, as totals for its update.
+
+        They are repeated in each round, so that the newest model has them.
+        """
         if not self.has_flow:
             return []
         chance = self.chance
@@ -197,7 +204,7 @@ class Study(ABC):
 
     @property
     def left_out(self) -> str:
-        """Return the reason why an organisation's other records are excluded."""
+        """Return a phrase that explains why some of an organisation's records are excluded from the analysis."""
         return f"others lack a value, or are fewer than {self.terms.schema.least} of their group"
 
     @abstractmethod
@@ -214,7 +221,7 @@ class Study(ABC):
         """
 
     def digits(self, totals: encoding.Integers, secret: Secret | None) -> npt.NDArray[np.float64]:
-        """Return these totals encoded as an update; see `encoding.digits`."""
+        """Encode an organisation's totals as the base-256 digits that it sends as its update; see `encoding.digits`."""
         return encoding.digits(totals, self.width, None if secret is None else secret.reshape(len(totals), -1))
 
     def added_up(self, model: Model) -> encoding.Integers:
@@ -236,11 +243,14 @@ class Study(ABC):
                 )
 
     def evaluate(self, model: Model) -> dict[str, float]:
-        """Return metrics of the analysis's progress. They need no records."""
+        """Return metrics of the analysis's progress, computed from the model without any records; by default none."""
         return {}
 
     def follows(self, before: Model | None, model: Model) -> bool:
-        """Return whether a model holds the shared state that follows from the model before it."""
+        """Return whether the state that organisations wrote into `model` matches the previous round's result.
+
+        The audit calls this. By default an analysis carries no state between rounds, so the result is True.
+        """
         return True
 
     @property

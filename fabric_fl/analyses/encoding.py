@@ -27,7 +27,7 @@ Integers = npt.NDArray[Any]
 
 
 def digits(totals: Integers, width: int, secret: npt.NDArray[np.uint8] | None = None) -> npt.NDArray[np.float64]:
-    """Return the digits of each total, one total after the other, `[totals * width]`.
+    """Encode integer totals as base-256 digits, one total after the other, `[totals * width]`.
 
     Args:
         totals: Integers, `[n]`. The last digit takes the remainder, and must stay within ±2^16.

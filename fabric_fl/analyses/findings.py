@@ -1,4 +1,4 @@
-"""What an analysis found, as numbers. Sentences, pages and papers are made from these.
+"""The numeric results of regressions and survival analyses, from which sentences, pages and papers are made.
 
 A field is None or empty if the totals do not give it: for another kind of analysis, for an earlier version, or because
 too few people contribute. Risks are shares from 0 to 1. All intervals are 95% confidence intervals.
@@ -76,7 +76,7 @@ class Comparison:
 
     @property
     def facts(self) -> dict[str, float]:
-        """Return the main numbers under the names that they have in a report's facts."""
+        """Return the groups' standardised risks or means and their difference, keyed as in `Report.facts`."""
         facts = {f"standardised {group.level or group.number}": group.estimate.value for group in self.groups}
         if self.difference is not None:
             ends = {"difference_low": self.difference.low, "difference_high": self.difference.high}
@@ -289,12 +289,12 @@ class Findings:
 
     @property
     def column(self) -> ColumnFindings | None:
-        """Return what was found about the column in question."""
+        """Return the findings for the column that the analysis plan asks about; None if there is none."""
         return next((column for column in self.columns if column.name == self.about), None)
 
     @property
     def highest_vif(self) -> float:
-        """Return the highest VIF of any column; 1 if none has one."""
+        """Return the highest variance inflation factor of any column; 1 if none has one."""
         return max((column.vif or 1.0 for column in self.columns), default=1.0)
 
     @property

@@ -32,25 +32,27 @@ class Feature:
 
     @property
     def name(self) -> str:
+        """Return the feature's label: its column's name, followed by the level if it indicates one."""
         return self.column.name if self.level is None else f"{self.column.name}: {level_name(self.column, self.level)}"
 
     @property
     def is_number(self) -> bool:
+        """Return whether the feature comes from a numeric column."""
         return isinstance(self.column, Number)
 
     def bins(self, table: Table) -> Integers:
-        """Return in which bin each record is."""
+        """Return the histogram bin of each record's value of this feature; 0 for a missing value."""
         values = table.values[self.column.name]
         wide = values.astype(np.int64)
         if isinstance(self.column, Number):
             low, high = self.column.bounds
-            places = np.searchsorted(np.array(self.cells), _cells(wide, low, high), side="left")
+            places = np.searchsorted(np.array(self.cells), _cell_indices(wide, low, high), side="left")
         else:
             places = (wide == (1 if self.level is None else self.level)).astype(np.int64)
         return np.where(values == missing_in(values), 0, 1 + places)
 
     def limit(self, last: int) -> float:
-        """Return the number, in the schema's unit, below which values are in bins up to `last`."""
+        """Return the split threshold, in the column's unit, that separates bins up to `last` from higher bins."""
         if not isinstance(self.column, Number):
             return last - 0.5
         low, high = self.column.bounds
@@ -61,7 +63,10 @@ class Feature:
 
 
 def last_cells(counts: Sequence[int], bins: int) -> Iterator[int]:
-    """Yield the last cell of each quantile bin: where the running count reaches another j/(bins - 1) of the total."""
+    """Yield the index of the last histogram cell in each quantile bin of a numeric feature.
+
+    A bin ends where the running count reaches another j/(bins - 1) of the total.
+    """
     total, running, reached = sum(counts), 0, 0
     for cell, count in enumerate(counts):
         running += count
@@ -71,5 +76,6 @@ def last_cells(counts: Sequence[int], bins: int) -> Iterator[int]:
         reached = shares
 
 
-def _cells(values: Integers, low: int, high: int) -> Integers:
+def _cell_indices(values: Integers, low: int, high: int) -> Integers:
+    """Return each value's index among `CELLS` equally wide histogram cells from `low` to `high`."""
     return np.asarray(np.clip((values - low) * CELLS // max(1, high - low), 0, CELLS - 1))

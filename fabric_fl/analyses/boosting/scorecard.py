@@ -1,4 +1,4 @@
-"""Trees of depth 1 as a scorecard: points for each value of each column, which can be added by hand."""
+"""Present boosted trees of depth 1 as a scorecard: points for each value of each column, to be added by hand."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ class Scorecard:
         name, is_number, base = self.target.name, isinstance(self.target, Number), self.base
         rows: list[dict[str, Any]] = []
         for feature, values in zip(self.features, self.added, strict=True):
-            least = _least(feature, values)
+            least = _baseline_points(feature, values)
             base += least
-            rows += [{**row, "adds": row["adds"] * self.scale} for _, row in _rows(feature, values - least)]
+            rows += [{**row, "adds": row["adds"] * self.scale} for _, row in _scorecard_rows(feature, values - least)]
         spread = max((abs(row["adds"]) for row in rows), default=1.0)
         rows.insert(
             0, {"term": "base", "column": None, "from": None, "to": None, "adds": base * self.scale + self.center}
@@ -65,21 +65,21 @@ class Scorecard:
         )
 
     def places(self) -> list[tuple[int, int]]:
-        """Return the feature and the bin of each row of the table, except the base."""
+        """Return (feature index, bin) for each row of the scorecard's table, except the row of the base score."""
         return [
             (index, bin_)
             for index, (feature, values) in enumerate(zip(self.features, self.added, strict=True))
-            for bin_, _ in _rows(feature, values - _least(feature, values))
+            for bin_, _ in _scorecard_rows(feature, values - _baseline_points(feature, values))
         ]
 
 
-def _least(feature: Feature, values: Float64) -> float:
-    """Return the part of a feature that goes into the base: the least of a number, and otherwise what "no" adds."""
+def _baseline_points(feature: Feature, values: Float64) -> float:
+    """Return the points of a feature that move into the base score: a number's minimum, else the points for "no"."""
     return float(values.min() if feature.is_number else values[1])
 
 
-def _rows(feature: Feature, values: Float64) -> Iterator[tuple[int, dict[str, Any]]]:
-    """Yield a bin and a row for each range of values with equal points; nothing for a feature without points."""
+def _scorecard_rows(feature: Feature, values: Float64) -> Iterator[tuple[int, dict[str, Any]]]:
+    """Yield (bin, table row) for each range of a feature's values with equal points; nothing if all points are 0."""
     if not values.any():
         return
     column = feature.column.name
@@ -104,7 +104,7 @@ def _rows(feature: Feature, values: Float64) -> Iterator[tuple[int, dict[str, An
         yield (
             end,
             {
-                "term": f"{column}: {_range(low, high)}",
+                "term": f"{column}: {_format_range(low, high)}",
                 "column": column,
                 "from": low,
                 "to": high,
@@ -116,7 +116,8 @@ def _rows(feature: Feature, values: Float64) -> Iterator[tuple[int, dict[str, An
         yield 0, {"term": f"{column}: not known", "column": column, "from": None, "to": None, "adds": float(values[0])}
 
 
-def _range(low: float | None, high: float | None) -> str:
+def _format_range(low: float | None, high: float | None) -> str:
+    """Return a range of values as text, such as "up to 5", "6 to 9" or "10 or more"."""
     if low == high and low is not None:
         return f"{low:,.12g}"
     if low is None:

@@ -1,4 +1,4 @@
-"""Gradient-boosted trees from federated histograms: each round adds one level's histograms and grows that level.
+"""Federated gradient-boosted trees: each round sums the organisations' histograms and grows one level of a tree.
 
 The model begins with the trees so far, which every organisation writes identically: the number of levels, the splits
 and leaves of each tree, and each feature's gain. The histograms of the newest level follow. That level's splits are a
@@ -102,6 +102,7 @@ class Trees(Study):
     can_count_flow = True
 
     def _read(self, options: Options) -> None:
+        """Read the boosting options: number of trees, depth, learning rate, penalty, bins, columns and `strict`."""
         self.trees = options.whole("trees", 50, 1, 1000)
         self.depth = options.whole("depth", 2, 1, 8)
         self.rate = options.number("rate", 0.3, 1e-4, 1)
@@ -111,6 +112,7 @@ class Trees(Study):
         self.strict = options.flag("strict")
 
     def _prepare(self) -> None:
+        """Check the target, columns and model size, and derive the binned features and the number of rounds."""
         known = {column.name: column for column in self.terms.schema.features}
         names = self._names or list(known)
         if isinstance(self.target, Category):
@@ -118,14 +120,17 @@ class Trees(Study):
         if unknown := [name for name in names if name not in known]:
             raise StudyError(f"trees cannot learn from {', '.join(unknown)}; they can from {', '.join(known)}")
         self.rounds = self.trees * self.depth  # one for each level
-        self.features = tuple(feature for name in dict.fromkeys(names) for feature in self._features(known[name]))
+        self.features = tuple(
+            feature for name in dict.fromkeys(names) for feature in self._features_of_column(known[name])
+        )
         given = {"columns": names, "trees": self.trees, "depth": self.depth, "rate": self.rate}
         self.fields |= given | {"penalty": self.penalty, "bins": self.bins} | ({"strict": True} if self.strict else {})
         self._own: _LocalRecords | None = None
         if self.size > _MAX_MODEL_SIZE:
             raise StudyError("these trees are too large", remedy="Take fewer trees, bins or levels, or less depth.")
 
-    def _features(self, column: Column) -> Iterator[Feature]:
+    def _features_of_column(self, column: Column) -> Iterator[Feature]:
+        """Yield a column's binned features: one indicator per level of a category, otherwise a single feature."""
         if isinstance(column, Category):
             yield from (Feature(column, level) for level in range(levels(column)))
         elif not isinstance(column, Number):
@@ -135,35 +140,37 @@ class Trees(Study):
             yield Feature(column, cells=tuple(last_cells(counts, self.bins)))
 
     @property
-    def _nodes(self) -> int:
+    def _max_nodes_per_level(self) -> int:
         return 1 << (self.depth - 1)
 
     @property
-    def _shape(self) -> tuple[int, int, int, int]:
-        return self._nodes, len(self.features), self.bins, 3
+    def _histogram_shape(self) -> tuple[int, int, int, int]:
+        return self._max_nodes_per_level, len(self.features), self.bins, 3
 
     @property
     def _grown_count(self) -> int:
+        """Return how many numbers encode the ensemble: the count of levels, the splits, leaves and feature gains."""
         return 1 + self.trees * ((2 << self.depth) - 1) + len(self.features)
 
     @property
-    def _added(self) -> int:
-        return math.prod(self._shape) + self.flow_count
+    def _own_totals_count(self) -> int:
+        """Return how many totals come from an organisation's own records: histogram entries and participant counts."""
+        return math.prod(self._histogram_shape) + self.flow_count
 
     @property
     def count(self) -> int:
         """Return how many totals an organisation sends."""
-        return self._grown_count + self._added
+        return self._grown_count + self._own_totals_count
 
     @property
     def size(self) -> int:
-        """Return how many numbers the model has."""
-        return _GROWN_WIDTH * self._grown_count + self.width * self._added
+        """Return the length of the model's vector, which holds the digits of the trees and the histograms."""
+        return _GROWN_WIDTH * self._grown_count + self.width * self._own_totals_count
 
     @property
     def secrets(self) -> int:
         """Return the number of secret bytes that randomise an organisation's digits; see `encoding.py`."""
-        return self._added * (self.width - 1)
+        return self._own_totals_count * (self.width - 1)
 
     @cached_property
     def _empty_ensemble(self) -> Ensemble:
@@ -193,10 +200,10 @@ class Trees(Study):
         if not 0 <= grown.levels < self.rounds or grown.splits.min() < 0 or grown.splits.max() > codes:
             raise trees_mismatch_error()
         added = encoding.totals(model[border:], self.organisations, self.width)
-        return grown, added[: math.prod(self._shape)].reshape(self._shape)
+        return grown, added[: math.prod(self._histogram_shape)].reshape(self._histogram_shape)
 
     def grown(self, model: Model | None) -> Ensemble:
-        """Return the trees including the level that follows from a committed model; no trees for None.
+        """Return a committed model's trees, grown by one level from its histograms; no trees if `model` is None.
 
         Raises:
             StudyError: The organisations wrote different trees (FL-MODEL-TREES).
@@ -204,31 +211,31 @@ class Trees(Study):
         return self._empty_ensemble if model is None else self._grow(*self.written(model))
 
     def follows(self, before: Model | None, model: Model) -> bool:
-        """Return whether all have written the trees that follow from the model before."""
+        """Return whether the trees stored in `model` are those that the previous round's model `before` yields."""
         try:
             return self.written(model)[0] == self.grown(before)
         except StudyError:
             return False
 
     def _grow(self, grown: Ensemble, histograms: Integers) -> Ensemble:
-        """Add one level."""
+        """Return the ensemble with one more tree level, whose splits and leaves are chosen from the histograms."""
         tree, level = divmod(grown.levels, self.depth)
         splits, leaves, gains = grown.splits.copy(), grown.leaves.copy(), grown.gains.copy()
         below = 1 << (self.depth - level - 1)  # leaves on each side of a node
         for node in range(1 << level):
             histogram = histograms[node]
-            split, gain, sides = self._split(histogram)
+            split, gain, sides = self._best_split(histogram)
             splits[tree, (1 << level) - 1 + node] = split
             if split:
                 gains[(split - 1) // self.bins] += round(gain * 2.0 ** (_GAIN_BITS - BITS))
             for side, (gradient, hessian, count) in enumerate(sides):
                 if count:
                     start = (2 * node + side) * below
-                    leaves[tree, start : start + below] = self._leaf(gradient, hessian)
+                    leaves[tree, start : start + below] = self._leaf_value(gradient, hessian)
         return Ensemble(grown.levels + 1, splits, leaves, gains)
 
-    def _split(self, histogram: Integers) -> tuple[int, float, list[tuple[int, int, int]]]:
-        """Return the best split of a node, its gain, and the sums `(g, h, n)` of both sides."""
+    def _best_split(self, histogram: Integers) -> tuple[int, float, list[tuple[int, int, int]]]:
+        """Return a node's best split, its gain, and the sums of gradient, hessian and count on both sides."""
         penalty, least = self.penalty * 2.0**BITS, self.terms.schema.least
         total = histogram[0].sum(axis=0)
         left = histogram.cumsum(axis=1)[:, :-1]
@@ -244,17 +251,22 @@ class Trees(Study):
         gain = np.where(allowed, gain, 0.0)
         best = int(gain.argmax())  # the first of equals
         if gain.reshape(-1)[best] <= 0:
-            return 0, 0.0, [_sums(total), (0, 0, 0)]
+            return 0, 0.0, [_gradient_hessian_count(total), (0, 0, 0)]
         feature, last = divmod(best, self.bins - 1)
         code = 1 + feature * self.bins + last
-        return code, float(gain[feature, last]), [_sums(left[feature, last]), _sums(right[feature, last])]
+        return (
+            code,
+            float(gain[feature, last]),
+            [_gradient_hessian_count(left[feature, last]), _gradient_hessian_count(right[feature, last])],
+        )
 
-    def _leaf(self, gradient: int, hessian: int) -> int:
+    def _leaf_value(self, gradient: int, hessian: int) -> int:
+        """Return a leaf's value, `-rate * gradient / (hessian + penalty)`, in steps of 2^-20."""
         return round(-self.rate * gradient / (hessian + self.penalty * 2.0**BITS) * float(1 << BITS))
 
     @property
     def start(self) -> int:
-        """Return the base margin in steps of 2^-20: the overall log-odds, or 0, the mean of a scaled number."""
+        """Return the initial prediction in steps of 2^-20: the overall log-odds, or 0 for a standardised number."""
         if isinstance(self.target, Number):
             return 0
         _, no, yes = (self.terms.counts or {self.target.name: (0, 1, 1)})[self.target.name]
@@ -262,7 +274,7 @@ class Trees(Study):
 
     @property
     def required(self) -> tuple[str, ...]:
-        """Return the outcome's column."""
+        """Return the columns in which a missing value excludes a record: only the outcome."""
         return (self.target.name,)
 
     def usable(self, table: Table) -> Table:
@@ -274,7 +286,7 @@ class Trees(Study):
         return np.stack([feature.bins(table) for feature in self.features])
 
     def paths(self, splits: Integers, binned: Integers, levels_: int) -> Integers:
-        """Return in which node of a level each record is, `[records]`."""
+        """Return the index of the node that each record reaches after `levels_` levels of a tree, `[records]`."""
         node = np.zeros(binned.shape[1], np.int64)
         records = np.arange(binned.shape[1])
         for level in range(levels_):
@@ -282,6 +294,7 @@ class Trees(Study):
         return node
 
     def _goes_right(self, code: Integers, binned: Integers, records: Integers) -> Integers:
+        """Return 1 for each record that its node's split sends to the right child, otherwise 0."""
         feature, last = np.divmod(np.maximum(code - 1, 0), self.bins)
         return np.asarray((code > 0) & (binned[feature, records] > last), np.int64)
 
@@ -301,7 +314,7 @@ class Trees(Study):
             outcomes: Outcomes: 0 and 1, or scaled numbers.
             margins: Each record's margin from all complete trees, in steps of 2^-20.
         """
-        sums = np.zeros(self._shape, np.int64)
+        sums = np.zeros(self._histogram_shape, np.int64)
         if len(outcomes) < self.terms.schema.least:
             return sums
         tree, level = divmod(grown.levels, self.depth)
@@ -313,11 +326,11 @@ class Trees(Study):
             gradient, hessian = yes - outcomes, yes * (1 - yes)
         weights = [np.rint(part * 2.0**BITS) for part in (gradient, hessian)] + [np.ones_like(outcomes)]
         nodes = self._counted_nodes(grown.splits[tree], binned, level)
-        size = self._nodes * self.bins
+        size = self._max_nodes_per_level * self.bins
         for feature, bins in enumerate(binned):
             indices = nodes * self.bins + bins
             for part, weight in enumerate(weights):  # whole numbers below 2^53 add up exactly
-                added = np.bincount(indices, weight, size).reshape(self._nodes, self.bins)
+                added = np.bincount(indices, weight, size).reshape(self._max_nodes_per_level, self.bins)
                 sums[:, feature, :, part] = added.astype(np.int64)
         return merge_small_bins(sums, self.terms.schema.least)
 
@@ -339,7 +352,7 @@ class Trees(Study):
             binned, outcomes = self.binned(table), self.answers(table)
             if self.strict and len(table):
                 binned, outcomes = microaggregate(
-                    binned, outcomes, self._weights(binned, outcomes), self.terms.schema.least
+                    binned, outcomes, self._local_feature_importance(binned, outcomes), self.terms.schema.least
                 )
             self._own = _LocalRecords(table, binned, outcomes, np.full(len(table), self.start, np.int64))
         own, complete_trees = self._own, grown.levels // self.depth
@@ -348,7 +361,7 @@ class Trees(Study):
         histograms = self.histograms(grown, own.binned, own.answers, own.margins)
         return np.concatenate([grown.numbers(), histograms.reshape(-1), np.array(self.flow_totals(), np.int64)])
 
-    def _weights(self, binned: Integers, outcomes: Float64) -> Float64:
+    def _local_feature_importance(self, binned: Integers, outcomes: Float64) -> Float64:
         """Return each feature's importance, from a few trees that the organisation grows locally and never sends."""
         fields = {name: value for name, value in self.fields.items() if name not in ("strict", FLOW)}
         local = Trees(self.kind, fields | {"organisations": 1, "trees": _IMPORTANCE_TREES}, without_privacy(self.terms))
@@ -361,13 +374,16 @@ class Trees(Study):
         return np.asarray(np.sqrt(grown.gains / max(1.0, float(grown.gains.sum()))), np.float64)
 
     def digits(self, totals: Integers, secret: Secret | None) -> Float64:
-        """Return the digits of the shared trees without a secret, followed by those of the histograms with it."""
+        """Encode an organisation's update as base-256 digits: the trees, then the histograms.
+
+        Only the histograms' digits are randomised with `secret`; the trees are the same for all organisations.
+        """
         grown, own = totals[: self._grown_count], totals[self._grown_count :]
         hidden = None if secret is None else secret.reshape(len(own), -1)
         return np.concatenate([encoding.digits(grown, _GROWN_WIDTH), encoding.digits(own, self.width, hidden)])
 
     def answers(self, table: Table) -> Float64:
-        """Return the outcomes: 0 and 1, or scaled numbers."""
+        """Return each record's outcome: 0 or 1 for a yes-no target, or the standardised value of a numeric one."""
         values = in_units(self.target, table.values[self.target.name])
         if not isinstance(self.target, Number):
             return values
@@ -379,7 +395,7 @@ class Trees(Study):
         return np.asarray((self.start + self.margins(self.grown(model), self.binned(table))) * 2.0**-BITS)
 
     def predictions(self, model: Model, table: Table) -> Float64:
-        """Return probabilities of yes, or numbers in the schema's unit."""
+        """Return each record's predicted probability of "yes", or its predicted value in the target's unit."""
         margins = self.margins_of(model, table)
         if not isinstance(self.target, Number):
             return np.asarray(0.5 * (1 + np.tanh(0.5 * margins)))
@@ -394,7 +410,7 @@ class Trees(Study):
         )
 
     def scorecard(self, grown: Ensemble) -> Scorecard:
-        """Return what each bin adds in trees of depth 1."""
+        """Convert trees of depth 1 to a scorecard, which holds the points that each bin of each feature adds."""
         added = np.zeros((len(self.features), self.bins))
         base = self.start * 2.0**-BITS
         for tree in range(grown.levels):
@@ -440,7 +456,8 @@ class Trees(Study):
         )
 
 
-def _sums(side: Integers) -> tuple[int, int, int]:
+def _gradient_hessian_count(side: Integers) -> tuple[int, int, int]:
+    """Return the summed gradient, hessian and record count of one side of a split as a tuple."""
     gradient, hessian, count = side.tolist()
     return gradient, hessian, count
 
@@ -455,5 +472,8 @@ def trees_mismatch_error() -> StudyError:
 
 
 def without_privacy(terms: DataSpec) -> DataSpec:
-    """Return the terms with a minimum cell size of 1, for local trees and for comparison with other programs."""
+    """Return the data specification with a minimum cell size of 1, which turns off the merging of small bins.
+
+    It is used for local trees and for comparison with other programs.
+    """
     return replace(terms, schema=replace(terms.schema, least=1))

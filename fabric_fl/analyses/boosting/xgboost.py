@@ -1,4 +1,4 @@
-"""Trees as the JSON that XGBoost loads, with columns in the schema's units and missing values as NaN.
+"""Export boosted trees as XGBoost's JSON model, with columns in the schema's units and missing values as NaN.
 
 References:
     https://xgboost.readthedocs.io/en/stable/tutorials/saving_model.html: the fields of a model's JSON.

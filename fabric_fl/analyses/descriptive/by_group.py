@@ -44,10 +44,12 @@ class Groups(MultiRoundStudy):
     rounds = 3
 
     def _read(self, options: Options) -> None:
+        """Read the options of a Table 1: its version, the columns to describe and the grouping column `by`."""
         self.version = options.whole("v", OF_PATIENTS, VERSION, OF_PATIENTS)
         self._names, self._by = options.names("columns"), options.name("by")
 
     def _prepare(self) -> None:
+        """Check the grouping column and the described columns against the schema, and list the table's variables."""
         known = {column.name: column for column in self.terms.schema.columns}
         by = known.get(self._by or "")
         if by is None or not levels(by):
@@ -68,7 +70,7 @@ class Groups(MultiRoundStudy):
         self.fields |= {"v": self.version, "columns": names, "by": by.name}
 
     def check(self) -> None:
-        """Accept any initial counts."""
+        """Do nothing, because a Table 1 needs no minimum number of outcomes in the initial counts."""
 
     @property
     def columns_read(self) -> tuple[str, ...]:
@@ -78,20 +80,22 @@ class Groups(MultiRoundStudy):
 
     @property
     def left_out(self) -> str:
-        """Return the reason why an organisation's other records are excluded."""
-        return f"others have no value of {self.by.name}, or are of an organisation with fewer than {self._least}"
+        """Return a phrase that explains why some of an organisation's records are excluded from the Table 1."""
+        return (
+            f"others have no value of {self.by.name}, or are of an organisation with fewer than {self._min_cell_size}"
+        )
 
     @property
-    def _least(self) -> int:
+    def _min_cell_size(self) -> int:
         return self.terms.schema.least
 
     @property
     def _group_count_totals(self) -> int:
-        """Return the number of counts of groups, and of values within groups, in the first round."""
+        """Return how many first-round totals count people: one per group, and one per variable within each group."""
         return levels(self.by) * (len(self.values) + 1)
 
     @property
-    def _sizes(self) -> tuple[int, int, int]:
+    def _totals_per_round(self) -> tuple[int, int, int]:
         """Return the number of totals in each of the three rounds."""
         groups, numbers = levels(self.by), len(self.numbers)
         counted = self._group_count_totals + (numbers * CELLS + 1 if self.version >= OF_PATIENTS else 0)
@@ -100,19 +104,19 @@ class Groups(MultiRoundStudy):
     @property
     def length(self) -> int:
         """Return the length of the shared state: the phase, and the combined totals of earlier rounds."""
-        return 1 + sum(self._sizes[:2])
+        return 1 + sum(self._totals_per_round[:2])
 
     @property
     def max_totals(self) -> int:
         """Return the maximum number of totals in a round."""
-        return max(self._sizes)
+        return max(self._totals_per_round)
 
     def expected_state(self, before: Model | None) -> Float64:
         """Return the shared state that every organisation must write after the model `before`."""
         if before is None:
             return np.zeros(self.length)
         shared_state, combined = self.unpack_model(before)
-        counted, added, _ = self._sizes
+        counted, added, _ = self._totals_per_round
         after, phase = shared_state.copy(), int(shared_state[0])
         if phase == COUNTING:
             after[1 : 1 + counted] = [float(total) for total in combined[:counted].tolist()]
@@ -123,13 +127,13 @@ class Groups(MultiRoundStudy):
 
     @property
     def required(self) -> tuple[str, ...]:
-        """Return the column of the groups."""
+        """Return the columns in which a missing value excludes a record: only the grouping column."""
         return (self.by.name,)
 
     def usable(self, table: Table) -> Table:
         """Return the records whose group is known, if there are enough of them."""
         known = table.given(self.by.name)
-        records = table.take(known if np.count_nonzero(known) >= self._least else np.zeros_like(known))
+        records = table.take(known if np.count_nonzero(known) >= self._min_cell_size else np.zeros_like(known))
         return of_enough_people(records) if self.version >= OF_PATIENTS else records
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
@@ -138,23 +142,25 @@ class Groups(MultiRoundStudy):
         if self.version >= OF_PATIENTS:
             table = one_per_patient(table, self.by.name, None if plan is None else plan.model.get("time"))
         if shared_state[0] == COUNTING:
-            return self.pack_update(shared_state, self._count(table))
+            return self.pack_update(shared_state, self._first_round_counts(table))
         publishable = self._publishable(shared_state)
         own = (
-            self._add(table, publishable, shared_state)
+            self._second_round_sums(table, publishable, shared_state)
             if shared_state[0] == ADDING
-            else self._rank(table, publishable, shared_state)
+            else self._rank_sums(table, publishable, shared_state)
         )
         return self.pack_update(shared_state, encoding.steps(own, BITS))
 
-    def _people(self, table: Table) -> PeopleCounter:
-        return PeopleCounter(table, self._least, self.chance)
+    def _people_counter(self, table: Table) -> PeopleCounter:
+        """Return a counter that rounds the numbers of people in an organisation's table before they are sent."""
+        return PeopleCounter(table, self._min_cell_size, self.chance)
 
-    def _groups(self, table: Table) -> list[Mask]:
+    def _group_masks(self, table: Table) -> list[Mask]:
+        """Return a boolean mask of the records for each level of the grouping column."""
         return [np.asarray(table.values[self.by.name] == level) for level in range(levels(self.by))]
 
     def _value_masks(self, table: Table) -> list[tuple[str, Mask]]:
-        """Return a label and a mask of the records for each value: a number that is known, or a level."""
+        """Return (label, record mask) for each variable: records that have a numeric column's value, or a level."""
         return [
             (
                 f"{column.name} {level}",
@@ -163,42 +169,52 @@ class Groups(MultiRoundStudy):
             for column, level in self.values
         ]
 
-    def _count(self, table: Table) -> encoding.Integers:
-        people, counts = self._people(table), list[int]()
-        for number, group in enumerate(self._groups(table)):
+    def _first_round_counts(self, table: Table) -> encoding.Integers:
+        """Return an organisation's rounded counts of people per group, per variable and group, and per bin."""
+        people, counts = self._people_counter(table), list[int]()
+        for number, group in enumerate(self._group_masks(table)):
             label = f"{self.by.name} {number}"
             counts.append(people.encoded_count(group, label))
             counts += [people.encoded_count(group & has, f"{label}|{value}") for value, has in self._value_masks(table)]
         if self.version >= OF_PATIENTS:
             for column in self.numbers:
-                counts += self._in_cells(table, column, first_ends(self.terms, column), table.given(column.name), "all")
+                counts += self._rounded_histogram(
+                    table, column, first_ends(self.terms, column), table.given(column.name), "all"
+                )
             counts.append(int(table.by_group().max(initial=-1) + 1 < len(table)))
         return np.array(counts, object)
 
-    def _in_cells(self, table: Table, column: Number, ends: Sequence[int], chosen: Mask, label: str) -> list[int]:
-        """Return rounded counts of some records in the cells with these ends."""
+    def _rounded_histogram(
+        self, table: Table, column: Number, ends: Sequence[int], chosen: Mask, label: str
+    ) -> list[int]:
+        """Return a histogram of a numeric column over the `chosen` records, with rounded counts."""
         counts = np.bincount(np.searchsorted(ends[1:-1], table.values[column.name][chosen]), minlength=CELLS)
         return round_series(counts.tolist(), f"{label}|{column.name} cells", self.chance)
 
     def _ends(self, column: Number, shared_state: Float64) -> list[int]:
-        """Return the ends of a number's cells in the second round."""
+        """Return the boundaries of a numeric column's second-round histogram cells, refined from the first round."""
         start = 1 + self._group_count_totals + self.numbers.index(column) * CELLS
         return next_ends(
             first_ends(self.terms, column), [round(count) for count in shared_state[start : start + CELLS]]
         )
 
     def _edges(self, column: Number, shared_state: Float64) -> Float64:
-        """Return where a number's cells begin and where the last one ends, in its unit, `[CELLS + 1]`."""
+        """Return the edges of a numeric column's histogram cells, in the column's unit, `[CELLS + 1]`."""
         if self.version < OF_PATIENTS:
             return np.linspace(float(column.low), float(column.high), CELLS + 1)
         ends = self._ends(column, shared_state)
         return (np.pad(ends, (0, CELLS + 1 - len(ends)), "edge") + 0.5) / 10.0**column.decimals
 
     def _publishable(self, shared_state: Float64) -> Mask:
-        """Return a mask of the publishable `[groups, values]`, such that no small count follows by subtraction."""
+        """Return a mask, `[groups, values]`, of the table cells that may be published.
+
+        Small cells are suppressed, and so are cells from which a small count would follow by subtraction.
+        """
         counted = shared_state[1 : 1 + self._group_count_totals].astype(np.int64)
         counts = GroupCounts.of(counted.astype(object))
-        enough, sizes = (part.reshape(levels(self.by), -1) for part in (counts.enough(self._least), counts.sizes))
+        enough, sizes = (
+            part.reshape(levels(self.by), -1) for part in (counts.enough(self._min_cell_size), counts.sizes)
+        )
         publishable = enough[:, 1:] & enough[:, :1]
         for column in self.columns:
             places = [place for place, (other, _) in enumerate(self.values) if other is column]
@@ -209,24 +225,27 @@ class Groups(MultiRoundStudy):
             # Secondary suppression: the suppressed levels' total follows from the group's size.
             while shown and len(shown) < len(places):
                 suppressed = [place for place in places if place not in shown]
-                if (sizes[groups][:, [place + 1 for place in suppressed]].sum(axis=1) >= 2 * self._least).all():
+                if (sizes[groups][:, [place + 1 for place in suppressed]].sum(axis=1) >= 2 * self._min_cell_size).all():
                     break
                 shown.remove(min(shown, key=lambda place: int(sizes[groups, place + 1].min())))
             for place in places:
                 publishable[:, place] &= place in shown
         return np.asarray(publishable)
 
-    def _scaled(self, column: Number, table: Table) -> Float64:
+    def _standardised_values(self, column: Number, table: Table) -> Float64:
+        """Return a numeric column's values, centred and scaled as the task's data specification says."""
         center, scale = map(float, self.terms.scaling[column.name])
         return (in_units(column, table.values[column.name]) - center) / scale
 
-    def _of_cell(self, column: Number, table: Table) -> npt.NDArray[np.int64]:
+    def _equal_width_cell_indices(self, column: Number, table: Table) -> npt.NDArray[np.int64]:
+        """Return each record's index among equally wide histogram cells over a numeric column's range."""
         low, high = float(column.low), float(column.high)
         share = (in_units(column, table.values[column.name]) - low) / ((high - low) or 1.0)
         return np.clip((share * CELLS).astype(np.int64), 0, CELLS - 1)
 
-    def _add(self, table: Table, publishable: Mask, shared_state: Float64) -> Float64:
-        people, groups, has = self._people(table), self._groups(table), dict(self._value_masks(table))
+    def _second_round_sums(self, table: Table, publishable: Mask, shared_state: Float64) -> Float64:
+        """Return an organisation's moments, level counts and histograms per group, for the publishable table cells."""
+        people, groups, has = self._people_counter(table), self._group_masks(table), dict(self._value_masks(table))
         moments = np.zeros((len(self.numbers), len(groups), 3))
         cells = np.zeros((len(self.numbers), len(groups), CELLS))
         counts = np.zeros((len(groups), len(self.values)))
@@ -238,30 +257,31 @@ class Groups(MultiRoundStudy):
                 if not isinstance(column, Number):
                     counts[number, place] = np.count_nonzero(chosen)
                     continue
-                index, x = self.numbers.index(column), self._scaled(column, table)[chosen]
+                index, x = self.numbers.index(column), self._standardised_values(column, table)[chosen]
                 moments[index, number] = len(x), x.sum(), (x * x).sum()
                 if self.version >= OF_PATIENTS:
                     ends, label = self._ends(column, shared_state), f"{self.by.name} {number}"
-                    cells[index, number] = self._in_cells(table, column, ends, chosen, label)
+                    cells[index, number] = self._rounded_histogram(table, column, ends, chosen, label)
                     continue
-                of_cell = self._of_cell(column, table)
+                of_cell = self._equal_width_cell_indices(column, table)
                 for cell in np.unique(of_cell[chosen]).tolist():
                     label = f"{self.by.name} {number}|{column.name} cell {cell}"
                     cells[index, number, cell] = people.rounded(chosen & (of_cell == cell), label)
         return np.concatenate([moments.reshape(-1), counts.reshape(-1), cells.reshape(-1)])
 
-    def _cells(self, shared_state: Float64) -> Float64:
+    def _combined_histograms(self, shared_state: Float64) -> Float64:
+        """Return all organisations' summed histogram counts from the shared state, `[numbers, groups, CELLS]`."""
         count = len(self.numbers) * levels(self.by) * CELLS
         return shared_state[len(shared_state) - count :].reshape(len(self.numbers), levels(self.by), CELLS)
 
-    def _rank(self, table: Table, publishable: Mask, shared_state: Float64) -> Float64:
+    def _rank_sums(self, table: Table, publishable: Mask, shared_state: Float64) -> Float64:
         """Return an organisation's sums of ranks, from 0 to 1, interpolated from the combined cell counts."""
-        groups, sums = self._groups(table), np.zeros((len(self.numbers), levels(self.by) + 1))
+        groups, sums = self._group_masks(table), np.zeros((len(self.numbers), levels(self.by) + 1))
         for place, (column, _) in enumerate(self.values):
             if not isinstance(column, Number):
                 continue
             index, known = self.numbers.index(column), table.given(column.name)
-            cumulative = np.concatenate([[0.0], np.cumsum(self._cells(shared_state)[index].sum(axis=0))])
+            cumulative = np.concatenate([[0.0], np.cumsum(self._combined_histograms(shared_state)[index].sum(axis=0))])
             if not cumulative[-1]:
                 continue
             ranks = np.interp(
@@ -277,7 +297,7 @@ class Groups(MultiRoundStudy):
         return sums.reshape(-1)
 
     def report(self, model: Model) -> Report:
-        """Return the table of groups."""
+        """Return the Table 1 of a committed model, or a placeholder if the rounds are not complete."""
         shared_state, combined = self.unpack_model(model)
         if shared_state[0] != RANKING:
             return Report("The groups are counted, and not described yet.", (), (), ())
@@ -290,7 +310,7 @@ class Groups(MultiRoundStudy):
         """Return the combined totals of all three rounds."""
         groups, numbers = levels(self.by), len(self.numbers)
         counted = GroupCounts.of(shared_state[1 : 1 + self._group_count_totals].astype(np.int64).astype(object))
-        reader = Reader(shared_state[1 + self._sizes[0] :])
+        reader = Reader(shared_state[1 + self._totals_per_round[0] :])
         return Table1Totals(
             terms=self.terms,
             by=self.by,
@@ -301,8 +321,8 @@ class Groups(MultiRoundStudy):
             publishable=self._publishable(shared_state),
             moments=reader.take(3 * numbers * groups).reshape(numbers, groups, 3),
             counts=reader.take(groups * len(self.values)).reshape(groups, -1),
-            cells=self._cells(shared_state),
-            ranks=encoding.from_steps(combined[: self._sizes[2]], BITS).reshape(numbers, groups + 1),
+            cells=self._combined_histograms(shared_state),
+            ranks=encoding.from_steps(combined[: self._totals_per_round[2]], BITS).reshape(numbers, groups + 1),
             edges=tuple(self._edges(column, shared_state) for column in self.numbers),
-            are_independent=self.version < OF_PATIENTS or not shared_state[self._sizes[0]],
+            are_independent=self.version < OF_PATIENTS or not shared_state[self._totals_per_round[0]],
         )

@@ -18,14 +18,14 @@ _PEOPLE_PER_CELL = 20  # unless that gives fewer than the minimum of cells
 
 
 def first_ends(terms: DataSpec, column: Number) -> list[int]:
-    """Return the ends of the cells that follow from the initial counts, whose cells are equally wide."""
+    """Return a numeric column's first quantile bin boundaries, estimated from the equal-width initial histogram."""
     low, high = column.bounds
     ends = [low - 1, *(low - 1 - (low - high) * cell // CELLS for cell in range(1, CELLS)), high]
     return next_ends(ends, [0] * CELLS if terms.counts is None else terms.counts[column.name][1:])
 
 
 def next_ends(ends: Sequence[int], people: Sequence[int]) -> list[int]:
-    """Return the ends of at most `CELLS` cells with about equally many people.
+    """Refine a histogram's boundaries into at most `CELLS` cells with about equally many people.
 
     A value that many people have gets its own cell, and the ranges without people at both sides get theirs.
 

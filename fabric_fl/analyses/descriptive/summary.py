@@ -35,10 +35,12 @@ class Description(MultiRoundStudy):
     rounds = 2
 
     def _read(self, options: Options) -> None:
+        """Read the options of the summary statistics: the version and the columns to describe."""
         options.whole("v", VERSION, VERSION, VERSION)
         self._names = options.names("columns")
 
     def _prepare(self) -> None:
+        """Look up the columns to describe in the schema, and build the design matrix of their variables."""
         self.columns = chosen_columns(self.terms.schema, self._names)
         names = [column.name for column in self.columns]
         # Missing values are counted separately.
@@ -48,19 +50,19 @@ class Description(MultiRoundStudy):
         self.fields |= {"v": VERSION, "columns": names}
 
     def check(self) -> None:
-        """Accept any initial counts."""
+        """Do nothing, because summary statistics need no minimum number of outcomes in the initial counts."""
 
     @property
     def left_out(self) -> str:
-        """Return the reason why an organisation's other records are excluded."""
+        """Return a phrase that says how many records an organisation needs to take part."""
         return f"an organisation takes part with {self.terms.schema.least} or more"
 
     @cached_property
-    def _pairs(self) -> tuple[tuple[int, int], ...]:
+    def _column_index_pairs(self) -> tuple[tuple[int, int], ...]:
         return tuple(combinations(range(len(self.columns)), 2))
 
     @cached_property
-    def _of(self) -> tuple[int, ...]:
+    def _source_column_indices(self) -> tuple[int, ...]:
         """Return the index of the table column from which each variable is made."""
         names = [column.name for column in self.columns]
         return tuple(names.index(term.factors[0].column.name) for term in self.design.terms.terms)
@@ -68,7 +70,7 @@ class Description(MultiRoundStudy):
     @property
     def length(self) -> int:
         """Return the length of the shared state, which holds the first round's counts."""
-        return 1 + self.design.groups + len(self.columns) + 2 * len(self._pairs)
+        return 1 + self.design.groups + len(self.columns) + 2 * len(self._column_index_pairs)
 
     @property
     def max_totals(self) -> int:
@@ -84,24 +86,27 @@ class Description(MultiRoundStudy):
         """Return an organisation's update: the shared state, followed by its counts or sums."""
         shared_state = self.expected_state(before)
         return self.pack_update(
-            shared_state, self._sums(table, self.counted(shared_state)) if before is not None else self._count(table)
+            shared_state,
+            self._sums(table, self.counted(shared_state)) if before is not None else self._first_round_counts(table),
         )
 
-    def _count(self, table: Table) -> encoding.Integers:
-        people, known = PeopleCounter(table, self.terms.schema.least, self.chance), self._known(table)
+    def _first_round_counts(self, table: Table) -> encoding.Integers:
+        """Return an organisation's counts of records, people per level, and missing values per column and pair."""
+        people, known = PeopleCounter(table, self.terms.schema.least, self.chance), self._non_missing_masks(table)
         counts = [len(table), *self.design.count(table, people, any_sums=True)]
         names = [column.name for column in self.columns]
         counts += [
             people.encoded_count(~given, f"{name} lacking", exactly_none=True)
             for name, given in zip(names, known, strict=True)
         ]
-        for first, second in self._pairs:
+        for first, second in self._column_index_pairs:
             for present, absent in ((first, second), (second, first)):
                 label = f"{names[present]} known, {names[absent]} lacking"
                 counts.append(people.encoded_count(known[present] & ~known[absent], label, exactly_none=True))
         return np.array(counts, object)
 
-    def _known(self, table: Table) -> list[Mask]:
+    def _non_missing_masks(self, table: Table) -> list[Mask]:
+        """Return, for each described column, a mask of the records that have a value in it."""
         return [table.given(column.name) for column in self.columns]
 
     def counted(self, shared_state: Float64) -> SummaryCounts:
@@ -112,10 +117,10 @@ class Description(MultiRoundStudy):
         gaps = GroupCounts.of(reader.take(len(self.columns)))
         filled = (gaps.sizes > 0) & (gaps.sizes < 2 * least)
         fine = gaps.enough(least) | (gaps.sizes == 0)
-        cells = GroupCounts.of(reader.take(2 * len(self._pairs)))
+        cells = GroupCounts.of(reader.take(2 * len(self._column_index_pairs)))
         cells_fine = iter((cells.enough(least) | (cells.sizes == 0)).tolist())
         together = np.ones((len(self.columns), len(self.columns)), np.bool_)
-        for first, second in self._pairs:
+        for first, second in self._column_index_pairs:
             # The records in one column's sums but not in the joint sums must not be few.
             for one, other in ((first, second), (second, first)):
                 cell = next(cells_fine)
@@ -125,15 +130,15 @@ class Description(MultiRoundStudy):
         return SummaryCounts(self.terms, self.columns, self.design, records, verdicts, lacking, filled, together)
 
     def _sums(self, table: Table, counts: SummaryCounts) -> encoding.Integers:
-        """Return the sums of the kept variables, for each pair over the records that have both values."""
-        count, of = len(self.design), list(self._of)
+        """Return an organisation's sums, squares and products of variables, over pairwise complete records."""
+        count, of = len(self.design), list(self._source_column_indices)
         upper = np.triu_indices(count)
         known, values, squares, products = (np.zeros((count, count)) for _ in range(4))
         table = self.design.merge_small_levels(table, counts.verdicts.why)
         means = self._means(table)
         for rows in chunk_slices(len(table)):
             x = self.design.terms.matrix(table, rows)
-            given = np.column_stack([mask[rows] for mask in self._known(table)])[:, of]
+            given = np.column_stack([mask[rows] for mask in self._non_missing_masks(table)])[:, of]
             x = np.where(given, x, means)
             included = (given | counts.filled[of]).astype(np.float64)
             x *= included
@@ -153,14 +158,16 @@ class Description(MultiRoundStudy):
         """Return the organisation's mean of each variable."""
         total, number = np.zeros(len(self.design)), np.zeros(len(self.design))
         for rows in chunk_slices(len(table)):
-            given = np.column_stack([mask[rows] for mask in self._known(table)])[:, list(self._of)]
+            given = np.column_stack([mask[rows] for mask in self._non_missing_masks(table)])[
+                :, list(self._source_column_indices)
+            ]
             total += np.where(given, self.design.terms.matrix(table, rows), 0.0).sum(axis=0)
             number += given.sum(axis=0)
         means: Float64 = total / np.maximum(number, 1)
         return means
 
     def report(self, model: Model) -> Report:
-        """Return the table of columns, with the correlation of each with each."""
+        """Return the table of summary statistics: each column's mean, standard deviation and correlations."""
         shared_state, combined = self.unpack_model(model)
         if not shared_state.any():
             return Report("The data are counted, and not added up yet (round 1).", (), (), ())

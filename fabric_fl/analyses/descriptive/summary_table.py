@@ -60,7 +60,7 @@ def summary_report(counts: SummaryCounts, totals: Float64, flow: Flow) -> Report
             "deviation",
             *([f"correlation with {target_term}"] if target_term else []),
         ),
-        lines=[_line(counts, record, target_term) for record in records],
+        lines=[_format_summary_row(counts, record, target_term) for record in records],
         records=records,
         facts={"records": counts.records},
         notes=tuple(_notes(counts)),
@@ -125,7 +125,7 @@ def summed_rows(counts: SummaryCounts) -> list[dict[str, Any]]:
 
 
 def _other_level_indices(counts: SummaryCounts, column: Column, level: int) -> list[int] | None:
-    """Return the kept indicators of a category's other levels if this level is the largest, else None."""
+    """Return the variable indices of a category's other levels if `level` is its reference level, else None."""
     places = counts.design.alternatives.get(column.name, ())
     if not places or counts.verdicts.why[places[level]] != BASE:
         return None
@@ -133,7 +133,7 @@ def _other_level_indices(counts: SummaryCounts, column: Column, level: int) -> l
 
 
 def _why_suppressed(counts: SummaryCounts, name: str) -> str:
-    """Return the reason why a row has no statistics."""
+    """Return the reason why a row of the summary table has no statistics, such as too few records."""
     verdicts, place = counts.verdicts, counts.design.places.get((name,))
     least = counts.terms.schema.least
     if place is not None and verdicts.why[place] == SAME:
@@ -146,14 +146,17 @@ def _why_suppressed(counts: SummaryCounts, name: str) -> str:
 
 
 def _levels(column: Column) -> tuple[int | None, ...]:
-    """Return the levels that get a row: None for a number, only yes for a yes-no column, else all."""
+    """Return a column's levels that get a row in the summary table: None for a number, yes for yes-no, else all."""
     if isinstance(column, Number):
         return (None,)
     return (1,) if isinstance(column, YesNo) else tuple(range(levels(column)))
 
 
 def _variable_and_sign(counts: SummaryCounts, column: Column, level: int | None) -> tuple[int | None, int]:
-    """Return the index of a row's variable if it is kept, and -1 if it indicates the other of two levels, else 1."""
+    """Return the index of the variable behind a summary row (None if suppressed), and the sign to apply to it.
+
+    The sign is -1 if the variable indicates the other of the column's two levels, and otherwise 1.
+    """
     name = column.name if level is None else f"{column.name}: {level_name(column, level)}"
     place, sign = counts.design.places.get((name,)), 1
     if place is None and level is not None:
@@ -171,7 +174,8 @@ def _finite_or_none(value: float) -> float | None:
     return float(value) if math.isfinite(value) else None
 
 
-def _line(counts: SummaryCounts, record: Mapping[str, Any], target: str | None) -> tuple[str, ...]:
+def _format_summary_row(counts: SummaryCounts, record: Mapping[str, Any], target: str | None) -> tuple[str, ...]:
+    """Return one row of the summary table as text: name, count, mean, deviation and correlation with the target."""
     name, mean, deviation = record["term"], record["mean"], record["deviation"]
     column = next((column for column in counts.columns if column.name == name), None)
     if mean is None:
@@ -188,6 +192,7 @@ def _line(counts: SummaryCounts, record: Mapping[str, Any], target: str | None) 
 
 
 def _notes(counts: SummaryCounts) -> Iterator[str]:
+    """Yield the footnotes of the summary table, about correlations, filled-in missing values and merged levels."""
     yield "--format csv has the correlation of each column with each; a pair counts where both are known."
     filled = [column.name for column, few in zip(counts.columns, counts.filled, strict=True) if few]
     if filled:

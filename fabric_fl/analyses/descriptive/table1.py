@@ -64,7 +64,7 @@ class Table1Totals:
 
 
 def table1(combined: Table1Totals, flow: Flow) -> Report:
-    """Return the table of groups."""
+    """Return the Table 1 report from the combined totals: each column's statistics by group, with p-values."""
     names = [level_name(combined.by, level) for level in range(levels(combined.by))]
     plan = combined.terms.plan
     trial = plan is not None and plan.trial and plan.about == combined.by.name
@@ -81,11 +81,12 @@ def table1(combined: Table1Totals, flow: Flow) -> Report:
         lines=lines,
         records=records,
         facts={"records": sum(combined.sizes)},
-        notes=(*_notes(combined, trial=trial), *_missing(combined, flow), *flow.notes),
+        notes=(*_notes(combined, trial=trial), *_missing_value_notes(combined, flow), *flow.notes),
     )
 
 
 def _notes(combined: Table1Totals, *, trial: bool) -> Iterator[str]:
+    """Yield the footnotes of a Table 1: which statistics and tests it shows, and how patients are counted."""
     cells = "rounded counts" if combined.is_of_patients else "64 cells"
     yield f"Numbers: mean (standard deviation), and median (quartiles), which are read from {cells}. Others: how many."
     if combined.is_of_patients and combined.terms.schema.group is not None:
@@ -101,8 +102,11 @@ def _notes(combined: Table1Totals, *, trial: bool) -> Iterator[str]:
         yield "Tests: Welch's, of ranks (Kruskal and Wallis), and of shares Pearson's or, for two by two, Fisher's."
 
 
-def _missing(combined: Table1Totals, flow: Flow) -> Iterator[str]:
-    """Yield how many people lack each value. That follows from the cells and the flow, so it reveals nothing more."""
+def _missing_value_notes(combined: Table1Totals, flow: Flow) -> Iterator[str]:
+    """Yield the footnotes of a Table 1 that say how many people lack a value in each column.
+
+    These numbers follow from the table's cells and the participant flow, so they reveal nothing more.
+    """
     if not flow.is_recorded or not combined.is_of_patients or not combined.are_independent:
         return
     numbers, lacking, hidden = iter(combined.moments[:, :, 0]), [], []
@@ -126,9 +130,9 @@ def _missing(combined: Table1Totals, flow: Flow) -> Iterator[str]:
 def _rows(
     combined: Table1Totals, column: Column, names: list[str], *, tested: bool
 ) -> Iterator[tuple[tuple[str, ...], list[dict[str, Any]]]]:
-    """Yield the lines of a column, each with its records for programs."""
+    """Yield the Table 1 rows of one column, each as formatted cells and as machine-readable records."""
     if isinstance(column, Number):
-        yield from _of_number(combined, column, names, tested=tested)
+        yield from _numeric_column_rows(combined, column, names, tested=tested)
         return
     places = [place for place, (other, _) in enumerate(combined.values) if other is column]
     counts, publishable = combined.counts[:, places], combined.publishable[:, places]
@@ -148,7 +152,7 @@ def _rows(
                 if count is None
                 else f"{count:,.0f}" + ("" if share is None else f" ({share:.1%})")
             )
-            records.append(_record(f"{column.name}: {level}", name, people=count, share=share, p=p))
+            records.append(_statistics_record(f"{column.name}: {level}", name, people=count, share=share, p=p))
         yield (f"{column.name}: {level}", *cells, *([p_value(p) if not number else ""] if tested else [])), records
 
 
@@ -158,17 +162,20 @@ def _has_all_levels(known: np.ndarray[tuple[int], np.dtype[np.bool_]]) -> bool:
 
 
 def _suppressed_cell(combined: Table1Totals) -> str:
+    """Return the text that a Table 1 shows in place of a cell with too few people."""
     return f"fewer than {2 * combined.terms.schema.least} in a group"
 
 
-def _record(term: str, group: str, **values: float | None) -> dict[str, Any]:
+def _statistics_record(term: str, group: str, **values: float | None) -> dict[str, Any]:
+    """Return the machine-readable statistics of one variable in one group, with None for those not given."""
     names = ("people", "mean", "deviation", "lower_quartile", "median", "upper_quartile", "share", "p", "rank_p")
     return {"term": term, "group": group} | {name: values.get(name) for name in names}
 
 
-def _of_number(
+def _numeric_column_rows(
     combined: Table1Totals, column: Number, names: list[str], *, tested: bool
 ) -> Iterator[tuple[tuple[str, ...], list[dict[str, Any]]]]:
+    """Yield a numeric column's two Table 1 rows: mean with standard deviation, and median with quartiles."""
     index = [each for each in combined.columns if isinstance(each, Number)].index(column)
     people, total, squares = combined.moments[index].T
     has_values = people > 1
@@ -187,7 +194,7 @@ def _of_number(
         if not has_values[group]:
             mean_cells.append(_suppressed_cell(combined))
             median_cells.append("")
-            records.append(_record(column.name, name))
+            records.append(_statistics_record(column.name, name))
             continue
         mean, deviation = float(means[group]) * scale + center, float(deviations[group]) * scale
         quartiles = _quartiles(combined.edges[index], combined.cells[index, group])
@@ -198,7 +205,9 @@ def _of_number(
         median_cells.append(f"{middle} ({low} to {high})")
         values = dict(zip(("lower_quartile", "median", "upper_quartile"), quartiles, strict=True))
         records.append(
-            _record(column.name, name, people=float(people[group]), mean=mean, deviation=deviation, p=p, rank_p=rank_p)
+            _statistics_record(
+                column.name, name, people=float(people[group]), mean=mean, deviation=deviation, p=p, rank_p=rank_p
+            )
             | values
         )
     label = f"{column.name}, {column.unit}" if column.unit else column.name
@@ -207,7 +216,7 @@ def _of_number(
 
 
 def _quartiles(edges: Float64, cells: Float64) -> tuple[float, ...]:
-    """Return the quartiles of a group whose values are known by cell."""
+    """Return the lower quartile, median and upper quartile, interpolated from a histogram."""
     if not cells.sum():
         return (math.nan,) * 3
     cumulative = np.concatenate([[0.0], np.cumsum(cells)]) / cells.sum()
@@ -265,4 +274,5 @@ def _fisher(counts: Float64) -> float:
 
 
 def _log_binomial(total: int, chosen: int) -> float:
+    """Return the natural logarithm of the binomial coefficient "`total` choose `chosen`"."""
     return math.lgamma(total + 1) - math.lgamma(chosen + 1) - math.lgamma(total - chosen + 1)

@@ -1,4 +1,4 @@
-"""Take part in the survival curves that a plan adds to its result."""
+"""Take part in the companion task that computes survival curves for a planned analysis."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ from fl_chaincode.records import Task
 
 
 def take_part_in_curves(member: OrganisationContext, task: Task, choices: RunOptions) -> None:
-    """Take part in the survival curves that a task's plan adds, if the other organisations do too."""
+    """Run the organisation's job for the companion task that computes an analysis's survival curves, if any.
+
+    The job stops waiting if the other organisations do not join in time. An error is reported as a notice.
+    """
     try:
         curves = member.outage.call_with_retry(partial(curves_task, member.ledger, member.store, task), choices.stop)
         if curves is not None:

@@ -120,7 +120,7 @@ def select_records(
         flow = (begun and begun.flow) or study.own_flow(available, records, held_out)
         study = study.with_flow(flow)
         if flow.analysed < flow.available:
-            notices.insert(0, f"{flow.sentence} {_protection(choice)}".rstrip())
+            notices.insert(0, f"{flow.sentence} {_differencing_exclusion_notice(choice)}".rstrip())
     elif len(records) < len(available):
         notices.insert(
             0, f"{len(records):,} of {len(available):,} records take part{_why_excluded(study, choice, len(available))}"
@@ -179,7 +179,7 @@ def _apply_differencing_guard(
 def _original_records(
     begun: RecordHashes, whole: Table, study: Study, columns: Sequence[str], studies: DifferencingGuard, name: str
 ) -> tuple[Table, str]:
-    """Return the records with which an analysis began, and a notice if the table has changed since.
+    """Return the records with which an analysis began, and a notice if the table has changed since then.
 
     Raises:
         DataError: The table has changed, and no copy of it was kept (FL-DATA-CHANGED).
@@ -199,7 +199,10 @@ def _original_records(
 
 
 def _defer_corrections(whole: Table, studies: DifferencingGuard) -> tuple[Table, str]:
-    """Return the records with the last analysis's values in columns with too few corrections, and a notice."""
+    """Return the table with small corrections since the last analysis undone, and a notice that says so.
+
+    A column keeps its earlier values until enough patients have new ones that differencing exposes none of them.
+    """
     before = studies.copy()
     if before is None:
         return whole, ""
@@ -229,17 +232,19 @@ def _defer_corrections(whole: Table, studies: DifferencingGuard) -> tuple[Table,
 
 
 def _why_excluded(study: Study, choice: RecordChoice | None, count: int) -> str:
-    """Return the end of the sentence that says how many records take part."""
+    """Return the reason for excluding records, worded to end the sentence that says how many records take part."""
     if choice is None:
         return ": those with which the analysis began."
     if not choice.why:
         return f": {study.left_out}."
     others = study.left_out
-    return f". {_protection(choice)}" + (f" {others[0].upper()}{others[1:]}." if len(choice.taken) < count else "")
+    return f". {_differencing_exclusion_notice(choice)}" + (
+        f" {others[0].upper()}{others[1:]}." if len(choice.taken) < count else ""
+    )
 
 
-def _protection(choice: RecordChoice | None) -> str:
-    """Return which earlier analysis causes exclusions, and how to avoid them; "" if none does."""
+def _differencing_exclusion_notice(choice: RecordChoice | None) -> str:
+    """Return a notice that names the earlier analysis because of which records are excluded; "" if none are."""
     if choice is None:
         return ""
     return choice.why + " `--corrections wait` uses the earlier values instead." * bool(choice.corrected)
@@ -258,6 +263,7 @@ def _count_unique_patients(read: RecordHashes, categorical: Sequence[str]) -> in
 
 
 def _uniqueness_warning(unique: int, categorical: Sequence[str], study: Study) -> str:
+    """Return a warning that some patients have a unique combination of categories, which the totals can reveal."""
     numbers = [name for name in study.columns_read if isinstance(study.terms.schema.column(name), Number)]
     more = numbers[0] if numbers else f"answer to {study.target.name}"
     if len(categorical) == 1:
@@ -298,6 +304,7 @@ def _newcomer_warnings(
 
 
 def _level_masks(records: Table, name: str) -> Iterator[tuple[str, Mask]]:
+    """Yield (level name, record mask) for each level of a categorical or yes-no column."""
     column, values = records.schema.column(name), records.values[name]
     names = ["no", "yes"] if isinstance(column, YesNo) else []
     if isinstance(column, Category):
@@ -314,7 +321,7 @@ def _legacy_digest(task: TrainingTask, private: Path) -> str | None:
 
 
 def _digest(records: Table) -> str:
-    """Return the SHA-256 of records, in whatever order the file has them, as earlier versions kept it."""
+    """Return the SHA-256 of a table's records, independent of row order, in the format of earlier versions."""
     columns = [
         np.where(records.given(name), values.astype(np.int64), np.iinfo(np.int64).min)
         for name, values in sorted(records.values.items())

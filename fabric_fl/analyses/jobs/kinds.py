@@ -1,4 +1,4 @@
-"""The entries with which analyses plug into the table of model kinds, derived from their classes."""
+"""Build the `Kind` entries that register each analysis as a kind of model that tasks can name."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ _LINKED = replace(
 
 
 def kind_of_analysis(name: str, added: Any = None) -> Kind | None:
-    """Return the `Kind` of an analysis; None if what a package adds under this name is not an analysis.
+    """Return the model-kind registry entry of a built-in or plug-in analysis; None if the plug-in is no analysis.
 
     Args:
         name: The kind's name in tasks.
@@ -76,13 +76,13 @@ def kind_of_analysis(name: str, added: Any = None) -> Kind | None:
         return _LINKED
     if name in STUDIES:
         is_planned = "fabric_fl.analyses.jobs.model_kind:has_planned_options"
-        return replace(_of_study(study_class(name)), is_planned=is_planned, **_EXTRA_FIELDS.get(name, {}))
+        return replace(_kind_from_study_class(study_class(name)), is_planned=is_planned, **_EXTRA_FIELDS.get(name, {}))
     study = as_study(added)
-    return None if study is None else _of_study(study)
+    return None if study is None else _kind_from_study_class(study)
 
 
-def _of_study(study: type[Study]) -> Kind:
-    """Return the `Kind` entry that follows from a `Study` class."""
+def _kind_from_study_class(study: type[Study]) -> Kind:
+    """Build the model-kind registry entry for a `Study` class, from its options and whether it can predict."""
     known = replace(_STUDY, fields=study.options, task={**_STUDY.task, **(_ITERATED if study.iterates else {})})
     if study.outputs is Study.outputs:  # It makes no predictions for single records.
         return known

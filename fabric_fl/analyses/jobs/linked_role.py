@@ -71,11 +71,14 @@ class LinkedRole:
 
     @property
     def awaited(self) -> Mapping[str, int]:
-        """How many parties have not posted the present exchange, by the contract function that posts it."""
+        """Return `{"exchanges:Post": n}` while n parties have yet to post their messages for this protocol step.
+
+        The result is empty if no party is awaited.
+        """
         return {"exchanges:Post": self._missing} if self._missing else {}
 
     def act(self, status: TaskStatus) -> bool:
-        """Take the steps that the others wait for; return whether there was one."""
+        """Take this party's next due steps in the linked analysis's protocol; return whether any step was taken."""
         round_, me = status.round, self._part.msp_id
         self._missing = 0
         if status.finished:
@@ -106,7 +109,7 @@ class LinkedRole:
     # ---------------------------------------------------------------- exchanges
 
     def _run_exchanges(self, round_: Round) -> bool:
-        """Run exchanges until one waits for another party; return whether anything was done."""
+        """Post and fetch protocol messages until another party must be awaited; return whether anything was done."""
         if self._round != round_.number and not self._begin(round_):
             return False
         acted = False
@@ -120,14 +123,16 @@ class LinkedRole:
                 self._missing = len(answer.missing)
                 return acted
             if answer.differs:
-                self._dispute(round_, joined("; ", (_discrepancy(name, who) for name, who in answer.differs.items())))
+                self._dispute(
+                    round_, joined("; ", (_describe_discrepancy(name, who) for name, who in answer.differs.items()))
+                )
                 return True
-            self._take(round_, exchange, answer)
+            self._receive_and_advance(round_, exchange, answer)
             acted = True
         return acted
 
     def _begin(self, round_: Round) -> bool:
-        """Start the protocol for a round; return False if the masking keys are not available."""
+        """Start a round's multi-party computation; return False if the masking keys are not available."""
         masking = self._masked.members()
         if masking is None:
             return False
@@ -136,7 +141,7 @@ class LinkedRole:
         entry = part.journal.update(round_.number)
         self._round, self._posted, self._exchange = round_.number, 0, None
         if entry is not None and entry.opened == opened:  # The result was computed before a restart.
-            self._publish(round_)
+            self._publish_update(round_)
             return True
         design = design_of(part.task.model.kind, part.task.model.architecture, part.task.data)
         names = tuple(party_order(round_))
@@ -147,14 +152,17 @@ class LinkedRole:
         return True
 
     def _holder_input(self) -> HolderInput | None:
-        """Return this organisation's input. Its table is read only once."""
+        """Return this organisation's linkage keys and columns for the computation. Its table is read only once."""
         if self._read is None:
             trainer = cast("LinkedTrainer", self._part.trainer)  # the adapter of this role's kinds
             self._read = (trainer.holder_input(self._part.training, self._part.msp_id),)
         return self._read[0]
 
     def _post(self, round_: Round, exchange: Exchange, answer: Exchanged) -> Exchanged:
-        """Post an exchange's digests, then store its messages. After a restart they must match those posted before."""
+        """Post the digests of this party's messages for a protocol step on the ledger, then store the messages.
+
+        After a restart, the digests must match those that were posted before.
+        """
         part, me = self._part, self._part.msp_id
         written = {name: np.ascontiguousarray(numbers.astype("<u8")) for name, numbers in exchange.written.items()}
         digests = {name: hashlib.sha256(numbers.data).hexdigest() for name, numbers in written.items()}
@@ -180,8 +188,8 @@ class LinkedRole:
             part.done(exchange.progress, round_.number)
         return answer if before is not None else part.ledger.exchange(round_.task, round_.number, exchange.number)
 
-    def _take(self, round_: Round, exchange: Exchange, answer: Exchanged) -> None:
-        """Fetch this party's messages of an exchange, then advance to the next exchange or publish the result."""
+    def _receive_and_advance(self, round_: Round, exchange: Exchange, answer: Exchanged) -> None:
+        """Fetch this party's messages of a protocol step, then advance to the next step or publish the result."""
         names = party_order(round_)
         digests = {name: digest for record in answer.records for name, digest in record.digests.items()}
         sizes = {name: size for record in answer.records for name, size in record.sizes.items()}
@@ -189,7 +197,7 @@ class LinkedRole:
             what = "does not belong in" if name in digests else "is missing in"
             raise MessageError(f"{name} {what} exchange {exchange.number}", name, writers(name))
         messages = {
-            name: self._fetch(digests[name], sizes[name], [names[party] for party in writers(name)])
+            name: self._fetch_message(digests[name], sizes[name], [names[party] for party in writers(name)])
             for name in exchange.wanted
         }
         assert self._steps is not None  # They produced this exchange.
@@ -197,18 +205,19 @@ class LinkedRole:
             self._exchange = self._steps.send(Received(messages, sizes, digests))
         except StopIteration as end:
             self._exchange = self._steps = None
-            self._record(round_, end.value)
-            self._publish(round_)
+            self._journal_update(round_, end.value)
+            self._publish_update(round_)
 
-    def _fetch(self, digest: str, size: int, authors: list[str]) -> UInt64:
+    def _fetch_message(self, digest: str, size: int, authors: list[str]) -> UInt64:
+        """Download a protocol message by its digest, retrying until a timeout, and return it as a uint64 array."""
         fetch = partial(self._part.reader.fetch, digest, size, authors)
         path = retry_on(BlobUnavailableError, fetch, _POLL_INTERVAL_S, _MESSAGE_TIMEOUT_S)
         return np.frombuffer(path.read_bytes(), "<u8").astype(np.uint64, copy=False)
 
     # ---------------------------------------------------------------- the result
 
-    def _record(self, round_: Round, outcome: Outcome) -> None:
-        """Write the update into the journal before it is published on the ledger."""
+    def _journal_update(self, round_: Round, outcome: Outcome) -> None:
+        """Write this party's share of the result into the local journal before it is published on the ledger."""
         part = self._part
         tensors = [(name, outcome.pieces[name].view(np.int64)) for name in sorted(outcome.pieces)]
         if outcome.beta is not None:
@@ -218,7 +227,8 @@ class LinkedRole:
         part.journal.record_update(round_.number, round_.base, blob, self._masked.opened(round_.number))
         part.done("journaled", round_.number)
 
-    def _publish(self, round_: Round) -> None:
+    def _publish_update(self, round_: Round) -> None:
+        """Publish the digest of this party's journalled update on the ledger, and move the update to the blob store."""
         part = self._part
         entry = part.journal.update(round_.number)
         assert entry is not None  # written just before, or by an earlier process
@@ -258,17 +268,17 @@ class LinkedRole:
         return False
 
     def _end(self, status: TaskStatus) -> None:
-        """Record why a task has ended without a result, and delete its messages."""
+        """Clean up after a finished task: note why it was cancelled, if it was, and delete its protocol messages."""
         if status.head.status == CANCELLED:
             if self.fault is None:
-                self.fault = self._why(status)
+                self.fault = self._cancellation_error(status)
             else:
                 time.sleep(_READ_S)
         if self._round or self._read is not None:
             forget_messages(self._part, status.round.number)
             self._round, self._read = 0, None
 
-    def _why(self, status: TaskStatus) -> FabricFLError | None:
+    def _cancellation_error(self, status: TaskStatus) -> FabricFLError | None:
         """Return the error for which the other parties ended the task; None if it cannot be determined here."""
         task, exchange = status.task.id, self._exchange
         if self._disputed:
@@ -289,7 +299,7 @@ class LinkedRole:
             )
         try:
             if not (answer.missing or answer.differs):
-                self._take(status.round, exchange, answer)  # This raises the error that the others saw.
+                self._receive_and_advance(status.round, exchange, answer)  # This raises the error that the others saw.
         except CrossingError as error:
             return error
         except (MessageError, BlobUnavailableError, LedgerRefused) as error:
@@ -297,11 +307,12 @@ class LinkedRole:
         return None
 
     def _notify(self, text: str) -> None:
+        """Show a notice to the organisation's user, with MSP IDs replaced by the organisations' names."""
         self._part.notify(with_names(text, self._part.ledger))
 
 
 def forget_messages(part: JobContext, rounds: int) -> None:
-    """Delete the messages of a task's rounds from the organisation's store."""
+    """Delete the protocol messages of a linked analysis's rounds from the organisation's blob store."""
     for number in range(1, rounds + 1):
         following = 1
         while records := part.ledger.exchange(part.task.id, number, following).records:
@@ -310,7 +321,8 @@ def forget_messages(part: JobContext, rounds: int) -> None:
             following += 1
 
 
-def _discrepancy(name: str, authors: tuple[str, ...]) -> str:
+def _describe_discrepancy(name: str, authors: tuple[str, ...]) -> str:
+    """Return a phrase that names the party that omitted a protocol message, or the parties whose copies differ."""
     if len(authors) == 1:
         return called(authors[0]) + f" has left out {name}"
     return all_of(authors) + f" have computed {name} differently"

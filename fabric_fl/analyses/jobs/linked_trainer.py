@@ -48,7 +48,7 @@ class LinkedTrainer:
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Reject a model whose size does not match this regression."""
-        if model.tensors.size != BYTES * Layout.of(_design(task)).size:
+        if model.tensors.size != BYTES * Layout.of(_linked_design(task)).size:
             raise ModelError("the model does not have the totals of its regression", code="FL-MODEL-SHAPE")
 
     def num_examples(self, _task: TrainingTask) -> int:
@@ -56,13 +56,13 @@ class LinkedTrainer:
         return 1
 
     def holder_input(self, task: TrainingTask, owner: str) -> HolderInput | None:
-        """Return this organisation's input; None if it contributes no columns.
+        """Return this organisation's linkage keys and columns for a linked analysis; None if it holds no columns.
 
         Raises:
             DataError: The table is missing, does not fit, or has changed (FL-DATA-CHANGED).
             CrossingError: A column has extreme values, or singles people out.
         """
-        design = _design(task)
+        design = _linked_design(task)
         part = design.crossing.part(owner)
         if part is None:
             if self.table is not None:
@@ -151,12 +151,13 @@ class LinkedTrainer:
             raise table_changed_error()
 
 
-def _design(task: TrainingTask) -> LinkedDesign:
+def _linked_design(task: TrainingTask) -> LinkedDesign:
+    """Return the design of a task's linked regression, parsed from its options and data specification."""
     return design_of(task.kind, task.architecture, task.data)
 
 
 def describe_linked(request: ModelRequest) -> ModelDescription:
-    """Describe the regression that a task file asks for.
+    """Return the model description, with an all-zero initial model, for a linked regression in a task file.
 
     Raises:
         StudyError: It does not fit the schema.
@@ -169,5 +170,5 @@ def describe_linked(request: ModelRequest) -> ModelDescription:
 
 
 def linked_results(task: TrainingTask, model: ModelBlob) -> Report:
-    """Return the results of a committed model."""
-    return report_of(_design(task), committed_numbers(model))
+    """Return the results report of a linked regression's committed model."""
+    return report_of(_linked_design(task), committed_numbers(model))

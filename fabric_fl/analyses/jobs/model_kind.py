@@ -105,13 +105,13 @@ def study_of(task: TrainingTask) -> Study:
 
 
 def numbers_of(model: ModelBlob) -> Model | None:
-    """Return the numbers of a committed model; None for the initial model, which has none."""
+    """Return an analysis's model as a flat vector; None for the initial model, which is all zeros."""
     numbers = model.tensors.flat()
     return numbers if numbers.any() else None
 
 
 def committed_numbers(model: ModelBlob) -> Model:
-    """Return the numbers of a committed model.
+    """Return an analysis's committed model as a flat vector of encoded totals.
 
     Raises:
         StudyError: It is the initial one (FL-MODEL-EMPTY).
@@ -143,7 +143,7 @@ def study_reads(task: TrainingTask) -> tuple[str, ...]:
 
 
 def study_results(task: TrainingTask, model: ModelBlob) -> Report:
-    """Return the results of a committed model."""
+    """Return the results report of an analysis's committed model."""
     return study_of(task).report(committed_numbers(model))
 
 
@@ -158,7 +158,7 @@ def save_xgboost(place: Path, task: Task, number: int, model: ModelBlob, state: 
 
 
 def review_design(model: Mapping[str, Any], terms: DataSpec, place: Field) -> Iterator[str]:
-    """Yield a note for each question about the design that the plan does not answer.
+    """Yield a remark for each study-design question that a task file's analysis plan leaves unanswered.
 
     Raises:
         TaskFileError: An answer rules the analysis out.

@@ -47,7 +47,7 @@ class SumsTrainer:
         self._logged_notices: set[str] = set()
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Reject arrays, a table that does not fit, and a table that has changed since the task began."""
+        """Check that the trainer's data is a table that fits the analysis and is unchanged since the task began."""
         study, _, _ = self._records(task)
         if model.tensors.size != study.size:
             raise ModelError("the model does not have the totals of its analysis", code="FL-MODEL-SHAPE")
@@ -57,13 +57,21 @@ class SumsTrainer:
         return 1
 
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
-        """Return the number of the organisation's table; see `DifferencingGuard.number`."""
+        """Return the version number of the organisation's table, for the check against differencing attacks.
+
+        It grows when enough patients are new or have new values; see `DifferencingGuard.number`.
+
+
+        """
         part = self._selected_records(task)
         studies = self._studies.about(part.patients)
         return studies.number(name_of(task), part.read, part.study.terms.schema.least, tables)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Return the sums at the model's coefficients as an update: initial minus final weights."""
+        """Compute the organisation's totals for this round, and return them encoded as a model update.
+
+        Like any update, it is initial minus final weights; the final weights are the totals' digits.
+        """
         self.check(task, model)
         self._begin(task)
         study, records, _ = self._records(task)
@@ -88,7 +96,10 @@ class SumsTrainer:
         return {"loss": float(np.logaddexp(0.0, against).mean()), **measured}
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
-        """Return the trees' predictions and the outcomes for the complete held-out records, as other models use."""
+        """Return the boosted trees' predictions and the true outcomes for held-out records without missing values.
+
+        Other kinds of model are evaluated on the same records.
+        """
         study = study_of(task)
         if not isinstance(study, Trees):
             raise DataError("this analysis uses all records", code="FL-DATA-HOLDOUT")
@@ -140,11 +151,12 @@ class SumsTrainer:
     def _begin(self, task: TrainingTask) -> None:
         """Record which patients the analysis reads, before its first totals are sent."""
         with self._studies.locked():
-            if not self._record(task):  # Another analysis has begun meanwhile.
+            if not self._record_in_history(task):  # Another analysis has begun meanwhile.
                 self._read = None
-                self._record(task, compare=False)
+                self._record_in_history(task, compare=False)
 
-    def _record(self, task: TrainingTask, *, compare: bool = True) -> bool:
+    def _record_in_history(self, task: TrainingTask, *, compare: bool = True) -> bool:
+        """Record in the disclosure history which patients the analysis reads; return whether that was accepted."""
         part = self._selected_records(task)
         assert self.table is not None
         copy = part.whole if self.table.rules.copies and not part.whole.is_packed else None

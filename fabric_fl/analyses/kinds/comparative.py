@@ -39,7 +39,7 @@ class ComparativeAnalysis(Analysis):
 
     @abstractmethod
     def findings(self, report: Report) -> Findings:
-        """Return the numbers of a report, also if an earlier version wrote it."""
+        """Return a report's numeric results as `Findings`, also if an earlier version wrote the report."""
 
     @property
     @abstractmethod
@@ -53,7 +53,7 @@ class ComparativeAnalysis(Analysis):
 
     @property
     def unit(self) -> str:
-        """Return the unit of a mean."""
+        """Return the unit in which the outcome's means are shown; "" if there is none."""
         return ""
 
     @property
@@ -64,17 +64,22 @@ class ComparativeAnalysis(Analysis):
 
     @property
     def measure(self) -> Measure:
-        """Return what is compared."""
+        """Return the outcome and the effect measure (such as an odds ratio) in which the result is worded."""
         time_unit = (self.time and self.time.unit) or ""
         return Measure(self.outcome, self.effect, self.is_risk, self.is_timed, self.is_ratio, self.unit, time_unit)
 
     def answer(self, report: Report, context: Context) -> Headline:
+        """Return the result's headline sentence, with its key numbers, cautions and model checks."""
         findings, look = self.findings(report), Look(context.look, self.plan.looks)
         is_causal = self._is_randomised(findings.about) and not any(self._doubts(findings, report))
         headline = Wording(
             findings, self.measure, self.terms.schema, look.limit, is_causal, self.plan.predicts
         ).headline()
-        cautions = (*self.cautions(findings, report, headline), *self._repeated(context.earlier), look.sentence)
+        cautions = (
+            *self.cautions(findings, report, headline),
+            *self._multiple_testing_caution(context.earlier),
+            look.sentence,
+        )
         ratios = " ".join(self._ratios(findings)) if headline.shows_ratio else ""
         return replace(
             headline,
@@ -89,7 +94,7 @@ class ComparativeAnalysis(Analysis):
         return f"{report.title.removeprefix(f'{self.target.name}: ').rstrip('.')}."
 
     def _ratios(self, findings: Findings) -> Iterator[str]:
-        """Yield the ratios of the column in question, or its difference, if it compares two groups."""
+        """Yield sentences with the ratio or difference for the exposure column, unless it has over two levels."""
         column, comparison = findings.column, findings.comparison
         effects = [effect for effect in column.effects if effect.p is not None] if column else []
         if column is None or not effects or len(self.terms.schema.column(column.name).answers) > 2:
@@ -112,13 +117,15 @@ class ComparativeAnalysis(Analysis):
             yield f"A hazard ratio compares those still without {self.outcome}; it is not a ratio of risks."
 
     def _is_randomised(self, column: str) -> bool:
+        """Return whether the plan declares a trial in which this column was assigned at random."""
         return self.plan.trial and column == self.plan.about
 
     def _adjusted_for(self, findings: Findings) -> list[str]:
+        """Return the names of the covariates: all columns with an estimate, except the one that the plan asks about."""
         return [column.name for column in findings.columns if column.has_estimate and column.name != findings.about]
 
     def _doubts(self, findings: Findings, report: Report) -> Iterator[str]:
-        """Yield why a randomised column cannot be named as the cause."""
+        """Yield the reasons why a randomised treatment cannot be called the cause, such as too many exclusions."""
         if not isinstance(report.flow, Flow) or not report.flow.is_recorded:
             yield "this analysis did not count how many people were excluded"
         elif report.flow.has_many_excluded:
@@ -128,11 +135,11 @@ class ComparativeAnalysis(Analysis):
             yield f"the result is adjusted for {names(others)}, which may not have been known before randomisation"
 
     def cautions(self, findings: Findings, report: Report, headline: Headline) -> Iterator[str]:
-        """Yield the sentences that are added to a result; "" for none."""
+        """Yield the warnings shown with a result, such as possible confounding; "" for one that does not apply."""
         column = findings.column
         if headline.p is not None and column is not None and not self.plan.predicts:
-            yield self._cause(findings, report, headline)
-            yield self._organisations(column)
+            yield self._causality_caution(findings, report, headline)
+            yield self._heterogeneity_caution(column)
         elif headline.associated and not self.plan.predicts:
             yield no_cause(self.outcome)
         if headline.p is not None and self._has_few_people(findings):
@@ -143,9 +150,10 @@ class ComparativeAnalysis(Analysis):
         yield self.ineligible and f"{capitalised(self.ineligible)}."
         yield self._coverage_caution(findings)
         if self.is_timed:
-            yield from self._of_time()
+            yield from self._time_to_event_cautions()
 
-    def _cause(self, findings: Findings, report: Report, headline: Headline) -> str:
+    def _causality_caution(self, findings: Findings, report: Report, headline: Headline) -> str:
+        """Return a warning that the association may not be causal; "" if randomisation leaves no doubt."""
         name = capitalised(as_words(findings.about))
         if self._is_randomised(findings.about):
             doubts = list(self._doubts(findings, report)) if headline.claims else []
@@ -158,7 +166,8 @@ class ComparativeAnalysis(Analysis):
         unknown = f"The plan does not say that {as_words(findings.about)} was randomised"
         return f"{unknown}. The result is {how}; other differences may explain it."
 
-    def _organisations(self, column: ColumnFindings) -> str:
+    def _heterogeneity_caution(self, column: ColumnFindings) -> str:
+        """Return a warning if a column's effect differs significantly between organisations; otherwise ""."""
         p = column.organisations_p
         if p is None or p >= SIGNIFICANT:
             return ""
@@ -178,13 +187,15 @@ class ComparativeAnalysis(Analysis):
         )
 
     def _has_few_people(self, findings: Findings) -> bool:
+        """Return whether there are too few records or outcomes for the number of parameters in the model."""
         least, outcomes = MIN_OUTCOMES * findings.coefficients, self.measure.outcomes(findings)
         intercepts = findings.organisations if self.adjusts_for_organisation and not self.is_timed else 1
         return findings.records < least * intercepts or (outcomes is not None and outcomes < least)
 
-    def _of_time(self) -> Iterator[str]:
+    def _time_to_event_cautions(self) -> Iterator[str]:
+        """Yield the warnings about immortal time bias and competing events that the plan does not rule out."""
         if self._first_day and FIRST_DAY not in self.plan.design:
-            yield f"The result holds only if {_were(self._first_day)} known for everyone on the first day."
+            yield f"The result holds only if {_with_was_or_were(self._first_day)} known for everyone on the first day."
         competing = self.plan.design.get(COMPETING_EVENTS)
         if competing:
             yield (
@@ -194,7 +205,8 @@ class ComparativeAnalysis(Analysis):
         elif competing is None and self.outcome != "death":
             yield "If death can end the observation, the result is as if nobody died of other causes."
 
-    def _repeated(self, earlier: int) -> Iterator[str]:
+    def _multiple_testing_caution(self, earlier: int) -> Iterator[str]:
+        """Yield a warning about chance findings if earlier analyses have asked about the same outcome."""
         if earlier:
             yield (
                 f"This is question {earlier + 1} about {self.outcome}. Even if nothing differed, so many questions "
@@ -202,6 +214,7 @@ class ComparativeAnalysis(Analysis):
             )
 
     def _checks(self, findings: Findings, report: Report, headline: Headline, look: Look) -> Iterator[tuple[str, bool]]:
+        """Yield (sentence, passed) for the p-value's meaning and each model check, such as proportional hazards."""
         if headline.p is not None:
             yield _p_value_meaning(headline.p), headline.p < look.limit
         column, subgroups = findings.column, findings.subgroups
@@ -226,9 +239,11 @@ class ComparativeAnalysis(Analysis):
             yield "The counts vary more than a Poisson model expects; the intervals allow for that.", True
 
     def limits(self, report: Report) -> Iterator[str]:
+        """Yield the limitation that a person with records at several organisations is counted more than once."""
         yield COUNTED_TWICE
 
     def variables(self, report: Report) -> Iterator[str]:
+        """Yield sentences for the methods section that define the outcome, the time column and the exposure."""
         yield from super().variables(report)
         if self.time and self.is_timed:
             yield f"The column “{self.time.name}” has the time to that event, or to the end of observation."
@@ -238,25 +253,28 @@ class ComparativeAnalysis(Analysis):
 
     @property
     def _not_randomised(self) -> list[str]:
+        """Return the names of the explanatory columns that were not assigned at random."""
         return [name for name in self.columns if not self._is_randomised(name)]
 
     @property
     def _first_day(self) -> list[str]:
-        """Return the columns that bias a time to an event if they got their value during the observation."""
+        """Return the columns that must be known on the first day of follow-up to avoid immortal time bias."""
         return self._not_randomised if self.is_timed and self.terms.schema.start is None else []
 
     def questions(self) -> Iterator[Question]:
+        """Yield the study-design questions for the analyst: baseline values, randomisation and competing events."""
         if self._first_day:
-            text = f"{_were(self._first_day, is_question=True)} known for everyone on the first day?"
+            text = f"{_with_was_or_were(self._first_day, is_question=True)} known for everyone on the first day?"
             yield design_question(FIRST_DAY, text, "nothing that happened later changed it", "some got it later")
         if self.plan.trial and self._not_randomised:
-            text = f"{_were(self._not_randomised, is_question=True)} known before randomisation?"
+            text = f"{_with_was_or_were(self._not_randomised, is_question=True)} known before randomisation?"
             yield design_question(BEFORE_RANDOMISATION, text, "the result may name a cause", "it names no cause")
         if self.is_timed:
             text = "Can anything else end the observation, such as death from another cause?"
             yield design_question(COMPETING_EVENTS, text, "the result says that its risks are too high", "nothing can")
 
     def table_questions(self, table: Table) -> Iterator[Question]:
+        """Yield questions for a table's owner about patients with several rows and outcomes that never occur."""
         if self.is_timed and self.terms.schema.start is None:
             yield from several_rows(table)
         if self.is_risk:
@@ -264,6 +282,7 @@ class ComparativeAnalysis(Analysis):
             yield from no_outcome(table, self.terms, [name for name in self.columns if name not in settled])
 
     def check_design(self) -> None:
+        """Raise `StudyError` if the plan says that a predictor was set during follow-up (immortal time bias)."""
         if self._first_day and self.plan.design.get(FIRST_DAY) is False:
             name = as_words(self.plan.about) if self.plan.about in self._first_day else "a value"
             raise StudyError(
@@ -275,16 +294,18 @@ class ComparativeAnalysis(Analysis):
 
 
 def design_question(key: str, text: str, yes: str, no: str) -> Question:
-    """Return a question that `design` in a plan answers, with what each answer means."""
+    """Return a yes-no question about the study design, which the `design` section of an analysis plan answers."""
     return Question(text, key, {"yes": yes, "no": no}, option="design")
 
 
-def _were(columns: Sequence[str], *, is_question: bool = False) -> str:
+def _with_was_or_were(columns: Sequence[str], *, is_question: bool = False) -> str:
+    """Return column names with "was" or "were": "age and sex were", or "Were age and sex" for a question."""
     verb = "was" if len(columns) == 1 else "were"
     return f"{capitalised(verb)} {names(columns)}" if is_question else f"{names(columns)} {verb}"
 
 
 def _p_value_meaning(p: float) -> str:
+    """Return a sentence that explains a p-value as how often chance alone would give so large a difference."""
     often = (
         "fewer than 1 of 1,000" if p < 0.001 else f"{p * 1000:.0f} of 1,000" if p < 0.0995 else f"{p * 100:.0f} of 100"
     )

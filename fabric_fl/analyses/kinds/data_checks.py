@@ -1,4 +1,4 @@
-"""Checks of an organisation's table for biases that no regression corrects, as questions to its owner."""
+"""Check an organisation's table for biases that a regression cannot correct, and ask its owner about them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ _EXPECTED = 10
 
 
 def several_rows(table: Table) -> Iterator[Question]:
-    """Yield the question whether a patient's rows are periods, which bias a time to an event if they count from 0."""
+    """Yield a question for the table's owner, if patients have several rows: are these successive periods?
+
+    Periods bias a time-to-event analysis that counts each row from time 0.
+    """
     if table.groups is not None and (people := int(np.count_nonzero(np.bincount(table.by_group()) > 1))):
         have = f"{count_of(people, 'patient')} {'has' if people == 1 else 'have'}"
         text = f"{have} several rows. Are these successive periods, or parallel observations, such as two eyes?"

@@ -48,7 +48,7 @@ class Measure:
         return f"the {'risk' if self.is_risk else 'mean'} of {self.outcome}{within}"
 
     def scale(self, *comparisons: Comparison, difference: Estimate | None = None, is_shown: bool = False) -> Scale:
-        """Return the common rounding for the numbers of these comparisons."""
+        """Return the `Scale` with which all risks or means of these comparisons are rounded in one sentence."""
         estimates = [group.estimate for comparison in comparisons for group in comparison.groups]
         if self.is_risk:
             return Scale.of_risks([estimate.value for estimate in estimates], difference, is_shown=is_shown)
@@ -82,14 +82,18 @@ class Wording:
     predicts: bool = False
 
     def headline(self) -> Headline:
-        """Return the sentence, and what directly follows it."""
+        """Return the headline that states an analysis's main result, chosen by the first rule that applies."""
         column = self.findings.column
-        if without_estimate := self._too_few() or self._same_outcome(column) or self._collinear():
+        if (
+            without_estimate := self._too_few_outcomes_headline()
+            or self._separation_headline(column)
+            or self._collinearity_headline()
+        ):
             return replace(without_estimate, shows_ratio=False)
         if self.predicts and self.measure.is_risk and self.findings.overall is not None:
             return self._prediction_headline(self.findings.overall)
         if column is None:
-            return self._columns()
+            return self._all_columns_headline()
         if column.p is None:
             why = next((f": {effect.why}" for effect in column.effects if effect.why), "")
             counted = f"People count only in organisations where {as_words(column.name)} is not the same for all."
@@ -97,20 +101,27 @@ class Wording:
         return _OneColumn(self, self.schema.column(column.name), column, column.p).headline()
 
     @property
-    def _people(self) -> str:
+    def _people_or_records(self) -> str:
+        """Return the word for what was counted: "people" if each has one record, otherwise "records"."""
         return "people" if self.findings.people in (None, self.findings.records) else "records"
 
-    def _too_few(self) -> Headline | None:
+    def _too_few_outcomes_headline(self) -> Headline | None:
+        """Return a headline that says that the outcome is too rare or too common to compare; None if it is neither."""
         outcomes, name = self.measure.outcomes(self.findings), self.measure.outcome
         if outcomes is None or outcomes >= MIN_OUTCOMES:
             return None
-        few = f"fewer than {2 * MIN_OUTCOMES} of {self.findings.records:,} {self._people}"
+        few = f"fewer than {2 * MIN_OUTCOMES} of {self.findings.records:,} {self._people_or_records}"
         if outcomes == self.findings.outcomes:
             return Headline(f"{capitalised(name)} occurred in {few}: too few to compare.")
         return Headline(f"In {few}, {name} did not occur: too few to compare.")
 
-    def _same_outcome(self, column: ColumnFindings | None) -> Headline | None:
-        effect = next((effect for effect in _compared(column) if effect.same_outcome), None) if column else None
+    def _separation_headline(self, column: ColumnFindings | None) -> Headline | None:
+        """Return the headline for a column in one of whose groups nearly all had the same outcome; else None."""
+        effect = (
+            next((effect for effect in _effects_without_missing(column) if effect.same_outcome), None)
+            if column
+            else None
+        )
         if column is None or effect is None or effect.same_outcome is None:
             return None
         yes, no = effect.same_outcome
@@ -120,20 +131,22 @@ class Wording:
         if yes and no:  # Then all others have the same outcome, whatever the rounded counts say.
             other_yes, other_no = (0, other_yes + other_no) if other_yes < other_no else (other_yes + other_no, 0)
         named = self.schema.column(column.name)
-        others = with_level(named, effect.against) if len(_compared(column)) == 1 else "others"
+        others = with_level(named, effect.against) if len(_effects_without_missing(column)) == 1 else "others"
         return Headline(
-            f"{capitalised(self.measure.outcome)} occurred in {_count_phrase(yes, no)} {self._people} "
+            f"{capitalised(self.measure.outcome)} occurred in {_count_phrase(yes, no)} {self._people_or_records} "
             f"{with_level(named, effect.level)}, and in {_count_phrase(other_yes, other_no)} {others}.",
             "The data do not show how much the risk differs.",
         )
 
-    def _collinear(self) -> Headline | None:
+    def _collinearity_headline(self) -> Headline | None:
+        """Return a headline that names two columns with almost the same information; None if there are none."""
         pair = self.findings.most_alike
         if pair is None or self.findings.highest_vif < VIF_LIMIT:
             return None
         return Headline(f"{capitalised(names(pair))} contain almost the same information.", "Which one should stay?")
 
     def _prediction_headline(self, overall: float) -> Headline:
+        """Return the headline of a prediction model: the overall risk, and how well the model tells risks apart."""
         findings, name = self.findings, self.measure.outcome
         prediction, p = findings.prediction, findings.joint_p
         sentence = f"Overall, the risk of {name} was {Scale.of_risks([overall]).value(overall)}."
@@ -160,11 +173,12 @@ class Wording:
         return Headline(sentence, " ".join(more), p=p, claims=True, associated=self._associated())
 
     def _associated(self) -> tuple[str, ...]:
-        """Return the columns that remain after Holm's correction, the clearest first."""
+        """Return the names of the columns that are significant after Holm's correction, smallest p-value first."""
         tested = sorted((each.holm_p, each.name) for each in self.findings.columns if each.holm_p is not None)
         return tuple(name for p, name in tested if p < self.limit)
 
-    def _columns(self) -> Headline:
+    def _all_columns_headline(self) -> Headline:
+        """Return a headline that says which columns are associated with the outcome, if the plan singles out none."""
         name = self.measure.outcome
         tested = [column.holm_p for column in self.findings.columns if column.holm_p is not None]
         if not tested:
@@ -195,35 +209,46 @@ class _OneColumn:
     p: float
 
     def headline(self) -> Headline:
-        rules: Sequence[Callable[[], Headline | None]] = (self._changes, self._subgroups, self._levels, self._curved)
+        """Return the headline about the column that the plan asks about, chosen by the first rule that applies."""
+        rules: Sequence[Callable[[], Headline | None]] = (
+            self._time_varying_headline,
+            self._interaction_headline,
+            self._multilevel_headline_or_none,
+            self._nonlinearity_headline,
+        )
         headline = next(filter(None, (rule() for rule in rules)), None) or self._two_groups(self._is_significant)
         return headline if headline.p is not None else replace(headline, p=self.p)
 
     @property
     def _measure(self) -> Measure:
+        """Return the outcome and the effect measure in which the headline is worded."""
         return self.wording.measure
 
     @property
     def _comparison(self) -> Comparison | None:
+        """Return the standardised risks or means at the column's levels; None if the analysis has none."""
         return self.wording.findings.comparison
 
     @property
     def _is_significant(self) -> bool:
+        """Return whether the p-value of the column's planned test is below the significance level."""
         return self.p < self.wording.limit
 
     @property
     def _association(self) -> str:
+        """Return the start of a sentence: "The association between <column> and <the risk or mean of the outcome>"."""
         return f"The association between {as_words(self.column.name)} and {self._measure.subject()}"
 
     def _is_clear(self, second: float) -> bool:
-        """Return whether a second test and the planned one together have p < 0.01.
+        """Return whether the planned test and a second test are jointly significant at a fifth of the usual level.
 
         Each further test at 0.05 would add 5 false claims in 100 analyses. This adds fewer than 1.
         """
         chi_squared = sum(NormalDist().inv_cdf(max(p, 1e-300) / 2) ** 2 for p in (self.p, second))
         return math.exp(-chi_squared / 2) < self.wording.limit / 5
 
-    def _changes(self) -> Headline | None:
+    def _time_varying_headline(self) -> Headline | None:
+        """Return the headline for a column whose hazards are not proportional; None if no test shows that."""
         p = self.findings.hazards_p
         if p is None or p >= SIGNIFICANT:
             return None
@@ -237,11 +262,12 @@ class _OneColumn:
                 risks = self._measure.scale(comparison).groups(self.column, comparison)
                 more.append(f"After {duration(comparison.time)}: {risks}.")
         if more and curves and curves.mean_time and curves.mean_time.difference:
-            more.append(self._mean_time(curves.mean_time, curves.mean_time.difference))
+            more.append(self._mean_time_sentence(curves.mean_time, curves.mean_time.difference))
         sentence = f"{self._association} changes over time ({p_text(p)})."
         return Headline(sentence, " ".join(more), p=p, claims=True, shows_ratio=False)
 
-    def _mean_time(self, comparison: Comparison, difference: Estimate) -> str:
+    def _mean_time_sentence(self, comparison: Comparison, difference: Estimate) -> str:
+        """Return a sentence about the difference in restricted mean survival time between two groups."""
         scale = Scale.of_means([difference], difference, self._measure.time_unit, ("shorter", "longer"))
         subject, group = (
             f"the mean time without {self._measure.outcome}",
@@ -253,7 +279,8 @@ class _OneColumn:
         size = scale.change(difference.value)
         return f"Until then, {subject} was {size} {group} (95% interval: {scale.span(difference)})."
 
-    def _subgroups(self) -> Headline | None:
+    def _interaction_headline(self) -> Headline | None:
+        """Return a headline that says that the association depends on another column; None if that is not shown."""
         subgroups = self.wording.findings.subgroups
         p = None if subgroups is None else subgroups.interaction_p
         if subgroups is None or p is None or p >= SIGNIFICANT or not self._is_clear(p):
@@ -275,14 +302,16 @@ class _OneColumn:
 
     @property
     def _has_levels(self) -> bool:
-        """Return whether no single pair of groups describes the column."""
-        pairs = sum(effect.estimate is not None for effect in _compared(self.findings))
+        """Return whether the column has more than two groups or a squared term, so that one contrast is not enough."""
+        pairs = sum(effect.estimate is not None for effect in _effects_without_missing(self.findings))
         return self.findings.has_square or pairs > 1 or len(self._comparison.groups if self._comparison else ()) > 2
 
-    def _levels(self) -> Headline | None:
+    def _multilevel_headline_or_none(self) -> Headline | None:
+        """Return the headline for a column with more than two groups or a squared term; None for other columns."""
         return self._by_level(is_significant=self._is_significant) if self._has_levels else None
 
     def _by_level(self, *, is_significant: bool) -> Headline:
+        """Return a headline that says whether the outcome differs by the column, with each group's risk or mean."""
         comparison, by = self._comparison, f"by {as_words(self.column.name)}"
         subject = self._measure.subject(comparison)
         groups = f": {self._measure.scale(comparison).groups(self.column, comparison)}" if comparison else ""
@@ -293,7 +322,8 @@ class _OneColumn:
             sentence = f"The data do not show a difference in {subject} {by}{p}{groups}."
         return Headline(sentence, claims=is_significant, shows_ratio=not self.findings.has_square)
 
-    def _curved(self) -> Headline | None:
+    def _nonlinearity_headline(self) -> Headline | None:
+        """Return a headline that says that a numeric column's association may not be linear; None if not shown."""
         p = self.wording.findings.link_p
         if not isinstance(self.column, Number) or p is None or p >= SIGNIFICANT:
             return None
@@ -302,6 +332,7 @@ class _OneColumn:
         return Headline(f"{self._association} may not be linear ({p_text(p)}).", p=p, claims=True, shows_ratio=False)
 
     def _two_groups(self, is_significant: bool) -> Headline:
+        """Return the headline that compares the risks or means of two groups, with the interval of the difference."""
         comparison = self._comparison
         if comparison is None or comparison.difference is None or comparison.difference.low is None:
             return self._without_groups(is_significant)
@@ -336,11 +367,11 @@ class _OneColumn:
         return Headline(sentence, compatible, shows_ratio=agrees or not is_significant or not measure.is_timed)
 
     def _without_groups(self, is_significant: bool) -> Headline:
-        """Return the sentence if the totals give a coefficient or a test, but no risks or means."""
+        """Return the headline for a column that has a coefficient or a test, but no risks or means per group."""
         subject, direction, p = self._measure.subject(), self._direction, p_text(self.p)
         if not is_significant or direction is None:
             return self._by_level(is_significant=is_significant)
-        level = next(effect.level for effect in _compared(self.findings) if effect.estimate)
+        level = next(effect.level for effect in _effects_without_missing(self.findings) if effect.estimate)
         if self._measure.is_timed:
             return Headline(f"{self._timing(level, is_later=direction < 0)} ({p}).", claims=True)
         return Headline(f"{self._claim(subject, level, is_lower=direction < 0)} ({p}).", claims=True)
@@ -348,31 +379,36 @@ class _OneColumn:
     @property
     def _direction(self) -> float | None:
         """Return a number that is below 0 if the coefficient lowers the outcome; None without a coefficient."""
-        estimate = next((effect.estimate for effect in _compared(self.findings) if effect.estimate), None)
+        estimate = next(
+            (effect.estimate for effect in _effects_without_missing(self.findings) if effect.estimate), None
+        )
         return None if estimate is None else estimate.value - self._measure.is_ratio
 
-    def _exposed(self, level: str) -> str:
+    def _exposure_phrase(self, level: str) -> str:
+        """Return the phrase for the exposed group, such as "with therapy" or "with a higher age"."""
         if isinstance(self.column, Number):
             return f"with a higher {as_words(self.column.name)}"
         return with_level(self.column, level)
 
     def _claim(self, subject: str, level: str, *, is_lower: bool) -> str:
-        exposed = self._exposed(level)
+        """Return a clause that says that the outcome was lower or higher, in causal words only if justified."""
+        exposed = self._exposure_phrase(level)
         if not self.wording.is_causal:
             return f"{capitalised(subject)} was {'lower' if is_lower else 'higher'} {exposed}"
         cause = exposed.removeprefix("with ") if exposed.startswith("with ") else f"going {exposed}"
         return f"{capitalised(cause)} {'lowered' if is_lower else 'raised'} {subject}"
 
     def _timing(self, level: str, *, is_later: bool) -> str:
+        """Return a clause that says that the outcome tended to occur later or sooner in the exposed group."""
         when = "later" if is_later else "sooner"
-        return f"{capitalised(self._measure.outcome)} tended to occur {when} {self._exposed(level)}"
+        return f"{capitalised(self._measure.outcome)} tended to occur {when} {self._exposure_phrase(level)}"
 
 
-def _compared(column: ColumnFindings) -> list[Effect]:
-    """Return a column's effects without that of a missing value, which no question is about."""
+def _effects_without_missing(column: ColumnFindings) -> list[Effect]:
+    """Return a column's estimated effects, except the effect of its value being missing."""
     return [effect for effect in column.effects if effect.level != NOT_KNOWN]
 
 
 def _count_phrase(yes: int, no: int) -> str:
-    """Return in how many of a group an outcome occurred."""
+    """Return a phrase for how many people in a group had the outcome, such as "about 12 of 90" or "all of about 30"."""
     return f"about {yes:,} of {yes + no:,}" if yes and no else f"{'all' if yes else 'none'} of about {yes + no:,}"

@@ -1,4 +1,4 @@
-"""Derive `Findings` from the results table of a first-generation or linked regression, which provides none."""
+"""Derive `Findings` (structured numeric results) from the results table of a first-generation or linked regression."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def findings_in(report: Report, kind: str, columns: Sequence[str], about: str) -
     for record in report.records:
         if record["term"] != "intercept":
             rows.setdefault(_columns_of(record["term"], columns), []).append(record)
-    tested = [_column(name, rows.get((name,), []), rows.get((name, name), [])) for name in columns]
+    tested = [_column_findings(name, rows.get((name,), []), rows.get((name, name), [])) for name in columns]
     corrected = holm({column.name: column.p for column in tested if column.p is not None})
     about = about if about in columns else columns[0] if len(columns) == 1 else ""
     interactions = {
@@ -52,7 +52,10 @@ def findings_in(report: Report, kind: str, columns: Sequence[str], about: str) -
 
 
 def _columns_of(term: str, columns: Sequence[str]) -> tuple[str, ...]:
-    """Return the columns of a row: "age:sex: male" is about age and sex. Names and levels may have colons."""
+    """Return the names of the columns in a regression term: "age:sex: male" has age and sex.
+
+    Names and levels may contain colons.
+    """
     if term in columns:
         return (term,)
     for place in (place for place, letter in enumerate(term) if letter == ":"):
@@ -63,15 +66,18 @@ def _columns_of(term: str, columns: Sequence[str]) -> tuple[str, ...]:
 
 
 def _column_of(factor: str, columns: Sequence[str]) -> str:
+    """Return the name of the column that a factor such as "sex: male" belongs to; "" if there is none."""
     return max((name for name in columns if factor == name or factor.startswith(f"{name}: ")), key=len, default="")
 
 
-def _column(name: str, rows: Sequence[Record], squares: Sequence[Record]) -> ColumnFindings:
-    effects = tuple(_effect(name, record) for record in rows)
+def _column_findings(name: str, rows: Sequence[Record], squares: Sequence[Record]) -> ColumnFindings:
+    """Return a column's effects and Bonferroni-corrected p-value, from its rows in a regression's results table."""
+    effects = tuple(_effect_from_row(name, record) for record in rows)
     return ColumnFindings(name, effects, p=_bonferroni_p([*rows, *squares]), has_square=bool(squares))
 
 
-def _effect(name: str, record: Record) -> Effect:
+def _effect_from_row(name: str, record: Record) -> Effect:
+    """Convert one row of a regression's results table to an `Effect`, with its estimate and interval."""
     level, against = record["term"].removeprefix(name).removeprefix(": "), record["label"].partition(", against ")[2]
     effect = Effect(record["label"], level, against, record["per"], p=record["p"], why=record["why"] or "")
     if effect.why:
@@ -81,5 +87,6 @@ def _effect(name: str, record: Record) -> Effect:
 
 
 def _bonferroni_p(rows: Iterable[Record]) -> float | None:
+    """Return the smallest p-value of the rows times the number of p-values, at most 1; None if there are none."""
     known = [record["p"] for record in rows if record["p"] is not None]
     return min(1.0, len(known) * min(known)) if known else None

@@ -28,8 +28,8 @@ def is_pooled(report: Report) -> bool:
 
 
 def pooled_risks(terms: DataSpec, report: Report) -> str:
-    """Return a sentence with each group's survival at the latest well-observed round time; "" if there is none."""
-    groups = _groups(report)
+    """Return a sentence with each group's survival at a late time, such as "After three years, …"; "" if none fits."""
+    groups = _records_by_group(report)
     time = latest_time(list(groups.values()), report.header[-1].partition(", ")[2])
     if time is None:
         return ""
@@ -41,8 +41,8 @@ def pooled_risks(terms: DataSpec, report: Report) -> str:
 
 
 def pooled_warning(report: Report) -> Iterator[str]:
-    """Yield why pooled curves of several groups can mislead."""
-    if len(_groups(report)) > 1:
+    """Yield a warning that curves pooled over organisations can mislead, if the report compares several groups."""
+    if len(_records_by_group(report)) > 1:
         yield (
             "The curves pool all organisations, so each group has another mix of organisations. If these differ, the "
             "curves can even show the wrong direction."
@@ -50,7 +50,7 @@ def pooled_warning(report: Report) -> Iterator[str]:
 
 
 def latest_time(groups: Sequence[Steps], unit: str) -> Time | None:
-    """Return the latest round time until which enough people of each group were observed."""
+    """Return the latest convenient time, such as whole years, at which each group still has enough people at risk."""
     last = min(
         max((step["time"] for step in steps if step.get("watched", step["at_risk"]) >= _MIN_AT_RISK), default=0.0)
         for steps in groups
@@ -65,7 +65,8 @@ def latest_time(groups: Sequence[Steps], unit: str) -> Time | None:
     return Time(time, time, unit)
 
 
-def _groups(report: Report) -> dict[str, list[Mapping[str, Any]]]:
+def _records_by_group(report: Report) -> dict[str, list[Mapping[str, Any]]]:
+    """Return the rows of a survival report's table, keyed by the group whose curve they belong to."""
     groups: dict[str, list[Mapping[str, Any]]] = {}
     for record in report.records:
         groups.setdefault(record["group"], []).append(record)

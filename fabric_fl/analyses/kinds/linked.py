@@ -19,6 +19,7 @@ class _Linked(Regression):
     has_calculator = reveals_categories = False
 
     def answer(self, report: Report, context: Context) -> Headline:
+        """Return the regression's headline, with a caution that only people found in all tables were analysed."""
         headline, common = super().answer(report, context), self.findings(report).records
         others = [f"{records - common:,} of {records:,} at {name}" for name, records in context.brought.items()]
         counted = f" Other complete records were excluded: {listed(others)}." if others else ""
@@ -29,6 +30,7 @@ class _Linked(Regression):
         return replace(headline, cautions=(*headline.cautions, unmatched))
 
     def methods(self, report: Report) -> Iterator[str]:
+        """Yield the methods section of a linked regression: how tables were combined, then the regression itself."""
         crossing = self.terms.crossing
         if crossing is not None:
             yield (
@@ -40,9 +42,11 @@ class _Linked(Regression):
         yield from super().methods(report)
 
     def limits(self, report: Report) -> Iterator[str]:
+        """Yield the regression's limitations, except double counting of people, which record linkage prevents."""
         return (limit for limit in super().limits(report) if limit != COUNTED_TWICE)
 
     def reveals(self) -> Sequence[str]:
+        """Return no disclosure warnings, because those of an ordinary regression do not apply to a linked one."""
         return ()  # No totals of single organisations are added.
 
 

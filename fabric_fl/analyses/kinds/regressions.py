@@ -52,6 +52,7 @@ class Regression(ComparativeAnalysis):
 
     @classmethod
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
+        """Return the `Study` class that computes the regression: the first-generation one if no version is given."""
         return first.Regression if fields is not None and fields.get("v") is None else cls.study
 
     @cached_property
@@ -63,19 +64,23 @@ class Regression(ComparativeAnalysis):
 
     @property
     def columns(self) -> Sequence[str]:
+        """Return the names of the columns that the regression uses as predictors, each once."""
         return list(dict.fromkeys(name for term in self._terms for name in term))
 
     @property
     def adjusts_for_organisation(self) -> bool:
+        """Return whether the regression has a separate intercept for each organisation."""
         return "v" in self.fields and not (self.fields.get("level") or self.fields.get("intercept"))
 
     def findings(self, report: Report) -> Findings:
+        """Return a report's numeric results as `Findings`, derived from its table if the report has none."""
         if report.findings is not None:
             return report.findings
         in_table = findings_in(report, self.kind, self.columns, self.plan.about)
         return replace(in_table, is_robust=bool(self.fields.get("robust")))
 
     def planned(self) -> str:
+        """Return a clause that tells approvers what the regression will predict or compare, and adjusted for what."""
         subject = f"the time until {self.outcome}" if self.is_timed else self.measure.subject()
         if self.plan.predicts:
             return f"a model predicts {subject} from {names(self.columns)}"
@@ -87,6 +92,7 @@ class Regression(ComparativeAnalysis):
         )
 
     def answer(self, report: Report, context: Context) -> Headline:
+        """Return the result's headline. A penalised model gets one that draws no conclusion about any column."""
         if not self.fields.get("penalty") or self.plan.predicts:
             return super().answer(report, context)
         shrunk = (
@@ -95,6 +101,7 @@ class Regression(ComparativeAnalysis):
         return Headline(f"This model predicts {self.outcome}.", shrunk, self.title(report), shows_ratio=False)
 
     def picture(self, report: Report) -> Picture:
+        """Choose how the result is shown: risk calculator, survival curves, dot chart, forest plot or table."""
         findings = self.findings(report)
         if self.plan.predicts and self.has_calculator:
             return Picture.CALCULATOR
@@ -105,26 +112,29 @@ class Regression(ComparativeAnalysis):
         return Picture.FOREST if report.picture else Picture.TABLE
 
     def methods(self, report: Report) -> Iterator[str]:
+        """Yield the sentences of a paper's methods section: the model, its standard errors, penalties and tests."""
         findings = self.findings(report)
         used = [column.name for column in findings.columns if column.has_estimate]
-        yield f"{self.name} {self._intercepts} related {self.outcome} to {names(used or self.columns)}."
-        yield from self._model()
-        yield self._errors(findings)
+        yield f"{self.name} {self._intercept_phrase} related {self.outcome} to {names(used or self.columns)}."
+        yield from self._model_sentences()
+        yield self._standard_errors_sentence(findings)
         if self.fields.get("penalty"):
             shrunk = f"shrunk towards {self.is_ratio:d} (ridge, {self.fields['penalty']:g})"
             yield f"{capitalised(self.effect)}s are {shrunk}, so they have no intervals or p-values."
         if separated := [each.name for each in findings.columns if any(effect.same_outcome for effect in each.effects)]:
             columns = names(separated)
             yield f"A log-F(1,1) prior was used, because everyone in a group of {columns} had the same outcome."
-        yield from self._standardised(findings)
-        yield from self._tests(findings)
+        yield from self._standardisation_sentences(findings)
+        yield from self._test_sentences(findings)
 
     @property
-    def _intercepts(self) -> str:
+    def _intercept_phrase(self) -> str:
+        """Return a phrase that says whether each organisation has its own intercept or all share one."""
         separate = "with a separate intercept for each organisation"
         return separate if self.adjusts_for_organisation else "with one common intercept"
 
-    def _model(self) -> Iterator[str]:
+    def _model_sentences(self) -> Iterator[str]:
+        """Yield methods sentences about the model's squared terms, interactions, subgroups and reference levels."""
         products = [term for term in self._terms if len(term) == 2]
         if squares := [first for first, second in products if first == second]:
             yield f"The model has the square of {names(squares)}."
@@ -136,7 +146,8 @@ class Regression(ComparativeAnalysis):
             levels = [f"“{level}” for {as_words(name)}" for name, level in references.items()]
             yield f"The reference is {listed(levels)}."
 
-    def _errors(self, findings: Findings) -> str:
+    def _standard_errors_sentence(self, findings: Findings) -> str:
+        """Return a methods sentence that says whether standard errors are model-based, robust or clustered."""
         if not findings.is_robust:
             return "Standard errors are model-based."
         if findings.people is None:
@@ -146,7 +157,8 @@ class Regression(ComparativeAnalysis):
             clustered *= findings.people < findings.records
         return f"Standard errors are robust ({self.sandwich}){clustered}."
 
-    def _standardised(self, findings: Findings) -> Iterator[str]:
+    def _standardisation_sentences(self, findings: Findings) -> Iterator[str]:
+        """Yield a methods sentence that says how the compared risks or means were standardised, if there are any."""
         comparison = findings.comparison
         if comparison is None:
             return
@@ -159,7 +171,8 @@ class Regression(ComparativeAnalysis):
             delta = "; intervals use the delta method" * self.is_ratio
             yield f"{what} are standardised to {comparison.people:,} people{delta}."
 
-    def _tests(self, findings: Findings) -> Iterator[str]:
+    def _test_sentences(self, findings: Findings) -> Iterator[str]:
+        """Yield methods sentences about the hypothesis tests used and the minimum size of a compared group."""
         tested = [column for column in findings.columns if column.p is not None]
         if tested:
             yield "Tests are two-sided Wald tests, and intervals are 95% confidence intervals."
@@ -177,6 +190,7 @@ class Regression(ComparativeAnalysis):
             )
 
     def limits(self, report: Report) -> Iterator[str]:
+        """Yield the result's limitations, such as columns that it is not adjusted for, or a common intercept."""
         if unused := [column.name for column in self.findings(report).columns if not column.has_estimate]:
             yield f"The results are not adjusted for {names(unused)}; the table says why."
         if not self.adjusts_for_organisation and self.terms.crossing is None:
@@ -184,12 +198,14 @@ class Regression(ComparativeAnalysis):
         yield from super().limits(report)
 
     def reveals(self) -> Sequence[str]:
+        """Return a warning that, with few organisations, the totals can reveal each organisation's counts."""
         return (
             "with few organisations, these are precise enough to work out each organisation's number of people, of "
             "outcomes, and of people in each category",
         )
 
     def calculator(self, model: Model) -> Calculator:
+        """Return the risk calculator that predicts one person's outcome from a committed model, if the kind has one."""
         if not self.has_calculator:
             return super().calculator(model)
         return calculator_of(self.computed_by(self.fields)(self.kind, self.fields, self.terms), model)
@@ -204,6 +220,7 @@ class Linear(Regression):
 
     @property
     def unit(self) -> str:
+        """Return the unit of the numeric outcome; "" if it has none."""
         return (self.target.unit or "") if isinstance(self.target, Number) else ""
 
 
@@ -216,6 +233,7 @@ class Logistic(Regression):
 
     @classmethod
     def new_study(cls, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
+        """Create the `Study` of a new logistic regression, omitting follow-up times from the default predictors."""
         times = _times_observed(terms)
         is_earlier_plan = terms.plan is not None and not terms.plan.design  # Its task on the ledger must still match.
         if times and "columns" not in fields and "v" not in fields and not is_earlier_plan:
@@ -224,10 +242,11 @@ class Logistic(Regression):
 
     @property
     def _times_used(self) -> list[str]:
-        """Return the times of observation that the task names among its columns."""
+        """Return the predictors that the task names and whose names suggest a follow-up time."""
         return [name for name in _times_observed(self.terms) if name in self.fields.get("columns", ())]
 
     def cautions(self, findings: Findings, report: Report, headline: Headline) -> Iterator[str]:
+        """Yield the usual warnings about a result, and another if a predictor seems to be a follow-up time."""
         yield from super().cautions(findings, report, headline)
         if self._times_used:
             yield (
@@ -236,11 +255,13 @@ class Logistic(Regression):
             )
 
     def questions(self) -> Iterator[Question]:
+        """Yield the study-design questions, including whether all people were observed for equally long."""
         yield from super().questions()
         if _times_observed(self.terms):
             yield SAME_LENGTH_QUESTION
 
     def check_design(self) -> None:
+        """Raise `StudyError` if the plan says that follow-up times differ, or a follow-up time is a predictor."""
         is_same = self.plan.design.get(SAME_LENGTH)
         if is_same is False:
             raise StudyError(
@@ -264,16 +285,18 @@ class Poisson(Regression):
 
     @property
     def unit(self) -> str:
+        """Return the unit of a rate, such as "per year"; "" if the model has no exposure time."""
         if self.time is None:
             return ""
         return (
             f"per {self.time.unit.removesuffix('s')}" if self.time.unit else f"per unit of {as_words(self.time.name)}"
         )
 
-    def _model(self) -> Iterator[str]:
+    def _model_sentences(self) -> Iterator[str]:
+        """Yield methods sentences about the model's offset, if it has one, and its other terms."""
         if self.time is not None:
             yield f"The logarithm of the time of observation, “{self.time.name}”, was the offset."
-        yield from super()._model()
+        yield from super()._model_sentences()
 
 
 class Cox(Regression):
@@ -286,17 +309,21 @@ class Cox(Regression):
 
     @property
     def adjusts_for_organisation(self) -> bool:
+        """Return True, because each organisation has its own baseline hazard."""
         return True
 
     @property
-    def _intercepts(self) -> str:
+    def _intercept_phrase(self) -> str:
+        """Return the phrase that says that each organisation has its own baseline hazard."""
         return "with a separate baseline hazard for each organisation"
 
-    def _model(self) -> Iterator[str]:
+    def _model_sentences(self) -> Iterator[str]:
+        """Yield methods sentences about the time column, the handling of ties, and the model's terms."""
         yield f"The time is “{self.fields.get('time')}”, and ties were handled by Efron's method."
-        yield from super()._model()
+        yield from super()._model_sentences()
 
     def answer(self, report: Report, context: Context) -> Headline:
+        """Return the result's headline, with the risks from separately computed pooled survival curves, if any."""
         headline, curves = super().answer(report, context), context.curves
         if self.findings(report).curves or curves is None or not curves.records or not is_pooled(curves):
             return headline
@@ -306,7 +333,7 @@ class Cox(Regression):
 
 
 def _times_observed(terms: DataSpec) -> list[str]:
-    """Return the columns whose names say only that they are a time, such as "days" or "time to death"."""
+    """Return the numeric columns whose names suggest a follow-up time, such as "days" or "time to death"."""
     words = {
         *_TIME_WORDS,
         *_OTHER_WORDS,

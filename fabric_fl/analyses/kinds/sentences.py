@@ -21,17 +21,17 @@ _INTERVENTIONS = "anaesthesia analgesia diet dressing gargle regimen surgery the
 
 
 def no_cause(outcome: str) -> str:
-    """Return the warning that belongs to every list of associated columns."""
+    """Return the warning that a column that is associated with the outcome need not be its cause."""
     return f"A column that is associated with {outcome} need not be its cause."
 
 
 def names(columns: Iterable[str]) -> str:
-    """Return columns as a sentence lists them."""
+    """Return column names as a list in prose, such as "age, sex and stage"."""
     return listed([as_words(column) for column in columns])
 
 
 def p_text(p: float) -> str:
-    """Return a p-value; near 0.05 with four decimals, so that readers see on which side it is."""
+    """Format a p-value for a sentence; near 0.05 with four decimals, so that readers see on which side it is."""
     return equals_p(p, decimals=4 if 0.045 <= p < 0.055 else 3 if p < 0.1 else 2)
 
 
@@ -103,7 +103,9 @@ class Scale:
 
     @classmethod
     def of_risks(cls, risks: Sequence[float], difference: Estimate | None = None, *, is_shown: bool = False) -> Self:
-        """Return the smallest base at which each risk is at least 5 and no end of a clear interval is 0.
+        """Return the scale for wording risks as "n in 100" or "n in 1,000", with the smallest suitable denominator.
+
+        Each risk is then at least 5, and no end of an interval that excludes 0 is rounded to 0.
 
         Args:
             risks: The risks that are shown together.
@@ -127,7 +129,10 @@ class Scale:
     def of_means(
         cls, means: Sequence[Estimate], difference: Estimate | None, unit: str, words: Sequence[str] = ("less", "more")
     ) -> Self:
-        """Return as many decimals as the uncertainty justifies, and enough that no end of a clear interval is 0."""
+        """Return the scale for wording means, with as many decimals as their confidence intervals justify.
+
+        There are enough decimals that no end of an interval that excludes 0 is rounded to 0.
+        """
         widths = [each.high - each.low for each in (difference, *means) if each and each.high and each.low is not None]
         width = next(filter(None, widths), max(abs(mean.value) for mean in means) / 10 or 1.0)
         decimals, end = _decimals(width / 4, 1), _nearer_end(difference)
@@ -142,7 +147,7 @@ class Scale:
         return f"{self.digits(number) if self._rounded(number) else 'fewer than 1'} in {self.base:,}"
 
     def digits(self, number: float) -> str:
-        """Return the size of a number without its sign, unit or base."""
+        """Format a risk or mean as a bare rounded number, without its sign, its unit or "in 100"."""
         return f"{abs(self._rounded(number)):,.{self.decimals}f}"
 
     def change(self, number: float) -> str:
@@ -152,7 +157,7 @@ class Scale:
         return f"{self.digits(number)}{self.unit} {self.less if number < 0 else self.more}"
 
     def gap(self, comparison: Comparison) -> str:
-        """Return the difference between two groups as they are shown, so that readers can check it."""
+        """Return in words the difference of two groups' risks or means after rounding, as readers see them."""
         first, second = (self._rounded(group.estimate.value) for group in comparison.groups)
         return self.change((second - first) / (self.base or 1))
 
@@ -165,11 +170,12 @@ class Scale:
         return f"{self.digits(near)} to {self.change(far)}"
 
     def groups(self, column: Column, comparison: Comparison, between: str = ", ") -> str:
-        """Return each group's risk or mean. Of two levels, the reference comes last."""
+        """Return a phrase with each group's risk or mean. Of two groups, the reference comes last."""
         groups = comparison.groups[::-1] if len(comparison.groups) == 2 else comparison.groups
         return between.join(f"{self.value(group.estimate.value)} {group_phrase(column, group)}" for group in groups)
 
     def _rounded(self, number: float) -> float:
+        """Return a mean rounded to the scale's decimals, or a risk as a rounded count per 100, 1,000 and so on."""
         return round(number * (self.base or 1), self.decimals)
 
 
@@ -181,5 +187,5 @@ def _nearer_end(difference: Estimate | None) -> float:
 
 
 def _decimals(number: float, digits: int) -> int:
-    """Return how many decimals show so many significant digits of a positive number."""
+    """Return the number of decimal places needed to show `digits` significant digits of a positive number."""
     return min(_MAX_DECIMALS, max(0, digits - 1 - math.floor(math.log10(number))))

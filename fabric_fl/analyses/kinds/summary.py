@@ -26,6 +26,7 @@ class Summary(Analysis):
 
     @classmethod
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
+        """Return the `Study` class for these options: a Table 1 if `by` is given, otherwise summary statistics."""
         if fields is None:
             return Description
         if fields.get("by") is not None:
@@ -34,18 +35,22 @@ class Summary(Analysis):
 
     @classmethod
     def new_study(cls, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
+        """Create the `Study` of a new task: a Table 1 if `by` is given, otherwise summary statistics."""
         return (Description if fields.get("by") is None else Groups)(kind, fields, terms)
 
     @property
-    def _columns(self) -> str:
+    def _column_names(self) -> str:
+        """Return the names of the described columns as a list in prose, or "all columns"."""
         return names(self.fields["columns"]) if self.fields.get("columns") else "all columns"
 
     def planned(self) -> str:
+        """Return a clause that tells approvers which statistics of which columns the result will have."""
         if by := self.fields.get("by"):
-            return f"the result has the means, quartiles and proportions of {self._columns}, by {as_words(by)}"
-        return f"the result has the means, proportions and correlations of {self._columns}"
+            return f"the result has the means, quartiles and proportions of {self._column_names}, by {as_words(by)}"
+        return f"the result has the means, proportions and correlations of {self._column_names}"
 
     def answer(self, report: Report, context: Context) -> Headline:
+        """Return the headline: a Table 1's title, or the record count and typical values of up to three columns."""
         if "group" in report.records[0]:
             return Headline(f"{report.title.rstrip('.')}.")
         others = [column for column in self.terms.schema.columns if column is not self.target]
@@ -55,30 +60,34 @@ class Summary(Analysis):
         return Headline(sentence, numbers=report.title)
 
     def picture(self, report: Report) -> Picture:
+        """Return `Picture.TABLE`, because descriptive statistics are shown as a table, without a chart."""
         return Picture.TABLE
 
     def methods(self, report: Report) -> Iterator[str]:
+        """Yield the sentences of a paper's methods section: which statistics and tests describe the columns."""
         by = self.fields.get("by")
         if not by:
-            yield f"Means, standard deviations, proportions and Pearson's correlations describe {self._columns}."
+            yield f"Means, standard deviations, proportions and Pearson's correlations describe {self._column_names}."
             return
-        yield f"Means, standard deviations, quartiles and proportions describe {self._columns}, by {as_words(by)}."
+        yield f"Means, standard deviations, quartiles and proportions describe {self._column_names}, by {as_words(by)}."
         yield "Quartiles are estimated from counts in ranges."
-        if _is_tested(report):
+        if _has_p_values(report):
             yield "Groups were compared with Welch's test, the Kruskal-Wallis test, and Pearson's or Fisher's test."
 
     def limits(self, report: Report) -> Iterator[str]:
-        if _is_tested(report):
+        """Yield the result's limitations: uncorrected p-values, and people counted at several organisations."""
+        if _has_p_values(report):
             yield "No p-value was corrected for multiple testing."
         yield COUNTED_TWICE
 
 
-def _is_tested(report: Report) -> bool:
+def _has_p_values(report: Report) -> bool:
+    """Return whether any row of the report has a p-value."""
     return any(record.get("p") is not None for record in report.records)
 
 
 def _typical(column: Column, report: Report) -> str:
-    """Return the mean of a number, the proportion of yes, or the most frequent level; "" if the report has none."""
+    """Return a phrase with a column's mean, proportion of yes or most frequent level; "" if the report has none."""
     known = {record["term"]: record for record in report.records if record["mean"] is not None}
     if isinstance(column, Number):
         record = known.get(column.name)

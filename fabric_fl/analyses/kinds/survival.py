@@ -29,6 +29,7 @@ class Survival(ComparativeAnalysis):
 
     @classmethod
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
+        """Return the `Study` class that computes the survival curves of the version that the options name."""
         if fields is not None and fields.get("v") is None:
             return first.Survival
         versions = {lifetable.VERSION: lifetable.LifeTable, weighted_km.VERSION: weighted_km.WeightedCurves}
@@ -36,6 +37,7 @@ class Survival(ComparativeAnalysis):
 
     @classmethod
     def new_study(cls, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
+        """Create the `Study` of a new survival task: weighted Kaplan-Meier curves, unless `v` or `step` is given."""
         if fields.get("v") is None and fields.get("step") is None:
             return weighted_km.WeightedCurves(kind, {**fields, "v": weighted_km.VERSION}, terms)
         if fields.get("v") in (lifetable.VERSION, weighted_km.VERSION):
@@ -48,13 +50,16 @@ class Survival(ComparativeAnalysis):
 
     @property
     def columns(self) -> Sequence[str]:
+        """Return the grouping column's name in a list; an empty list for a single survival curve."""
         return [self.fields["by"]] if self.fields.get("by") else []
 
     @property
     def adjusts_for_organisation(self) -> bool:
+        """Return whether this version of the analysis stratifies its test by organisation."""
         return int(self.fields.get("v", 0)) >= lifetable.VERSION
 
     def findings(self, report: Report) -> Findings:
+        """Return a report's numeric results as `Findings`; for pooled curves, only the counts and the log-rank test."""
         if not is_pooled(report):
             assert report.findings is not None
             return report.findings
@@ -65,13 +70,15 @@ class Survival(ComparativeAnalysis):
         return Findings(self.kind, self.fields["organisations"], records, outcomes=events, columns=columns, about=about)
 
     def planned(self) -> str:
+        """Return a clause that tells approvers which outcome and groups the survival curves will show."""
         by = f", by {as_words(self.fields['by'])}" if self.columns else ""
         return f"survival curves show the risk of {self.outcome} up to each time{by}"
 
     def answer(self, report: Report, context: Context) -> Headline:
+        """Return the headline of a survival analysis, with extra cautions if the curves pool all organisations."""
         headline, findings = super().answer(report, context), self.findings(report)
         if findings.column is None:
-            return replace(headline, sentence=self._of_all(report, findings), people="")
+            return replace(headline, sentence=self._single_curve_sentence(report, findings), people="")
         if not is_pooled(report):
             return headline
         cautions = (*headline.cautions, *pooled_warning(report))
@@ -79,8 +86,8 @@ class Survival(ComparativeAnalysis):
             cautions += ("The test counts records. If patients have several, its p-value is too small.",)
         return replace(headline, people=pooled_risks(self.terms, report), cautions=cautions)
 
-    def _of_all(self, report: Report, findings: Findings) -> str:
-        """Return the sentence for a single curve."""
+    def _single_curve_sentence(self, report: Report, findings: Findings) -> str:
+        """Return the headline sentence for a survival curve without groups: the overall risk up to a time."""
         comparison = findings.comparison
         if comparison is None:
             return (is_pooled(report) and pooled_risks(self.terms, report)) or f"{report.title.rstrip('.')}."
@@ -89,9 +96,11 @@ class Survival(ComparativeAnalysis):
         return f"{capitalised(self.measure.subject(comparison))} was {scale.value(risk.value)}{interval}."
 
     def picture(self, report: Report) -> Picture:
+        """Choose how the result is shown: as survival curves if the report has them, otherwise as a table."""
         return Picture.CURVES if report.picture else Picture.TABLE
 
     def methods(self, report: Report) -> Iterator[str]:
+        """Yield the sentences of a paper's methods section: how the curves were estimated and groups were compared."""
         time, step = self.fields["time"], self.fields.get("step", 1)
         if not is_pooled(report):
             yield f"The Kaplan-Meier curves of each organisation over “{time}” were weighted by its people."

@@ -24,26 +24,32 @@ class BoostedTrees(Analysis):
 
     @classmethod
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
+        """Return `Trees`, the `Study` class that computes boosted trees, whatever the options."""
         return Trees
 
     @property
-    def _trees(self) -> Trees:
+    def _trees_study(self) -> Trees:
+        """Return the `Trees` object that computes this analysis, built from its options."""
         return Trees(self.kind, self.fields, self.terms)
 
     def planned(self) -> str:
+        """Return a clause that tells approvers which outcome the trees will learn to predict."""
         return f"boosted trees learn to predict {self.outcome}, and are tested on held-out records"
 
     def answer(self, report: Report, context: Context) -> Headline:
+        """Return a headline that names the most important column, or the report's title if it ranks no columns."""
         if not report.picture:  # a scorecard
             return Headline(f"{report.title}.")
         first = as_words(report.records[0]["column"])
         return Headline(f"To predict {self.outcome}, the trees rely most on {first}.", numbers=f"{report.title}.")
 
     def picture(self, report: Report) -> Picture:
+        """Choose how the result is shown: as a bar chart of feature importance if there is one, else as a table."""
         return Picture.BARS if report.picture else Picture.TABLE
 
     def methods(self, report: Report) -> Iterator[str]:
-        trees = self._trees
+        """Yield the sentences of a paper's methods section, with the trees' features and hyperparameters."""
+        trees = self._trees_study
         yield (
             f"Gradient boosting grew up to {count_of(trees.trees, 'tree')} of depth {trees.depth} from histograms of "
             f"{names(trees.columns_read)}, with up to {trees.bins} bins, a learning rate of {trees.rate:g} and an L2 "
@@ -53,14 +59,17 @@ class BoostedTrees(Analysis):
             yield f"Records stayed together in fixed groups of at least {self.terms.schema.least} in all histograms."
 
     def limits(self, report: Report) -> Iterator[str]:
+        """Yield the result's limitations: association is not causation, and people may be counted twice."""
         yield no_cause(self.outcome)
         yield COUNTED_TWICE
 
     def reveals(self) -> Iterator[str]:
+        """Yield a clause that says whether differences of the histograms can reveal single records."""
         if self.fields.get("strict"):
             yield "however these are added and subtracted, they describe no small group of an organisation's records"
         else:
             yield "no total describes a small group of records, but the difference of two can reveal single ones"
 
     def calculator(self, model: Model) -> Calculator:
-        return calculator_of(self._trees, model)
+        """Return the risk calculator that predicts one person's outcome from a committed model's trees."""
+        return calculator_of(self._trees_study, model)

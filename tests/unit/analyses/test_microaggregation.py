@@ -76,9 +76,9 @@ def all_told(seed, **options):
     studies, model, groups = [copy(study) for _ in tables], None, []
     for number in range(study.rounds):
         grown = study.grown(model)
-        sent = studies[0].totals(tables[0], model)[study._grown_count :].reshape(study._shape)
+        sent = studies[0].totals(tables[0], model)[study._grown_count :].reshape(study._histogram_shape)
         told = told_groups(studies[0], grown)
-        counts = np.zeros(study._shape[:3], int)
+        counts = np.zeros(study._histogram_shape[:3], int)
         for place, records in told.items():
             counts[place] = len(records)
         assert np.array_equal(counts, sent[..., 2])  # the slow search knows who was added up

@@ -100,12 +100,12 @@ def totals(name, frame):
 
 def of_table_1(study, model, table):
     alike = study.unpack_model(model)[0]
-    counted, there = study._count(table), study._publishable(alike)
+    counted, there = study._first_round_counts(table), study._publishable(alike)
     return {
         "groups": GroupCounts.of(counted[: study._group_count_totals]).sizes,
         "first cells": counted[study._group_count_totals : -1].astype(float),
-        "cells": study._add(table, there, alike)[-2 * 64 :],
-        "ranks": study._rank(table, there, alike),
+        "cells": study._second_round_sums(table, there, alike)[-2 * 64 :],
+        "ranks": study._rank_sums(table, there, alike),
     }
 
 

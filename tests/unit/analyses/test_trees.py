@@ -115,7 +115,7 @@ def test_no_histogram_bin_has_fewer_records_than_the_schema_allows():
     model = None
     for number in range(study.rounds):
         for table in used:
-            histograms = study.totals(table, model)[study._grown_count :].reshape(study._shape)
+            histograms = study.totals(table, model)[study._grown_count :].reshape(study._histogram_shape)
             counts = histograms[..., 2]
             assert counts[counts > 0].min() >= 10
             assert set(counts[0].sum(axis=1).tolist()) == {int(counts[0, 0].sum())}  # nobody is lost

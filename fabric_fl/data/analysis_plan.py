@@ -60,7 +60,10 @@ class Plan:
 
     @property
     def requires_answers(self) -> bool:
-        """Return whether open questions about a table stop an organisation. Under earlier plans, they only warn."""
+        """Return whether an organisation must answer all open questions about its table before it takes part.
+
+        Under a plan that has only the fields of earlier versions, open questions are only warnings.
+        """
         return bool(self.to_json().keys() - _EARLIER_FIELDS)
 
     @property
@@ -91,7 +94,7 @@ def plan_of(place: Field) -> Plan:
     if trial and "about" not in fields:
         raise fields["trial"].error("say with `about` which column was randomised")
     until = fields["until"].string(r"[0-9-]+", "a day such as 2026-01-31") if "until" in fields else ""
-    if until and not _is_day(until):
+    if until and not _is_iso_date(until):
         raise fields["until"].error(f"expected a day such as 2026-01-31, found {until}")
     return Plan(
         question=fields["question"].string(_LINE, "a question of up to 300 characters"),
@@ -100,22 +103,25 @@ def plan_of(place: Field) -> Plan:
         trial=trial,
         until=until,
         message=fields["message"].string(_TEXT, "a text of up to 2,000 characters") if "message" in fields else "",
-        curves=_curves(fields["curves"]) if "curves" in fields else {},
+        curves=_parse_survival_curve_options(fields["curves"]) if "curves" in fields else {},
         predicts="predicts" in fields and fields["predicts"].boolean(),
-        design=_design(fields["design"]) if "design" in fields else {},
+        design=_parse_design(fields["design"]) if "design" in fields else {},
         looks=fields["looks"].integer(1, _MAX_LOOKS) if "looks" in fields else 0,
-        at=_horizon(fields["at"]) if "at" in fields else None,
-        impossible=_impossible(fields["impossible"]) if "impossible" in fields else {},
+        at=_parse_time_horizon(fields["at"]) if "at" in fields else None,
+        impossible=_parse_impossible_levels(fields["impossible"]) if "impossible" in fields else {},
         replaces=fields["replaces"].string(_ID, "the ID of an earlier question") if "replaces" in fields else "",
         population=population_of(fields["population"]) if "population" in fields else None,
     )
 
 
-def _design(place: Field) -> dict[str, bool]:
+def _parse_design(place: Field) -> dict[str, bool]:
+    """Parse a plan's `design` field: the yes-or-no answers about how the study was designed."""
     return {key: answer.boolean() for key, answer in place.mapping((), DESIGN).items()}
 
 
-def _impossible(place: Field) -> dict[str, tuple[str, ...]]:
+def _parse_impossible_levels(place: Field) -> dict[str, tuple[str, ...]]:
+    """Parse a plan's `impossible` field: for each column, the levels in which the outcome cannot occur."""
+
     def level(given: Field) -> str:
         return next(filter(given.is_text, ("yes", "no")), "") or given.word(_LINE, "the name of a level")
 
@@ -123,20 +129,20 @@ def _impossible(place: Field) -> dict[str, tuple[str, ...]]:
     return {name: tuple(map(level, levels.sequence() if levels.is_list else [levels])) for name, levels in columns}
 
 
-def _horizon(place: Field) -> float:
+def _parse_time_horizon(place: Field) -> float:
     time = place.number()
     if not 0 < time < 10**9:
         raise place.error(f"expected a time after 0 in the unit of the time column, such as 365, found {time}")
     return int(time) if time == int(time) else float(time)
 
 
-def _curves(place: Field) -> dict[str, Any]:
+def _parse_survival_curve_options(place: Field) -> dict[str, Any]:
     place.mapping(("time",), ("by", "step"))
     options: dict[str, Any] = place.json()
     return options
 
 
-def _is_day(text: str) -> bool:
+def _is_iso_date(text: str) -> bool:
     try:
         return bool(re.fullmatch(r"\d{4}-\d\d-\d\d", text)) and bool(datetime.date.fromisoformat(text))
     except ValueError:

@@ -86,8 +86,8 @@ class ArrayFile:
         if isinstance(chosen, slice):
             start, stop, step = chosen.indices(len(self))
             if step == 1:
-                with self._opened() as file:
-                    return self._next_rows(file, start, max(0, stop - start))
+                with self._open_if_unchanged() as file:
+                    return self._read_consecutive_rows(file, start, max(0, stop - start))
             indices = np.arange(start, stop, step)
         else:
             indices = np.asarray(chosen)
@@ -100,14 +100,14 @@ class ArrayFile:
         if first < 0 or last >= len(self):
             raise IndexError(f"{self.path.name} has {len(self)} rows")
         span = last - first + 1
-        with self._opened() as file:
+        with self._open_if_unchanged() as file:
             if span <= _MAX_SPAN_FACTOR * len(indices):
-                return np.asarray(self._next_rows(file, first, span)[indices - first])
+                return np.asarray(self._read_consecutive_rows(file, first, span)[indices - first])
             order = np.argsort(indices, kind="stable")
             seek, read, size = file.seek, file.read, self._row
             data = b"".join([seek(start) and read(size) for start in (self._start + indices[order] * size).tolist()])
             if len(data) != len(indices) * size:
-                raise self._changed()
+                raise self._file_changed_error()
             rows = np.empty((len(indices), *self.shape[1:]), self.dtype)
             rows[order] = np.frombuffer(data, self.dtype).reshape(rows.shape)
             return rows
@@ -117,26 +117,27 @@ class ArrayFile:
         return rows if dtype is None else rows.astype(dtype)
 
     @contextmanager
-    def _opened(self) -> Iterator[Any]:
+    def _open_if_unchanged(self) -> Iterator[Any]:
+        """Open the file as a context manager, and raise `TableError` if it has changed or cannot be read."""
         try:
             with self.path.open("rb", buffering=0) as file:
                 if _file_identity(self.path) != self._state:
-                    raise self._changed()
+                    raise self._file_changed_error()
                 yield file
         except OSError as error:
             raise TableError(f"{self.path} cannot be read: {error.strerror}", code="FL-DATA-FILE") from error
 
-    def _next_rows(self, file: Any, first: int, count: int) -> Array:
+    def _read_consecutive_rows(self, file: Any, first: int, count: int) -> Array:
         file.seek(self._start + first * self._row)
         rows = np.empty(count * self._row, np.uint8)
         done = 0
         while done < len(rows):  # One read returns at most 2 GB.
             if not (read := file.readinto(rows[done:])):
-                raise self._changed()
+                raise self._file_changed_error()
             done += read
         return rows.view(self.dtype).reshape(count, *self.shape[1:])
 
-    def _changed(self) -> TableError:
+    def _file_changed_error(self) -> TableError:
         return TableError(f"{self.path} has changed since it was opened", code="FL-DATA-SHAPE", remedy=_PACK_AGAIN)
 
 
@@ -158,7 +159,7 @@ class ArrayWriter:
         self._file.write(_header(dtype, (0, *row)))
 
     def append(self, rows: Array) -> None:
-        """Write rows `[n, …]`."""
+        """Append rows, an array `[n, …]`, to the .npy file."""
         self._file.write(np.ascontiguousarray(rows, self.dtype).tobytes())
         self.count += len(rows)
 
@@ -175,6 +176,7 @@ class ArrayWriter:
 
 
 def _file_identity(path: Path) -> tuple[int, int, int]:
+    """Return a file's inode, size and modification time, which show whether it was changed or replaced."""
     status = path.stat()
     return status.st_ino, status.st_size, status.st_mtime_ns
 

@@ -123,13 +123,16 @@ class Question:
 
     @classmethod
     def of(cls, key: str, text: str, *answers: str, assumed: str = "") -> Self:
-        """Return a question that `--answer` answers, with these of its answers; by default with all."""
+        """Build a question for a table's owner, who answers it with the option `--answer KEY=ANSWER`.
+
+        `answers` limits the choices; by default, all answers that are known for `key` are offered.
+        """
         known = meanings_of(key)
         return cls(text, key, {answer: known[answer] for answer in answers or known}, assumed=assumed)
 
     @property
     def remedy(self) -> str:
-        """Return the options with which a command takes each answer."""
+        """Return a sentence that lists the command-line option for each possible answer, with its meaning."""
         ways = (
             f"--{self.option} {shlex.quote(f'{self.key}={answer}' if self.key else answer)} ({meaning})"
             for answer, meaning in self.choices.items()
@@ -138,6 +141,6 @@ class Question:
 
     @property
     def sentence(self) -> str:
-        """Return the question for a terminal or a log: how to answer it, and what happens until then."""
+        """Return the question for a terminal or log, with how to answer it and what is assumed without an answer."""
         until = f". Without an answer, {self.choices[self.assumed]}" if self.assumed else ""
         return f"{self.text} {self.remedy}{until}"

@@ -28,12 +28,15 @@ Counts = dict[str, tuple[int, ...]]
 
 
 def width(column: Column) -> int:
-    """Return the number of counts for a column. The first is always that of missing values."""
+    """Return the length of a column's histogram: one count of missing values, then one count per bin."""
     return 1 + column.cells
 
 
 def count(table: Table) -> Counts:
-    """Count a table: `[missing, cells…]`, `[missing, rare, levels…]` or `[missing, no, yes]` for each column.
+    """Return a histogram of each column of a table, with small counts suppressed or pooled.
+
+    Its layout is `[missing, bins…]` for a number, `[missing, rare, levels…]` for a category, and `[missing, no, yes]`
+    for a yes-no column.
 
     Raises:
         TableError: The table has too few records (FL-DATA-TOO-FEW), or a count exceeds `MAX_COUNT` (FL-DATA-SIZE).
@@ -45,7 +48,9 @@ def count(table: Table) -> Counts:
 
 
 def count_rounded(table: Table, uniform: KeyedUniform) -> Counts:
-    """Count all records in the layout of `count`, randomly rounded to base 3. Small counts are not suppressed.
+    """Return a histogram of each column, with every count randomly rounded to a multiple of three.
+
+    The layout is that of `count`. Small counts are not suppressed.
 
     Raises:
         TableError: The table has too few records (FL-DATA-TOO-FEW), or a count exceeds `MAX_COUNT` (FL-DATA-SIZE).
@@ -63,6 +68,7 @@ def count_rounded(table: Table, uniform: KeyedUniform) -> Counts:
 
 
 def _check_max_count(counted: Counts) -> None:
+    """Raise `TableError` if a histogram has a count above `MAX_COUNT`."""
     if any(max(counts) > MAX_COUNT for counts in counted.values()):
         raise TableError(
             f"more than {MAX_COUNT} records fall into one range", code="FL-DATA-SIZE", remedy="Take a sample."
@@ -84,6 +90,7 @@ def require_enough(table: Table, least: int, which: str = "complete ") -> None:
 
 
 def _column_counts(table: Table, column: Column) -> tuple[int, ...]:
+    """Return one column's count of missing values and its histogram, with small counts suppressed or pooled."""
     given = table.given(column.name)
     values = table.values[column.name][given].astype(np.int64)
     least = table.schema.least
@@ -148,12 +155,12 @@ def scaling_constants(column: Number, counts: Mapping[str, Sequence[int]] | None
     """
     if column.usual is not None:
         start, end = map(Fraction, column.usual)
-        return _decimal((start + end) / 2), _decimal((end - start) / 2)
+        return _format_as_decimal((start + end) / 2), _format_as_decimal((end - start) / 2)
     low, high = Fraction(column.low), Fraction(column.high)
     cells = counts[column.name][1:] if counts is not None else ()
     total = sum(cells)
     if not total:
-        return _decimal((low + high) / 2), _decimal((high - low) / 4)
+        return _format_as_decimal((low + high) / 2), _format_as_decimal((high - low) / 4)
     # The middle of a bin is an odd number of half bins above the lower bound.
     half, odd = (high - low) / (2 * CELLS), range(1, 2 * CELLS, 2)
     mean = Fraction(sum(map(mul, cells, odd)), total)
@@ -162,10 +169,10 @@ def scaling_constants(column: Number, counts: Mapping[str, Sequence[int]] | None
     mean = low + mean * half
     unit = 10**_DIGITS
     deviation = Fraction(isqrt(int(variance * unit * unit)), unit)
-    return _decimal(mean), _decimal(max(deviation, (high - low) / (4 * CELLS)))
+    return _format_as_decimal(mean), _format_as_decimal(max(deviation, (high - low) / (4 * CELLS)))
 
 
-def _decimal(value: Fraction) -> str:
+def _format_as_decimal(value: Fraction) -> str:
     steps = round(value * 10**_DIGITS)
     sign, digits = "-" * (steps < 0), f"{abs(steps):0{_DIGITS + 1}d}"
     return f"{sign}{digits[:-_DIGITS]}.{digits[-_DIGITS:]}".rstrip("0").rstrip(".")

@@ -36,7 +36,7 @@ class FileColumns(Mapping[str, Integers]):
         if name == self._name:
             return self._target[self._places]
         if name not in self._kept:
-            self._kept = self._columns_from(name)
+            self._kept = self._read_columns_starting_at(name)
         return self._kept[name]
 
     def __iter__(self) -> Iterator[str]:
@@ -57,8 +57,8 @@ class FileColumns(Mapping[str, Integers]):
             self._name: self._target[self._places]
         }
 
-    def _columns_from(self, name: str) -> dict[str, Integers]:
-        """Return this column and the next ones that are read together with it."""
+    def _read_columns_starting_at(self, name: str) -> dict[str, Integers]:
+        """Read the column `name` from disk, and the following columns until they fill the cache."""
         names, kinds = list(self._features.dtype.names or ()), self._features.dtype
         columns: dict[str, Integers] = {}
         if name not in names:

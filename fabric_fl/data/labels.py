@@ -72,7 +72,7 @@ def as_words(name: str) -> str:
         return _NOUNS[word]
     if not others and word in _EVENTS.split():
         return "the event" if word == "event" else f"the event “{text}”"
-    if word not in _common() and not _is_sentence_case(first, others):
+    if word not in _common_words() and not _is_sentence_case(first, others):
         return text
     return text.lower() if text.isupper() else " ".join((word, *others))
 
@@ -100,5 +100,6 @@ def _is_sentence_case(first: str, others: list[str]) -> bool:
 
 
 @cache
-def _common() -> frozenset[str]:
+def _common_words() -> frozenset[str]:
+    """Return the set of common words that are put in lower case when a column's name is used in a sentence."""
     return frozenset(_COMMON.split())

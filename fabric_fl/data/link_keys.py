@@ -57,12 +57,14 @@ def read_identifiers(
         column = [cells[row][number] for row in table.rows.tolist()]
         if (row := next((row for row in cells if is_rounded(cells[row][number])), None)) is not None:
             raise TableError(f"row {row}, {headers[word]}: {ROUNDED}", remedy="Then run the command again.")
-        people[word] = _parse_dates(headers[word], column, options) if word in dates else list(_texts(column))
+        people[word] = _parse_dates(headers[word], column, options) if word in dates else list(_cells_as_text(column))
     return people
 
 
 def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = None) -> tuple[int, Integers] | None:
-    """Return the kind (see `id_header_rank`) and distinct fingerprints of a table's patient numbers, if any.
+    """Return the kind of a table's patient ID column and the distinct hashes of its IDs, if it has such a column.
+
+    The kind is the result of `id_header_rank` for the column's header.
 
     They come from the schema's `group`, or else from a column of the file whose header says so.
 
@@ -90,6 +92,7 @@ def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = No
 
 
 def _column_index(header: Row, name: str) -> int:
+    """Return the index of the identifier column `name` in a header row; raise `TableError` unless there is just one."""
     places = [place for place, cell in enumerate(header) if heading(str(cell)) == heading(name)]
     if len(places) != 1:
         known = ", ".join(str(cell) for cell in header if word_of(cell))
@@ -101,7 +104,7 @@ def _column_index(header: Row, name: str) -> int:
     return places[0]
 
 
-def _texts(column: Sequence[object]) -> Iterator[str]:
+def _cells_as_text(column: Sequence[object]) -> Iterator[str]:
     for cell in column:
         yield cell if isinstance(cell, str) else word_of(cell)
 

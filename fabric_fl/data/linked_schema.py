@@ -81,7 +81,7 @@ class LinkedLayout:
     trusted: bool = False
 
     def to_json(self, schema: Schema) -> dict[str, Any]:
-        """Return the fields of a task's `data`."""
+        """Return the schema, each column's owner and the linkage rules as JSON, for the `data` field of a task."""
         fields = schema.to_json()
         for column in fields["columns"]:
             column["from"] = self.owners[column["name"]]
@@ -92,7 +92,7 @@ class LinkedLayout:
         return fields | ({"numbers": TRUSTED} if self.trusted else {})
 
     def part(self, owner: str) -> LinkedParty | None:
-        """Return an organisation's part; None if it contributes no columns."""
+        """Return the `LinkedParty` of the organisation `owner`; None if it contributes no columns."""
         return next((part for part in self.parts if part.owner == owner), None)
 
     def schema_of(self, schema: Schema, owner: str) -> Schema:
@@ -102,7 +102,7 @@ class LinkedLayout:
         return replace(schema, columns=columns, missing=part.missing if part else ())
 
     def renamed(self, ids: Mapping[str, str], names: Mapping[str, str]) -> LinkedLayout:
-        """Return a copy in which owners are MSP ids, and each part also has its owner's registered name."""
+        """Return a copy in which organisations are identified by MSP ID, and each party has its registered name."""
         return replace(
             self,
             parts=tuple(replace(part, owner=ids[part.owner], name=names[part.owner]) for part in self.parts),
@@ -114,7 +114,7 @@ class LinkedLayout:
         return replace(schema, columns=tuple(self.levels_of(column) for column in schema.columns))
 
     def levels_of(self, column: Column) -> Column:
-        """Return the category that a number is cut into; any other column as it is."""
+        """Return a numeric column with cut points as a category of intervals; return any other column unchanged."""
         if column.name not in self.cuts or not isinstance(column, Number):
             return column
         cuts = [f"{Decimal(cut):,}" for cut in self.cuts[column.name]]
@@ -135,6 +135,10 @@ class _ColumnCollector:
     headers: dict[str, dict[str, str]] = field(default_factory=dict)
 
     def add(self, place: Field, owner: str) -> None:
+        """Parse a column's definition and record it with its owner and cut points.
+
+        Reject a duplicate name or header.
+        """
         fields = dict(place.named(r"[a-z_]+", "the name of a field"))
         own = place.without("from", "cuts")
         column = column_of(own)
@@ -151,7 +155,7 @@ class _ColumnCollector:
 
 
 def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Schema, LinkedLayout]:
-    """Read the part files of the organisations that contribute columns.
+    """Read the files in which each party of a linked analysis describes its columns, and combine them.
 
     Args:
         paths: The part files, one per organisation.
@@ -166,7 +170,7 @@ def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Sc
     for path in paths:
         root = load(path, CrossingFileError)
         fields = root.mapping(("from", "records", "people", "columns"), ("target", "missing"))
-        part = _parse_part(fields, words, rules)
+        part = _parse_party(fields, words, rules)
         if any(part.owner == other.owner for other in parts):
             raise fields["from"].error(f"there are two parts from {part.owner}")
         parts.append(part)
@@ -184,7 +188,7 @@ def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Sc
         raise place.error(f"no column is named {target!r}")
     schema = Schema(tuple(known.columns), target)
     crossing = LinkedLayout(tuple(parts), known.owners, known.cuts, words, rules, trusted)
-    _check(schema, crossing)
+    _validate_linked_schema(schema, crossing)
     return schema, crossing
 
 
@@ -197,7 +201,7 @@ def linked_schema_of(root: Field) -> tuple[Schema, LinkedLayout]:
     fields = root.mapping(("columns", "target", "parts", "link"), ("numbers",))
     words, rules = _parse_link(fields["link"])
     parts = tuple(
-        _parse_part(place.mapping(("from", "records", "people"), ("missing", "name")), words, rules)
+        _parse_party(place.mapping(("from", "records", "people"), ("missing", "name")), words, rules)
         for place in fields["parts"].sequence()
     )
     known = _ColumnCollector()
@@ -216,21 +220,25 @@ def linked_schema_of(root: Field) -> tuple[Schema, LinkedLayout]:
         fields["numbers"].string(TRUSTED, TRUSTED)
     schema = Schema(tuple(known.columns), target)
     crossing = LinkedLayout(parts, known.owners, known.cuts, words, rules, "numbers" in fields)
-    _check(schema, crossing)
+    _validate_linked_schema(schema, crossing)
     return schema, crossing
 
 
 def proposed_cuts(usual: tuple[str, str]) -> list[str]:
     """Return three cut points for a numeric column: the ends and the middle of its usual range."""
     start, end = map(Fraction, usual)
-    return [_format_cut(value) for value in (start, (start + end) / 2, end)]
+    return [_format_cut_point(value) for value in (start, (start + end) / 2, end)]
 
 
-def _format_cut(value: Fraction) -> str:
+def _format_cut_point(value: Fraction) -> str:
     return f"{Decimal(value.numerator) / Decimal(value.denominator):.6g}" if value.denominator > 1 else str(value)
 
 
-def _check(schema: Schema, crossing: LinkedLayout) -> None:
+def _validate_linked_schema(schema: Schema, crossing: LinkedLayout) -> None:
+    """Reject a linked analysis unless it has two to four parties, each of which contributes a column.
+
+    A numeric column must have cut points, unless the task trusts numbers and the column has a `usual` range.
+    """
     if not 2 <= len(crossing.parts) <= 4:
         raise CrossingFileError(f"{len(crossing.parts)} organisations provide columns; expected two to four")
     for part in crossing.parts:
@@ -256,7 +264,7 @@ def _check(schema: Schema, crossing: LinkedLayout) -> None:
 
 
 def _parse_link(place: Field) -> tuple[dict[str, str], tuple[tuple[str, ...], ...]]:
-    """Return the kind of each identifier, and the matching rules."""
+    """Parse a task's `link` field into the kind of each personal identifier and the rules for matching records."""
     fields = place.mapping(("words", "by"))
     words = {
         word: kind.string("|".join(IDENTIFIER_KINDS), "number, name or date")
@@ -272,7 +280,8 @@ def _parse_link(place: Field) -> tuple[dict[str, str], tuple[tuple[str, ...], ..
     return words, tuple(rules)
 
 
-def _parse_part(fields: Mapping[str, Field], words: Mapping[str, str], rules: Sequence[Sequence[str]]) -> LinkedParty:
+def _parse_party(fields: Mapping[str, Field], words: Mapping[str, str], rules: Sequence[Sequence[str]]) -> LinkedParty:
+    """Parse one party of a linked analysis, and check that its identifier columns satisfy a matching rule."""
     for place in (fields["from"], *(header for _, header in fields["people"].named(_WORD, "a word"))):
         if place.is_text(UNANSWERED):
             raise place.error("still to be answered")
@@ -293,9 +302,10 @@ def _parse_part(fields: Mapping[str, Field], words: Mapping[str, str], rules: Se
 
 
 def _parse_cuts(place: Field, column: Column) -> tuple[str, ...]:
+    """Parse the cut points that divide a numeric column into levels; they must ascend within its plausible range."""
     if not isinstance(column, Number):
         raise place.error("only a number is cut into levels")
-    cuts = tuple(_decimals(place))
+    cuts = tuple(_parse_cut_point_texts(place))
     values = [Fraction(cut) for cut in cuts]
     inside = Fraction(column.low) < values[0] and values[-1] <= Fraction(column.high)
     if not inside or any(low >= high for low, high in pairwise(values)):
@@ -303,7 +313,7 @@ def _parse_cuts(place: Field, column: Column) -> tuple[str, ...]:
     return cuts
 
 
-def _decimals(place: Field) -> Iterator[str]:
+def _parse_cut_point_texts(place: Field) -> Iterator[str]:
     for number in place.sequence(1, _MAX_CUTS):
         yield number.word(r"-?[0-9]{1,15}(\.[0-9]{1,15})?", "a number")
 

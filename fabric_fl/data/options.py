@@ -17,13 +17,13 @@ _DATE_SUFFIXES = (".since", ".until")
 
 
 def mapping_targets(said: str) -> tuple[str, ...]:
-    """Split a header's mapping into its targets: a column, or several dates, as in "age.until,follow-up.since"."""
+    """Split what a header is mapped to into its targets: one column, or dates, as in "age.until,stay.since"."""
     parts = said.split(",")
     return tuple(parts) if all(part.endswith(_DATE_SUFFIXES) for part in parts) else (said,)
 
 
 def column_of(meaning: str) -> str:
-    """Return the column name of a mapping's target, without `.since` or `.until`."""
+    """Return the column name in a header's mapping target: "age" for "age", "age.since" or "age.until"."""
     return meaning.rpartition(".")[0] if meaning.endswith(_DATE_SUFFIXES) else meaning
 
 
@@ -40,7 +40,7 @@ def split_pair(text: str, *, at_first: bool = False) -> tuple[str, str]:
     return left.replace("\\=", "="), right if at_first else right.replace("\\=", "=")
 
 
-def _escaped(name: str) -> str:
+def _escape_equals_signs(name: str) -> str:
     return name.replace("=", "\\=")
 
 
@@ -91,12 +91,15 @@ class ReadingOptions:
     answers: Mapping[str, str] = field(default_factory=dict)
 
     def answers_about(self, name: str) -> dict[str, str]:
-        """Return the answers about one column, by what follows its name in their keys."""
+        """Return the user's answers about one column, by topic: the answer `age:unit` has the key `unit`."""
         return {key.rpartition(":")[2]: answer for key, answer in self.answers.items() if _column_of_key(key) == name}
 
     @property
     def answers_about_cells(self) -> dict[str, str]:
-        """Return the answers that also hold for the owner's other tables: those about cells, and none about rows."""
+        """Return the user's answers about how to interpret cell values, which also apply to their other tables.
+
+        Answers about rows, about swapped days and months, and about shared patients are omitted.
+        """
         return {
             key: answer
             for key, answer in self.answers.items()
@@ -105,11 +108,11 @@ class ReadingOptions:
 
     @property
     def meanings_of_answers(self) -> dict[str, str]:
-        """Return what each answer means, by its question's key."""
+        """Return a description in words of each answer that the user gave about the table, by the question's key."""
         return {key: meanings_of(key).get(answer, answer) for key, answer in self.answers.items()}
 
     def for_another_table(self, schema: Schema) -> ReadingOptions:
-        """Return the options without those that only confirmed one table: the next one is asked about again."""
+        """Return the options to reuse for the owner's next table, without confirmations that held for this one only."""
         own = {column.name: column.unit for column in schema.columns if isinstance(column, Number)}
         return replace(
             self,
@@ -122,7 +125,7 @@ class ReadingOptions:
         return {name: value for name, value in asdict(self).items() if value or name != "answers"}
 
     def word_codes(self, column: str, levels: Sequence[str] = ()) -> dict[str, int]:
-        """Return the value that the options give each word of a column: 1 for yes, 0 for no, or a level's index."""
+        """Map each cell text that the user has explained for a column to 1 for yes, 0 for no, or a level's index."""
         meant = {without_zeros(folded(word)): level for word, level in self.levels.get(column, {}).items()}
         return (
             dict.fromkeys(self.words(self.yes, column), 1)
@@ -131,27 +134,27 @@ class ReadingOptions:
         )
 
     def arguments(self) -> list[str]:
-        """Return the options with which commands read a table in the same way."""
+        """Return these options as command-line arguments, such as `--column`, `--unit` and `--answer`."""
         pairs = {"--column": self.columns, "--unit": self.units, "--answer": self.answers}
         words = [
             word
             for option, given in pairs.items()
             for left, right in given.items()
             for each in (mapping_targets(right) if option == "--column" else (right,))
-            for word in (option, f"{left}={_escaped(each)}")
+            for word in (option, f"{left}={_escape_equals_signs(each)}")
         ]
         words += [
             word
             for option, by_column in (("--yes", self.yes), ("--no", self.no))
             for column, named in by_column.items()
             for each in ([named] if isinstance(named, str) else named)
-            for word in (option, f"{column}={_escaped(each)}")
+            for word in (option, f"{column}={_escape_equals_signs(each)}")
         ]
         words += [
             word
             for column, meant in self.levels.items()
             for spelling, level in meant.items()
-            for word in ("--level", f"{_escaped(column)}={spelling}={_escaped(level)}")
+            for word in ("--level", f"{_escape_equals_signs(column)}={spelling}={_escape_equals_signs(level)}")
         ]
         lists = {"--absent": self.absent, "--missing": self.missing}
         words += [word for option, given in lists.items() for value in given for word in (option, value)]
@@ -202,7 +205,7 @@ class ReadingOptions:
 
     @staticmethod
     def words(given: Mapping[str, str | Sequence[str]], column: str) -> list[str]:
-        """Return the words that `yes` or `no` lists for a column, normalised for comparison."""
+        """Return the normalised cell texts that `given`, the `yes` or `no` option, lists for a column."""
         words = given.get(column, ())
         return [without_zeros(folded(word)) for word in ([words] if isinstance(words, str) else words)]
 
@@ -210,5 +213,5 @@ class ReadingOptions:
 
 
 def reading_of(fields: Mapping[str, Any]) -> ReadingOptions:
-    """Return reading options that were written as JSON."""
+    """Build `ReadingOptions`, which say how to read a table's file, from their JSON form."""
     return ReadingOptions(**{**fields, **{name: tuple(fields[name]) for name in ("absent", "missing")}})

@@ -34,17 +34,17 @@ class Arrays(NamedTuple):
 
 
 def is_folder(data: Any) -> bool:
-    """Return whether `data` is the path of a folder. Any folder is taken to be a packed one."""
+    """Return whether `data` is the path of a folder, which is assumed to hold the output of `data pack`."""
     return isinstance(data, str | Path) and Path(data).is_dir()
 
 
 def holds_table(folder: Path) -> bool:
-    """Return whether a table was packed into the folder, and not arrays."""
+    """Return whether a folder of packed data holds a table with a schema, rather than plain arrays."""
     return (folder / TERMS).exists()
 
 
 def open_arrays(folder: Path) -> Arrays:
-    """Open the files of a packed folder.
+    """Open the .npy files of features, labels and optional weights in a folder of packed data, for lazy reading.
 
     Raises:
         TableError: A file is missing (FL-DATA-FILE), or their lengths differ (FL-DATA-SHAPE).
@@ -66,7 +66,7 @@ def open_arrays(folder: Path) -> Arrays:
 
 
 def open_table(folder: Path, schema: Schema) -> Table:
-    """Return a packed table, whose records stay in their files.
+    """Open a table that `data pack` wrote to a folder. Its records are read from disk on demand.
 
     Raises:
         TableError: The folder holds arrays or a table with another schema (FL-DATA-TYPE), or a file is damaged.

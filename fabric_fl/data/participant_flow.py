@@ -88,8 +88,8 @@ class Flow(Sequence[tuple[str, int]]):
 
     @staticmethod
     def size(columns: Sequence[str], impossible: Iterable[str] = ()) -> int:
-        """Return how many totals an organisation adds; the arguments are those of `from_totals`."""
-        return len(_reasons(columns, impossible)) + 4
+        """Return the length of the vector of participant flow counts that each organisation contributes to the sum."""
+        return len(_exclusion_reasons(columns, impossible)) + 4
 
     @classmethod
     def from_totals(
@@ -101,7 +101,7 @@ class Flow(Sequence[tuple[str, int]]):
         yes_no: bool,
         impossible: Iterable[str] = (),
     ) -> Self:
-        """Read the sum of all organisations' `OwnFlow.totals`.
+        """Build the participant flow (people analysed and excluded) from the sum of all organisations' counts.
 
         Args:
             totals: `Flow.size` numbers.
@@ -111,14 +111,14 @@ class Flow(Sequence[tuple[str, int]]):
             impossible: The columns with levels in which the outcome cannot occur.
         """
         analysed, records, with_outcome, *counts = (round(total) for total in totals)
-        reasons = zip((*_reasons(columns, impossible), (SEVERAL, "")), counts, strict=True)
+        reasons = zip((*_exclusion_reasons(columns, impossible), (SEVERAL, "")), counts, strict=True)
         exclusions = tuple(Exclusion(reason, count, column) for (reason, column), count in reasons if count)
         excluded_with_outcome = min(with_outcome, sum(counts)) if yes_no else None
         return cls(analysed, records, organisations, exclusions, excluded_with_outcome)
 
     @classmethod
     def not_recorded(cls, records: int, organisations: int, exclusions: Sequence[Exclusion] = ()) -> Self:
-        """Return the flow of an analysis by an earlier version, with those exclusions that it has counted."""
+        """Build a partial participant flow for an analysis by an earlier version, which counted fewer exclusions."""
         return cls(records, records, organisations, tuple(exclusions), is_recorded=False)
 
     @property
@@ -158,11 +158,11 @@ class Flow(Sequence[tuple[str, int]]):
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """Return `sentence` as a note below a table. Tables of earlier versions stay as they were printed."""
+        """Return the sentence on exclusions as a table's footnote; no note if an earlier version ran the analysis."""
         return (self.sentence,) if self.is_recorded else ()
 
     def limitation(self, outcome: str) -> str:
-        """Return the warning that belongs to a result from which many were excluded; "" if few were.
+        """Return a warning of possible bias if many people were excluded from the analysis; otherwise "".
 
         Args:
             outcome: The outcome's name, as it is written in a sentence.
@@ -191,12 +191,12 @@ class Flow(Sequence[tuple[str, int]]):
 
     @property
     def lines(self) -> tuple[tuple[str, str], ...]:
-        """Return the same lines for people: "about" precedes every number but the last."""
+        """Return the participant flow table as (label, text) pairs. All counts but the last are marked "about"."""
         *rounded, (last, analysed) = self
         return (*((label, f"about {number:,}") for label, number in rounded), (last, f"{analysed:,}"))
 
     def to_json(self) -> dict[str, Any]:
-        """Return the numbers for programs."""
+        """Return the numbers of available, excluded and analysed people as a JSON object."""
         excluded = [
             {"reason": each.reason, "people": each.people} | ({"column": each.column} if each.column else {})
             for each in self.exclusions
@@ -211,6 +211,7 @@ class Flow(Sequence[tuple[str, int]]):
 
     @property
     def _of_organisations(self) -> str:
+        """The phrase that follows a count in the summary, such as "records of 3 organisations"."""
         noun = "people" if self.records != self.analysed else "record" if self.records == 1 else "records"
         return f"{noun} of {count_of(self.organisations, 'organisation')}"
 
@@ -240,7 +241,7 @@ class OwnFlow:
         held_out: int = 0,
         impossible: Mapping[str, Mask] | None = None,
     ) -> Self:
-        """Count the people of a table. A person with one analysed record counts as analysed.
+        """Count a table's analysed people and its excluded ones, by reason. One analysed record suffices for a person.
 
         Args:
             table: All records, also the excluded ones.
@@ -266,7 +267,7 @@ class OwnFlow:
             counts[reason], rest = int((rest & cause).sum()), rest & ~cause
         target = table.schema.column(table.schema.target)
         with_outcome = excluded & having(table.values[target.name] == 1) & isinstance(target, YesNo)
-        reasons = _reasons(missing, impossible)
+        reasons = _exclusion_reasons(missing, impossible)
         exclusions = tuple(Exclusion(reason, counts[reason, column], column) for reason, column in reasons)
         return cls(count - int(excluded.sum()), int(analysed.sum()), exclusions, int(with_outcome.sum()))
 
@@ -282,24 +283,24 @@ class OwnFlow:
 
     @property
     def sentence(self) -> str:
-        """Return the exact numbers, for the organisation's own staff."""
+        """Return a sentence for the organisation's staff with its exact numbers of analysed and excluded people."""
         reasons = "; ".join(f"{each.people:,} {each.why}" for each in self.exclusions if each.people)
         if not reasons:
             return f"All {self.analysed:,} of your patients are analysed."
         return f"{self.analysed:,} of your {self.available:,} patients are analysed. Excluded: {reasons}."
 
     def totals(self, chance: KeyedUniform) -> list[int]:
-        """Return what the organisation adds to the others' counts: `Flow.size` numbers."""
+        """Return the vector of participant flow counts that the organisation shares, with its exclusions rounded."""
         pooled = [each for each in self.exclusions if each.people < DEFAULT_MIN_COUNT and each.reason not in _PLANNED]
         small = sum(each.people for each in pooled)
         counts = [
-            0 if each in pooled else _rounded(each.people, f"{each.reason} {each.column}", chance)
+            0 if each in pooled else _round_for_publication(each.people, f"{each.reason} {each.column}", chance)
             for each in self.exclusions
         ]
         # The outcome of fewer than ten excluded people would describe them, however it is rounded.
         with_outcome = self.excluded_with_outcome if _lost(self.exclusions) >= DEFAULT_MIN_COUNT else 0
-        outcome = _rounded(with_outcome, "with outcome", chance)
-        return [self.analysed, self.records, outcome, *counts, _rounded(small, SEVERAL, chance)]
+        outcome = _round_for_publication(with_outcome, "with outcome", chance)
+        return [self.analysed, self.records, outcome, *counts, _round_for_publication(small, SEVERAL, chance)]
 
 
 def _lost(exclusions: Sequence[Exclusion]) -> int:
@@ -307,13 +308,14 @@ def _lost(exclusions: Sequence[Exclusion]) -> int:
     return sum(each.people for each in exclusions if each.reason not in _PLANNED)
 
 
-def _reasons(columns: Iterable[str], impossible: Iterable[str]) -> tuple[tuple[str, str], ...]:
+def _exclusion_reasons(columns: Iterable[str], impossible: Iterable[str]) -> tuple[tuple[str, str], ...]:
+    """Return every possible (reason, column) for excluding a person, in the order of the shared counts."""
     planned, missing = ((IMPOSSIBLE, name) for name in sorted(impossible)), ((MISSING, name) for name in columns)
     return (*planned, (TOO_SMALL, ""), *missing, (HELD_OUT, ""), (PROTECTED, ""))
 
 
-def _rounded(count: int, label: str, uniform: KeyedUniform) -> int:
-    """Return a count for publication: unbiased, the same each time, and never from 1 to 8."""
+def _round_for_publication(count: int, label: str, uniform: KeyedUniform) -> int:
+    """Round a count at random and without bias, the same way each time. The result is never from 1 to 8."""
     if count >= DEFAULT_MIN_COUNT:
         return round_to_base_3(count, f"flow {label}", uniform)
     return _ROUNDED_UP * (uniform(f"flow {label}\n{count}") < count / _ROUNDED_UP)

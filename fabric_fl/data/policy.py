@@ -32,7 +32,7 @@ class Policy:
 
     @property
     def schema(self) -> Schema:
-        """Return the columns in which organisations count how often they took each action."""
+        """Return a schema with one yes-no column per action, used to count how often each action was taken."""
         return Schema(tuple(YesNo(action) for action in self.actions), self.actions[-1])
 
     def to_json(self) -> dict[str, Any]:
@@ -48,7 +48,7 @@ def policy_of(place: Field) -> Policy:
         Exception: The document's own error class, with the name of the invalid field.
     """
     fields = place.mapping(("actions",), ("discount", "scale", "state"))
-    actions = _names(fields["actions"], 2)
+    actions = _parse_distinct_names(fields["actions"], 2)
     discount, scale = (
         fields[name].word(_DECIMAL, "a number such as 0.9") if name in fields else default
         for name, default in (("discount", Policy.discount), ("scale", Policy.scale))
@@ -59,10 +59,10 @@ def policy_of(place: Field) -> Policy:
         )
     if not Fraction(scale):
         raise fields["scale"].error("expected more than 0")
-    return Policy(actions, discount, scale, _names(fields["state"], 1) if "state" in fields else ())
+    return Policy(actions, discount, scale, _parse_distinct_names(fields["state"], 1) if "state" in fields else ())
 
 
-def _names(place: Field, minimum: int) -> tuple[str, ...]:
+def _parse_distinct_names(place: Field, minimum: int) -> tuple[str, ...]:
     names: dict[str, str] = {}
     for field in place.sequence(minimum):
         name = field.word(_NAME, "a name")

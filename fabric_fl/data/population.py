@@ -29,7 +29,7 @@ class Population:
 
     @classmethod
     def named(cls, name: str, taken: Collection[str] = ()) -> Self:
-        """Return the population with this name. Capitals and punctuation make no difference.
+        """Create a patient population whose ID is derived from `name`, ignoring capitals and punctuation.
 
         Args:
             name: The display name.
@@ -41,12 +41,12 @@ class Population:
         return cls(next(each for each in ids if each not in taken), name)
 
     def to_json(self) -> dict[str, str]:
-        """Return the fields as a plan has them."""
+        """Return the population's ID and name as a JSON object for an analysis plan."""
         return {"id": self.id, "name": self.name}
 
 
 def population_of(place: Field) -> Population:
-    """Read a plan's `population`: a name, or `id` and `name`."""
+    """Parse an analysis plan's `population` field, which is a name or a mapping with `id` and `name`."""
     meaning = "a name of up to 120 characters, such as Heart failure"
     if not place.is_mapping:
         return Population.named(place.word(rf"(?=.*\S){_NAME}", meaning))

@@ -25,7 +25,7 @@ class Findings:
     notes: list[str] = field(default_factory=list)
 
     def ask(self, question: Question | None, column: str = "") -> None:
-        """Add a question once. Without an assumed answer, it is a problem of this column."""
+        """Record a question for the table's owner, once. If it has no default answer, it becomes a blocking problem."""
         if question is None or question in (*self.questions, *(problem.question for problem in self.problems)):
             return
         if question.assumed:

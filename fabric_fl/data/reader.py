@@ -126,7 +126,7 @@ def read_table(data: Any, schema: Schema, options: ReadingOptions | None = None,
     Raises:
         TableError: It does not fit the schema. The message says where, and quotes no value.
     """
-    return _table_of(examine(data, schema, options, folder))
+    return _table_or_raise(examine(data, schema, options, folder))
 
 
 def read_new_records(data: Any, schema: Schema, options: ReadingOptions | None = None) -> tuple[Table, Mask]:
@@ -139,11 +139,12 @@ def read_new_records(data: Any, schema: Schema, options: ReadingOptions | None =
         TableError: A column is missing, or more than half of its cells do not fit.
     """
     examined = examine(data, schema, options, each_by_itself=True)
-    table = _table_of(examined)
+    table = _table_or_raise(examined)
     return table, np.isin(table.rows, examined.unfit)
 
 
-def _table_of(examined: Examination) -> Table:
+def _table_or_raise(examined: Examination) -> Table:
+    """Return the table that was read, or raise `TableError` with the first three problems found in it."""
     if examined.table is None or examined.problems:
         more = f"; and {len(examined.problems) - 3} more" if len(examined.problems) > 3 else ""
         raise TableError("; ".join(problem.text for problem in examined.problems[:3]) + more)
@@ -176,7 +177,7 @@ def examine(
         return Examination(open_table(Path(data), schema), ())
     finder = HeaderFinder(schema, chosen)
     layouts = layouts_of(data, chosen, schema, any_size=folder is not None)
-    layout, number, header, sheets = _best(layouts, finder, len(schema.file_columns))
+    layout, number, header, sheets = _find_best_header(layouts, finder, len(schema.file_columns))
     missing = [
         column.name
         for column in schema.file_columns
@@ -185,7 +186,7 @@ def examine(
         and not (column is schema.group and schema.is_for_prediction)
     ]
     problems = [
-        *(_missing_column(name, layout.head[number], header) for name in missing),
+        *(_missing_column_problem(name, layout.head[number], header) for name in missing),
         *(Problem(duplicate_header_message(name, options)) for name, options in header.twice.items()),
     ]
     if problems:
@@ -253,7 +254,7 @@ def unread_headers(data: Any, schema: Schema, options: ReadingOptions | None = N
     if is_folder(data):
         return []
     chosen = options or ReadingOptions()
-    layout, number, header, _ = _best(
+    layout, number, header, _ = _find_best_header(
         layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.file_columns)
     )
     return [" ".join(str(layout.head[number][position]).split()) for position in header.unused]
@@ -262,13 +263,15 @@ def unread_headers(data: Any, schema: Schema, options: ReadingOptions | None = N
 def numbered_rows(
     data: Any, schema: Schema, options: ReadingOptions | None = None
 ) -> tuple[Layout, Row, Iterator[tuple[int, Row]]]:
-    """Return a table's layout, its unchanged header row, and the rows below it with their numbers.
+    """Return how a file is split into cells (its `Layout`), its header row, and the numbered rows below that.
 
     Raises:
         TableError: As `examine`.
     """
     chosen = options or ReadingOptions()
-    layout, number, *_ = _best(layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.file_columns))
+    layout, number, *_ = _find_best_header(
+        layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.file_columns)
+    )
     width = len(layout.head[number])
     rows = enumerate(islice(layout.rows(), number + 1, None), layout.first + number + 1)
     return layout, layout.head[number], ((place, [*row[:width], *[""] * (width - len(row))]) for place, row in rows)
@@ -317,6 +320,7 @@ def layouts_of(
 
 
 def _check_options(schema: Schema, options: ReadingOptions) -> None:
+    """Reject reading options that name unknown columns, do not suit a column's kind, or contradict each other."""
     columns = {column.name: column for column in schema.file_columns}
     for name in (*options.units, *options.absent, *options.yes, *options.no, *options.levels):
         if name not in columns and not schema.leaves_out(name):
@@ -356,11 +360,17 @@ def _check_options(schema: Schema, options: ReadingOptions) -> None:
 
 
 def _option_error(message: str, remedy: str) -> TableError:
+    """Build the `TableError` (FL-DATA-OPTION) for an invalid option about how to read a table."""
     return TableError(message, code="FL-DATA-OPTION", remedy=remedy)
 
 
-def _best(layouts: Sequence[Layout], finder: HeaderFinder, wanted: int) -> tuple[Layout, int, Header, list[str]]:
-    """Return the layout and the row in which most columns are named, and all sheets that name as many."""
+def _find_best_header(
+    layouts: Sequence[Layout], finder: HeaderFinder, wanted: int
+) -> tuple[Layout, int, Header, list[str]]:
+    """Find the way to split a file, and the header row in it, that match the most columns of the schema.
+
+    Return the layout, the row's index, the matched header, and the names of all sheets that match equally well.
+    """
     candidates = []
     for layout in layouts:
         head = layout.head[:1] if layout.explicit else layout.head
@@ -385,7 +395,8 @@ def _best(layouts: Sequence[Layout], finder: HeaderFinder, wanted: int) -> tuple
     return *max(best, key=lambda candidate: len(candidate[0].head[candidate[1]])), sheets
 
 
-def _missing_column(name: str, row: Row, header: Header) -> Problem:
+def _missing_column_problem(name: str, row: Row, header: Header) -> Problem:
+    """Build the `Problem` for a schema column that the file lacks, with a list of the file's unused headers."""
     unused = ", ".join(str(row[position]) for position in header.unused[:_MAX_LISTED_HEADERS])
     return Problem(f"no column for {name}", f"unused headers: {unused}" if unused else "")
 
@@ -412,10 +423,10 @@ class _RowReader:
         self._next = layout.first + number + 1
         for _ in range(number + 1):
             next(self._rows)
-        self._above = [_headings(self._header_row)]
+        self._above = [_normalise_cells_as_headers(self._header_row)]
         units = None
         if number + 1 < len(layout.head) and (units := units_row(layout.head[number + 1], header, schema)):
-            self._above.append(_headings(next(self._rows)))
+            self._above.append(_normalise_cells_as_headers(next(self._rows)))
             self._next += 1
         first = list(islice(self._rows, HEAD_ROWS))
         self._rows = chain(first, self._rows)
@@ -455,16 +466,17 @@ class _RowReader:
         self._wide = 0
 
     def run(self, about_sheets: Question | None) -> Examination:
-        for numbers, rows in self._blocks():
-            self._take(numbers, rows)
-            self._settle(_MAX_EXTRA_MISFITS)
-        self._settle(1)
+        """Parse all rows, settle the decimal mark and date order, and return the table with its problems and notes."""
+        for numbers, rows in self._row_blocks():
+            self._parse_and_add_rows(numbers, rows)
+            self._drop_worse_formats(_MAX_EXTRA_MISFITS)
+        self._drop_worse_formats(1)
         self._settle_year_first()
-        self._ask()
+        self._reject_ambiguous_format()
         findings, places = self._findings, self._numbers.whole().astype(np.int64, copy=False)
         findings.ask(about_sheets)
-        self._judge_rows(places)
-        values = {parser.column.name: self._values(parser) for parser in self._parsers}
+        self._report_irregular_rows(places)
+        values = {parser.column.name: self._final_column_values(parser) for parser in self._parsers}
         for question in self._qualifiers.questions():
             findings.ask(question)
         groups = None if self._schema.group is None else values.pop(self._schema.group.name)
@@ -480,7 +492,7 @@ class _RowReader:
         table = replace(table, notes=(*notes, *sentences), doubts=(*findings.doubts, *sentences), questions=questions)
         return Examination(table, tuple(findings.problems), notes, tuple(sorted(self._unfit)), questions)
 
-    def _judge_rows(self, places: Numbers) -> None:
+    def _report_irregular_rows(self, places: Numbers) -> None:
         """Report rows that are not records, and rows and columns that a spreadsheet hides or merges."""
         findings, layout = self._findings, self._layout
         self._account.report(findings)
@@ -506,8 +518,8 @@ class _RowReader:
                     f"{self._header_row[position]}: the value of a merged cell counts for each of its rows"
                 )
 
-    def _values(self, parser: ColumnParser) -> Integers:
-        """Return a column's values under the remaining candidate format, and report their problems."""
+    def _final_column_values(self, parser: ColumnParser) -> Integers:
+        """Return a column's values under the chosen decimal mark or date order, and report their problems."""
         reading, findings = self._possible[parser.open][0], self._findings
         values, has_question = parser.candidates[reading].parts.whole(), False
         if (meanings := parser.meanings(self._options.missing)) is not None:
@@ -516,7 +528,7 @@ class _RowReader:
             findings.notes += filter(None, [meanings.note()])
         problems = len(findings.problems)
         if not has_question:  # A question about the words replaces the messages about single cells.
-            self._judge(parser, reading)
+            self._report_column_problems(parser, reading)
         can_check_distribution = (
             len(findings.problems) == problems and not self._each_by_itself and not self._schema.is_for_prediction
         )
@@ -526,9 +538,12 @@ class _RowReader:
         self._require_calculated(parser, values)
         return values
 
-    def _blocks(self) -> Iterator[tuple[Numbers, RowBlock]]:
+    def _row_blocks(self) -> Iterator[tuple[Numbers, RowBlock]]:
+        """Yield (row numbers, block of rows) for the whole table, with polars where possible for a large file."""
         yield from islice(self._blocks_of_rows(_FIRST_BLOCK), 1)
-        size = max(_BLOCK, _LARGE_BLOCK // (self._width * ROWS_OF_PART)) if _is_large(self._layout) else _BLOCK
+        size = (
+            max(_BLOCK, _LARGE_BLOCK // (self._width * ROWS_OF_PART)) if _is_large_text_file(self._layout) else _BLOCK
+        )
         if self._typed is not None:
             for rows in self._typed.blocks(self._next - self._layout.first, size * ROWS_OF_PART):
                 columns = [rows.column(position) for position in range(self._width)]
@@ -541,11 +556,12 @@ class _RowReader:
         yield from self._blocks_of_rows(size)
 
     def _blocks_of_rows(self, size: int) -> Iterator[tuple[Numbers, RowBlock]]:
-        while parts := list(islice(self._parts(), size)):
+        """Yield (row numbers, block of rows) for the remaining rows, `size` small batches at a time, without polars."""
+        while parts := list(islice(self._row_batches(), size)):
             yield np.concatenate([numbers for numbers, _ in parts]), RowBlock([columns for _, columns in parts])
 
-    def _parts(self) -> Iterator[tuple[Numbers, Columns]]:
-        """Yield the rows' numbers and columns, a few rows at a time."""
+    def _row_batches(self) -> Iterator[tuple[Numbers, Columns]]:
+        """Yield the remaining rows in small batches, each as its row numbers and its cells by column."""
         while rows := list(islice(self._rows, ROWS_OF_PART)):
             numbers = np.arange(self._next, self._next + len(rows))
             self._next += len(rows)
@@ -556,15 +572,15 @@ class _RowReader:
             if Multiline in set(map(type, rows)):
                 self._account.check_quotes(numbers, rows)
             if set(map(len, rows)) != {self._width}:
-                numbers, rows = self._even(numbers, rows)
+                numbers, rows = self._fit_rows_to_header(numbers, rows)
             if rows:
                 columns = columns_of(rows)
                 for parser in self._parsers:
                     parser.glance(columns)
                 yield numbers, columns
 
-    def _even(self, numbers: Numbers, rows: list[Row]) -> tuple[Numbers, list[Row]]:
-        """Make every row as long as the header: programs leave out empty cells at the end, or add some."""
+    def _fit_rows_to_header(self, numbers: Numbers, rows: list[Row]) -> tuple[Numbers, list[Row]]:
+        """Pad or cut each row to the header's length, and drop empty rows. Programs omit or add trailing cells."""
         kept: list[tuple[int, Row]] = []
         for number, row in zip(numbers.tolist(), rows, strict=True):
             if not row:
@@ -586,7 +602,8 @@ class _RowReader:
             kept.append((number, [*row[: self._width], *[""] * (self._width - len(row))]))
         return np.array([number for number, _ in kept], np.int64), [row for _, row in kept]
 
-    def _take(self, numbers: Numbers, rows: RowBlock) -> None:
+    def _parse_and_add_rows(self, numbers: Numbers, rows: RowBlock) -> None:
+        """Parse a block of rows, exclude those that are not records, and add the rest to each column's candidates."""
         taken: list[tuple[ColumnParser, Sequence[object], dict[str, Block]]] = []
         # Per row, the number of cells that are empty or invalid under every candidate format.
         unusable = np.zeros(len(numbers), np.int64)
@@ -598,7 +615,7 @@ class _RowReader:
             if len(absent) == len(blocks) and parser.column is not self._schema.group:
                 unusable += np.logical_and.reduce(absent)
         is_sparse = unusable * _SPARSE_ROW_DIVISOR >= len(self._schema.columns)
-        excluded = self._exclude(numbers, rows, is_sparse, self._repeats_name(taken))
+        excluded = self._exclude_non_records(numbers, rows, is_sparse, self._repeats_name(taken))
         self._qualifiers.add(rows, excluded)
         is_record = np.ones(len(numbers), np.bool_)
         is_record[excluded] = False
@@ -613,8 +630,8 @@ class _RowReader:
                 kept = list(compress(quoted, is_record)) if excluded else quoted
                 parser.candidates[reading].add(block.without(excluded) if excluded else block, numbers, kept)
 
-    def _later(self) -> Iterator[Row]:
-        """Return the rows after the latest block, without using them up."""
+    def _peek_remaining_rows(self) -> Iterator[Row]:
+        """Return an iterator over the rows that have not been read yet, without consuming them."""
         self._rows, later = tee(self._rows)
         return later
 
@@ -628,19 +645,22 @@ class _RowReader:
             return np.zeros(len(cells), np.bool_)
         return np.fromiter((cell in names for cell in cells), np.bool_, len(cells))
 
-    def _exclude(self, numbers: Numbers, rows: RowBlock, is_sparse: Mask, repeats_name: Mask) -> list[int]:
-        """Return the indices of the rows that are not records, and note why."""
-        words = {index: _headings(rows.row(index)) for index in np.flatnonzero(is_sparse | repeats_name).tolist()}
+    def _exclude_non_records(self, numbers: Numbers, rows: RowBlock, is_sparse: Mask, repeats_name: Mask) -> list[int]:
+        """Return the indices of rows that are not records, such as totals and repeated headers, and note why."""
+        words = {
+            index: _normalise_cells_as_headers(rows.row(index))
+            for index in np.flatnonzero(is_sparse | repeats_name).tolist()
+        }
         kinds = {index: kind for index, row in words.items() if (kind := classify_row(row, self._above))}
         sparse = {index: words[index] for index in np.flatnonzero(is_sparse).tolist()}
-        totals = self._totals.among(rows, len(numbers), sparse, self._later)
+        totals = self._totals.among(rows, len(numbers), sparse, self._peek_remaining_rows)
         kinds |= {index: TOTALS for index in totals if kinds.get(index) != HEADERS}
         for index in sorted(kinds):
             self._account.exclude(kinds[index], int(numbers[index]))
         return sorted(kinds)
 
-    def _settle(self, lead: int) -> None:
-        """Drop the candidate formats that have at least `lead` more invalid cells than the best one."""
+    def _drop_worse_formats(self, lead: int) -> None:
+        """Drop each candidate decimal mark or date order that has at least `lead` more unfit cells than the best."""
         for question, answers in self._possible.items():
             if len(answers) == 1:
                 continue
@@ -653,30 +673,30 @@ class _RowReader:
                     del parser.candidates[given_up]
 
     def _settle_year_first(self) -> None:
-        """Read 24-01-30 with the year first only if no other order fits as well. If one does, say so."""
+        """Drop the year-first reading of dates like 24-01-30 if another order fits as well; ask if the two differ."""
         first, *others = self._possible[DATES]
         if YEAR_FIRST not in others:
             return
         self._possible[DATES] = (first, *others[:-1])
         for parser in (parser for parser in self._parsers if parser.open == DATES):
-            if not _are_equal(parser.candidates[first], parser.candidates.pop(YEAR_FIRST)):
+            if not _have_equal_values(parser.candidates[first], parser.candidates.pop(YEAR_FIRST)):
                 name = parser.column.name
                 text = f"{name}: the years have two digits, and could also come first. How is 24-01-30 meant?"
                 choices = {first: "the year is last", YEAR_FIRST: "the year is first"}
                 self._findings.ask(Question(text, "", choices, DATES, first))
 
-    def _ask(self) -> None:
-        """Reject a file that can be read in two ways, with different values."""
+    def _reject_ambiguous_format(self) -> None:
+        """Raise an error if two decimal marks or date orders both fit the file and give different values."""
         for question, answers in self._possible.items():
             parsers = [parser for parser in self._parsers if parser.open == question]
             for parser in parsers:
                 if len(answers) == 1:
                     candidate = parser.candidates[answers[0]]
-                    if candidate.unclear and self._is_open(parser, answers[0]):
+                    if candidate.unclear and self._is_decimal_mark_unproven(parser, answers[0]):
                         raise _ambiguity_error(parser.column.name, question, candidate.unclear[0])
                     continue
                 first, second = (parser.candidates[answer] for answer in answers)
-                if _are_equal(first, second):
+                if _have_equal_values(first, second):
                     continue
                 if all(
                     sum(each.candidates[answer].misfits for each in self._parsers if answer in each.candidates)
@@ -704,7 +724,7 @@ class _RowReader:
             self._findings.problems.append(question)
         return True
 
-    def _is_open(self, parser: ColumnParser, mark: str) -> bool:
+    def _is_decimal_mark_unproven(self, parser: ColumnParser, mark: str) -> bool:
         """Return whether neither the owner nor another cell of the column says what its decimal mark is."""
         return self._decimal is None and parser.numbers is not None and mark not in parser.numbers.proven
 
@@ -715,8 +735,10 @@ class _RowReader:
             text = f"{parser.column.name}: has formulas that have not been calculated yet"
             self._findings.problems.append(Problem(f"{text}; open the file in a spreadsheet and save it"))
 
-    def _without_effect(self, parser: ColumnParser, column: Number, candidate: ColumnCandidate) -> Iterator[str]:
-        """Yield a warning for each reading option that has no effect on a column."""
+    def _ineffective_option_warnings(
+        self, parser: ColumnParser, column: Number, candidate: ColumnCandidate
+    ) -> Iterator[str]:
+        """Yield a warning for each of the user's options, such as `--unit`, that has no effect on a column."""
         unit = self._options.units.get(column.name)
         if parser.named is not None and unit not in (None, parser.named):
             option = f"--unit {column.name}={unit}"
@@ -728,7 +750,8 @@ class _RowReader:
                 option = shlex.join(("--answer", f"{column.name}:{word}=missing"))
                 yield f"{column.name}: {word} is plausible, and stays a value; to count it as missing, use {option}"
 
-    def _judge(self, parser: ColumnParser, reading: str) -> None:
+    def _report_column_problems(self, parser: ColumnParser, reading: str) -> None:
+        """Report a column's invalid cells, implausible values, missing values and rounding loss to its owner."""
         column, candidate, doubts = parser.column, parser.candidates[reading], self._findings.doubts
         misfits, more = list[Problem](), candidate.misfits
         for problem in (parser.misfit(row, cell, reading) for row, cell in candidate.quoted):
@@ -764,7 +787,7 @@ class _RowReader:
             )
         if loss := candidate.rounded.loss(column, candidate.parts):
             doubts.append(loss)
-        doubts += self._without_effect(parser, column, candidate)
+        doubts += self._ineffective_option_warnings(parser, column, candidate)
         if not candidate.outside:
             return
         count = candidate.outside + candidate.given
@@ -791,13 +814,13 @@ class _RowReader:
         )
 
 
-def _is_large(layout: Layout) -> bool:
+def _is_large_text_file(layout: Layout) -> bool:
     return layout.text is not None and layout.text.size >= _TYPED_BYTES
 
 
 def _typed_reader(layout: Layout, width: int) -> TypedReader | None:
     """Return the faster reader for a large text file; None if polars is not installed, or would not help."""
-    if layout.text is None or not _is_large(layout) or width < 2:
+    if layout.text is None or not _is_large_text_file(layout) or width < 2:
         return None
     if find_spec("polars") is None or portability.memory() < _TYPED_MEMORY:
         return None
@@ -806,7 +829,7 @@ def _typed_reader(layout: Layout, width: int) -> TypedReader | None:
     return TypedReader(layout.text, width)
 
 
-def _headings(row: Row) -> list[str]:
+def _normalise_cells_as_headers(row: Row) -> list[str]:
     return [heading(word_of(cell)) for cell in row]
 
 
@@ -816,6 +839,7 @@ def _takes_any_word(schema: Schema) -> bool:
 
 
 def _ambiguity_error(column: str, question: str, row: int = 0) -> TableError:
+    """Build the error that asks a table's owner which decimal mark, or which order of day and month, it uses."""
     where = f"row {row}, {column}" if row else column
     open_, answers = {
         DECIMAL: ("is the decimal mark a point or a comma?", "point or comma"),
@@ -826,7 +850,8 @@ def _ambiguity_error(column: str, question: str, row: int = 0) -> TableError:
     return OpenQuestionError(f"{where}: {open_} Both are plausible", open_question, remedy, column)
 
 
-def _are_equal(one: ColumnCandidate, other: ColumnCandidate) -> bool:
+def _have_equal_values(one: ColumnCandidate, other: ColumnCandidate) -> bool:
+    """Return whether two candidate parses of a column gave the same values."""
     return all(a is b or np.array_equal(a, b) for a, b in zip(one.parts, other.parts, strict=True))
 
 

@@ -84,7 +84,7 @@ class Column:
         return [*inputs, (~given).astype(np.float64)] if self.flagged else inputs
 
     def written(self, value: int) -> str | bool:
-        """Return an encoded value in the form that a written record has."""
+        """Decode an integer value into the form that a record shows: by default, the name of its level."""
         return self.answers[value]
 
     def to_json(self) -> dict[str, Any]:
@@ -128,14 +128,14 @@ class Number(Column):
 
     @property
     def bounds(self) -> tuple[int, int]:
-        """Return the lowest and highest value in steps of the last decimal, both inclusive."""
+        """Return the lowest and highest plausible value, both inclusive, as integers: the value times 10**decimals."""
         step = 10**self.decimals
         low, high = Fraction(self.low) * step, Fraction(self.high) * step
         return -((-low.numerator) // low.denominator), high.numerator // high.denominator
 
     @property
     def between(self) -> str:
-        """Return "from X to Y" for a duration between two dates, with the creator's names for them; else empty."""
+        """Return "from X to Y", with the schema's start and end dates, if the column is a duration; otherwise ""."""
         if not self.since or not self.until:
             return ""
         since, until = (date if isinstance(date, str) else date[0] for date in (self.since, self.until))
@@ -143,21 +143,25 @@ class Number(Column):
 
     @property
     def cells(self) -> int:
+        """Return the number of bins in a numeric column's histogram, which is fixed."""
         return CELLS
 
     def cells_of(self, values: npt.NDArray[np.int64]) -> npt.NDArray[np.int64]:
+        """Return the histogram bin of each value. The bins divide the plausible range equally."""
         low, high = self.bounds
         return np.minimum(CELLS - 1, (values - low) * CELLS // (high - low))
 
     def numbers(self, values: Integers, scaling: Scaling | None = None) -> Float64:
+        """Decode fixed-point values to floats, standardised with the centre and scale in `scaling`, if given."""
         center, scale = map(float, scaling or ("0", "1"))
         return np.asarray((values.astype(np.float64) / 10.0**self.decimals - center) / scale)
 
     def written(self, value: int) -> str | bool:
+        """Decode a fixed-point integer into decimal text, such as "12.5"."""
         return f"{Decimal(value).scaleb(-self.decimals):f}"
 
     def factor(self, unit: str | None) -> Fraction:
-        """Return what a value in this unit, one of `units` or the column's own, is multiplied by."""
+        """Return the factor that converts a value in `unit` to the column's own unit."""
         return Fraction(1) if unit is None or unit == self.unit else Fraction(self.units[unit])
 
     def zero(self, unit: str | None) -> Fraction:
@@ -194,9 +198,11 @@ class YesNo(Column):
 
     @property
     def answers(self) -> tuple[str, ...]:
+        """Return the labels of the codes 0 and 1: "no" and "yes"."""
         return "no", "yes"
 
     def written(self, value: int) -> str | bool:
+        """Decode the code 0 or 1 into False or True."""
         return bool(value)
 
     def to_json(self) -> dict[str, Any]:
@@ -231,17 +237,21 @@ class Category(Column):
 
     @property
     def width(self) -> int:
+        """Return the number of one-hot model inputs for the column: one per level."""
         return len(self.levels)  # A missing value is encoded as all zeros.
 
     @property
     def answers(self) -> tuple[str, ...]:
+        """Return the names of the levels, in the order of their codes."""
         return tuple(level.name for level in self.levels)
 
     @property
     def needs_value(self) -> bool:
+        """Return False: a record can lack a category, because a missing level is encoded as all zeros."""
         return False
 
     def inputs(self, values: Integers, scaling: Scaling | None = None) -> list[Float64]:
+        """One-hot encode the values: return one float array `[n]` per level."""
         return [(values == index).astype(np.float64) for index in range(len(self.levels))]
 
     def to_json(self) -> dict[str, Any]:
@@ -320,6 +330,7 @@ class Schema:
         return self.is_for_prediction and name == self.target
 
     def column(self, name: str) -> Column:
+        """Return the definition of the column called `name`, which may be the group column."""
         return next(column for column in self.file_columns if column.name == name)
 
     def to_json(self) -> dict[str, Any]:

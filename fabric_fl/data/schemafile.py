@@ -65,14 +65,15 @@ def schema_of(root: Field) -> Schema:
     return Schema(
         tuple(columns),
         target,
-        _words(fields, "missing"),
+        _parse_text_list(fields, "missing"),
         fields["least"].integer(2, 1_000_000) if "least" in fields else DEFAULT_MIN_COUNT,
         _group(fields["group"], headers) if "group" in fields else None,
-        _start(fields["from"], columns, target) if "from" in fields else None,
+        _parse_entry_time_column(fields["from"], columns, target) if "from" in fields else None,
     )
 
 
-def _start(place: Field, columns: list[Column], target: str) -> str:
+def _parse_entry_time_column(place: Field, columns: list[Column], target: str) -> str:
+    """Parse a schema's `from` field: the name of the numeric column with the time from which a row is observed."""
     name = place.word(_TEXT, "the name of a column")
     if name == target or not any(each.name == name and isinstance(each, Number) for each in columns):
         raise place.error(f"expected the number column with the time from which a row is observed, found {name!r}")
@@ -87,7 +88,7 @@ def _group(place: Field, headers: dict[str, str]) -> Group:
         headers: The headers that other columns have claimed, each with its column's name.
     """
     fields = place.mapping(("name",), ("aliases",))
-    group = Group(fields["name"].word(_TEXT, "a name"), _words(fields, "aliases"))
+    group = Group(fields["name"].word(_TEXT, "a name"), _parse_text_list(fields, "aliases"))
     if not heading(group.name):
         raise fields["name"].error("a name needs letters or digits")
     for name in map(heading, headers_of(group)):
@@ -115,22 +116,28 @@ def column_of(place: Field) -> Column:
             raise fields[other].error(f"a column of the kind {kind} has no such field")
     if "if_missing" in fields:
         fields["if_missing"].string("flag", "flag")
-    aliases, missing, flagged = _words(fields, "aliases"), _words(fields, "missing"), "if_missing" in fields
+    aliases, missing, flagged = (
+        _parse_text_list(fields, "aliases"),
+        _parse_text_list(fields, "missing"),
+        "if_missing" in fields,
+    )
     if kind == "number":
-        return _number(place, fields, name, aliases, missing, flagged)
+        return _parse_number_column(place, fields, name, aliases, missing, flagged)
     if kind == "yes-no":
-        column = YesNo(name, aliases, missing, flagged, _words(fields, "means_yes"), _words(fields, "means_no"))
+        column = YesNo(
+            name, aliases, missing, flagged, _parse_text_list(fields, "means_yes"), _parse_text_list(fields, "means_no")
+        )
         yes, no = ({folded(word) for word in words} for words in (column.means_yes, column.means_no))
         if yes & no:
             raise place.error("the same word means yes and no")
         return column
-    known = _levels(place, fields)
+    known = _parse_category_levels(place, fields)
     return Category(
         name, aliases, missing, flagged, known, _parse_join(fields["join"], known) if "join" in fields else {}
     )
 
 
-def _number(
+def _parse_number_column(
     place: Field, fields: dict[str, Field], name: str, aliases: tuple[str, ...], missing: tuple[str, ...], flagged: bool
 ) -> Number:
     absent = [bound for bound in ("low", "high") if bound not in fields]
@@ -163,8 +170,8 @@ def _number(
         since=_date_or_headers(fields, "since"),
         until=_date_or_headers(fields, "until"),
         zeros=zeros,
-        usual=_usual(fields["usual"], fields) if "usual" in fields else None,
-        per=_per(fields["per"]) if "per" in fields else None,
+        usual=_parse_usual_range(fields["usual"], fields) if "usual" in fields else None,
+        per=_parse_ratio_increment(fields["per"]) if "per" in fields else None,
     )
     low, high = column.bounds
     if low >= high:
@@ -185,7 +192,7 @@ def _number(
     return column
 
 
-def _usual(place: Field, fields: dict[str, Field]) -> tuple[str, str]:
+def _parse_usual_range(place: Field, fields: dict[str, Field]) -> tuple[str, str]:
     """Parse `usual`: the range that holds two thirds of a numeric column's values."""
     if not place.is_list:
         raise place.error("expected two numbers, the range of two thirds of the values, such as [20, 60]")
@@ -196,8 +203,8 @@ def _usual(place: Field, fields: dict[str, Field]) -> tuple[str, str]:
     return start, end
 
 
-def _per(place: Field) -> str:
-    """Parse `per`: the increase for which ratios are reported."""
+def _parse_ratio_increment(place: Field) -> str:
+    """Parse a numeric column's `per` field: the increase, such as 5 years, per which effect ratios are reported."""
     text = place.word(_DECIMAL, "a number above 0, such as 5 for ratios per 5 years")
     if Fraction(text) <= 0:
         raise place.error("expected a number above 0, such as 5 for ratios per 5 years")
@@ -222,10 +229,11 @@ def ratio(factor: str) -> str:
 
 
 def _date_or_headers(fields: dict[str, Field], name: str) -> tuple[str, ...] | str | None:
+    """Parse a duration's `since` or `until` field: a fixed ISO date, or the headers of a date column."""
     if name not in fields:
         return None
     if fields[name].is_list:
-        return _words(fields, name)
+        return _parse_text_list(fields, name)
     text = fields[name].word(_TEXT, "a date such as 2020-03-01, or a list of headers")
     try:
         return date.fromisoformat(text).isoformat()
@@ -233,14 +241,14 @@ def _date_or_headers(fields: dict[str, Field], name: str) -> tuple[str, ...] | s
         raise fields[name].error("expected a date such as 2020-03-01, or a list of headers") from error
 
 
-def _levels(place: Field, fields: dict[str, Field]) -> tuple[Level, ...]:
+def _parse_category_levels(place: Field, fields: dict[str, Field]) -> tuple[Level, ...]:
     if "levels" not in fields:
         raise place.error("levels missing")
     levels, taken = [], set[str]()
     for field in fields["levels"].sequence(minimum=2):
         if field.is_mapping:
             parts = field.mapping(("name",), ("aliases",))
-            level = Level(parts["name"].word(_TEXT, "a name"), _words(parts, "aliases"))
+            level = Level(parts["name"].word(_TEXT, "a name"), _parse_text_list(parts, "aliases"))
         else:
             level = Level(field.word(_TEXT, "a name, or fields with names"))
         words = {folded(word) for word in (level.name, *level.aliases)}
@@ -251,7 +259,8 @@ def _levels(place: Field, fields: dict[str, Field]) -> tuple[Level, ...]:
     return tuple(levels)
 
 
-def _words(fields: dict[str, Field], name: str) -> tuple[str, ...]:
+def _parse_text_list(fields: dict[str, Field], name: str) -> tuple[str, ...]:
+    """Parse an optional field that is a list of strings, without duplicates; empty if the field is absent."""
     if name not in fields:
         return ()
     return tuple(dict.fromkeys(field.word(_TEXT, "text") for field in fields[name].sequence()))
@@ -273,4 +282,5 @@ def headers_of(column: Column) -> Iterator[str]:
 
 
 def units_of(column: Number) -> Iterable[str]:
+    """Return the units that the schema lists for a numeric column: its own first, then the convertible ones."""
     return (*([column.unit] if column.unit else []), *column.units)

@@ -49,7 +49,7 @@ class DataSpec:
     plan: Plan | None = None
 
     def to_text(self) -> str:
-        """Return the canonical JSON text that a task's record holds."""
+        """Serialise the schema, plan, counts and scaling as the canonical JSON that a task stores on the ledger."""
         fields = self.schema.to_json() if self.crossing is None else self.crossing.to_json(self.schema)
         if self.policy is not None:
             fields["policy"] = self.policy.to_json()
@@ -109,12 +109,12 @@ class DataSpec:
 
     @property
     def population(self) -> Population | None:
-        """The patients that the plan names; None if there is no plan, or it names none."""
+        """The patient population that the analysis plan names; None if there is no plan, or it names none."""
         return None if self.plan is None else self.plan.population
 
     @property
     def uncounted(self) -> DataSpec:
-        """The specification for the task of the initial counts: schema, actions and plan, without counts."""
+        """A copy without counts, for the preliminary task in which organisations count their records."""
         return DataSpec(
             self.schema, policy=None if self.policy is None else Policy(self.policy.actions), plan=self.plan
         )
@@ -141,7 +141,7 @@ class DataSpec:
 
     @property
     def needed(self) -> tuple[str, ...]:
-        """The names of the columns in which a network needs a value to predict for a record."""
+        """The names of the feature columns in which a record must have a value for a neural network to predict."""
         return tuple(column.name for column in self.schema.features if column.needs_value)
 
     def table_of(
@@ -214,6 +214,7 @@ def read_terms(path: Path) -> DataSpec:
 
 
 def _parse_counts(schema: Schema, counts: Any) -> Counts:
+    """Validate the per-column histograms in a task's JSON against the schema, and return them as tuples."""
     names = [column.name for column in schema.columns]
     if not isinstance(counts, dict) or sorted(counts) != sorted(names):
         raise SchemaError("the task's counts do not match its columns")

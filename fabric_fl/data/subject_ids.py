@@ -117,7 +117,7 @@ class UndeclaredIdColumn:
         return self._counts
 
     def doubt(self) -> str | None:
-        """Return a warning if IDs are repeated; else None."""
+        """Return a warning if a patient or machine ID recurs although the schema names no `group`; else None."""
         if not are_repeated(self.counts):
             return None
         return (
@@ -128,7 +128,7 @@ class UndeclaredIdColumn:
 
 
 def group_line(header: str) -> str:
-    """Return the schema's line that names a column as its group."""
+    """Return the line of YAML that declares a column as the schema's `group`, the patient or machine ID."""
     return f"group: {{name: {header if re.fullmatch(_PLAIN, header) else json.dumps(header, ensure_ascii=False)}}}"
 
 
@@ -145,11 +145,11 @@ class GroupCells:
         self._known = _Fingerprints(missing | NOTHING | {""})
 
     def glance(self, cells: Sequence[object]) -> Integers:
-        """Return the fingerprints of some cells."""
+        """Return a 64-bit hash (fingerprint) of the patient or machine ID in each cell."""
         return np.fromiter(map(self._known.__getitem__, cells), np.int64, len(cells))
 
     def read(self, seen: Sequence[Integers]) -> Block:
-        """Join consecutive results of `glance` into a block, in which rounded IDs are marked as invalid."""
+        """Concatenate ID hashes from calls of `glance` into a `Block`. IDs that a spreadsheet rounded are invalid."""
         prints = np.concatenate(seen)
         rounded = prints == _ROUNDED
         return Block(np.where(rounded, _MISSING_ID, prints), rounded) if rounded.any() else Block(prints)
@@ -164,7 +164,7 @@ def is_rounded(cell: object) -> bool:
 
 
 def fingerprint(name: str) -> int:
-    """Return the fingerprint of a patient or machine by the name or number that tables have for it."""
+    """Return the 64-bit hash (fingerprint) of a patient or machine ID, as the table reader computes it."""
     return int(GroupCells(frozenset()).glance([name])[0])
 
 

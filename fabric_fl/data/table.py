@@ -50,11 +50,11 @@ class Table:
 
     @property
     def is_packed(self) -> bool:
-        """Return whether the values stay in the files of a packed folder."""
+        """Return whether the values are read on demand from a folder that `data pack` wrote, not held in memory."""
         return isinstance(self.values, FileColumns)
 
     def given(self, name: str) -> Mask:
-        """Return which records have a value in this column."""
+        """Return a mask of the records that have a value in the column `name`."""
         values = self.values[name]
         return np.asarray(values != missing_in(values))
 

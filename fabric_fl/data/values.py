@@ -49,11 +49,11 @@ class Block:
 
 def missing_in(values: Integers) -> int:
     """Return the sentinel for a missing value in this array: the lowest integer of its type."""
-    return _lowest(values.dtype)
+    return _min_of_integer_type(values.dtype)
 
 
 @cache
-def _lowest(kind: np.dtype[Any]) -> int:
+def _min_of_integer_type(kind: np.dtype[Any]) -> int:
     return int(np.iinfo(kind).min)
 
 

@@ -27,35 +27,37 @@ __all__ = [
 ]
 
 
-def _words(text: str) -> frozenset[str]:
+def _split_into_word_set(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
-YES = _words("1 yes y true t ja j wahr oui o vrai sí si s verdadero vero sim verdadeiro waar 是 有")
-NO = _words("0 no n false f nein falsch non faux falso não nao nee onwaar 否 无 無")
+YES = _split_into_word_set("1 yes y true t ja j wahr oui o vrai sí si s verdadero vero sim verdadeiro waar 是 有")
+NO = _split_into_word_set("0 no n false f nein falsch non faux falso não nao nee onwaar 否 无 無")
 """The words for yes and no, in the languages in which spreadsheets write them."""
 
-ERRORS = _words(
+ERRORS = _split_into_word_set(
     "#n/a #div/0! #ref! #value! #name? #num! #null! #spill! #calc! #nv #wert! #bezug! #zahl! #valeur! #nom? #nombre! "
     "#nul! #n/d #¡div/0! #¡ref! #¡valor! #¿nombre? #¡num! #¡nulo! #valor! #nome? #núm! #nulo! #valore! #rif! #nullo! "
     "#n/b #deel/0! #verw! #waarde! #naam? #getal! #leeg! #н/д #дел/0! #ссылка! #знач! #имя? #число! #пусто!"
 )
 """The error values of failed spreadsheet formulas, which count as missing."""
 
-NOTHING = _words(
+NOTHING = _split_into_word_set(
     ". - -- ? na n/a n.a. nan null unknown unk missing unbekannt k.a. ka nd n.d. inconnu desconocido sconosciuto "
     "不详 未知 不明"
 )
 """Words that people commonly write for a missing value."""
 
-PERSONAL = _words(
+PERSONAL = _split_into_word_set(
     "id ids mrn ssn nhs name names surname firstname lastname vorname nachname nom prénom nombre apellido email mail "
     "phone telephone telefon address adresse street strasse straße zip postcode plz patientid patientennummer "
     "fallnummer insurance versichertennummer birthday geburtsdatum geburtstag dob"
 )
 """Words in the headers of columns that may identify a person."""
 
-BIRTHDAYS = _words("birth birthday birthdate born dob geburt geburtsdatum geburtstag geboren naissance nacimiento")
+BIRTHDAYS = _split_into_word_set(
+    "birth birthday birthdate born dob geburt geburtsdatum geburtstag geboren naissance nacimiento"
+)
 """Words in the headers of dates of birth."""
 
 

@@ -31,7 +31,7 @@ class ColumnBuffer:
         return iter(self._parts)
 
     def whole(self) -> Integers:
-        """Return all values."""
+        """Return all values that were appended to the buffer, as one array."""
         return np.concatenate(self._parts) if self._parts else np.zeros(0, np.int8)
 
 
@@ -49,6 +49,7 @@ class FileColumnBuffer(ColumnBuffer):
         self._kind = np.dtype(np.int8)
 
     def add(self, part: Integers) -> None:
+        """Append the values of the next rows, and write them to the file once enough have accumulated."""
         if not len(part):
             return
         self._kind = part.dtype  # All parts of a column have the same type.
@@ -56,7 +57,7 @@ class FileColumnBuffer(ColumnBuffer):
         self._count += len(part)
         self._waiting += part.nbytes
         if self._waiting >= _BYTES_PER_WRITE:
-            self._write()
+            self._flush_to_file()
 
     def __len__(self) -> int:
         return self._count
@@ -66,10 +67,11 @@ class FileColumnBuffer(ColumnBuffer):
         return (whole[start : start + _VALUES_PER_READ] for start in range(0, len(whole), _VALUES_PER_READ))
 
     def whole(self) -> Integers:
-        self._write()
+        """Return all values that were appended to the buffer, as a read-only memory map of its file."""
+        self._flush_to_file()
         return np.memmap(self._path, self._kind, "r") if self._count else np.zeros(0, np.int8)
 
-    def _write(self) -> None:
+    def _flush_to_file(self) -> None:
         if self._parts:
             with self._path.open("ab") as file:
                 file.write(b"".join(part.tobytes() for part in self._parts))

@@ -43,7 +43,7 @@ _SEPARATED = re.compile(r"[;|,]$")  # If cells end like this, spaces are not the
 def text_layouts(
     path: Path, encoding: str | None = None, known: str = "", *, any_size: bool = False, by_line: bool = False
 ) -> list[Layout]:
-    """Return the candidate layouts of a text file, one for each separator that may apply.
+    """Return the candidate ways (layouts) to split a text file into cells, one for each likely separator.
 
     Args:
         path: The file.
@@ -95,10 +95,10 @@ def _drop_false_space_layout(layouts: list[Layout]) -> list[Layout]:
     separated = [layout for layout in layouts if not layout.exact and header_row(layout) is not None]
     if any(layout.name == "a text with tabs" for layout in separated):
         return [layout for layout in layouts if not layout.exact]
-    return [layout for layout in layouts if not (layout.exact and separated) or _is_even(layout)]
+    return [layout for layout in layouts if not (layout.exact and separated) or _rows_match_header_width(layout)]
 
 
-def _is_even(layout: Layout) -> bool:
+def _rows_match_header_width(layout: Layout) -> bool:
     """Return whether most rows have as many cells as the header."""
     number = header_row(layout)
     if number is None:
@@ -118,14 +118,14 @@ def _has_row_names(head: list[Row]) -> bool:
 
 
 def _with_row_name_header(rows: Callable[[], Iterator[Row]]) -> Iterator[Row]:
-    """Yield the rows with an empty cell above the rows' names."""
+    """Yield a table's rows, with an empty header cell added for the first column, which holds row names."""
     lines = rows()
     yield ["", *next(lines)]
     yield from lines
 
 
 def _explicit_encoding(encoding: str) -> Encoding:
-    """Return the encoding that the file's owner has named; some programs mix UTF-8 with Windows-1252."""
+    """Return the `Encoding` for a name that the user gave. UTF-8 falls back to Windows-1252 for invalid bytes."""
     return Encoding(encoding, OR_WINDOWS if encoding.startswith("utf-8") else "replace")
 
 
@@ -149,13 +149,15 @@ class _Text:
 
     @property
     def size(self) -> int:
+        """The file's size in bytes."""
         return self.path.stat().st_size
 
     @contextmanager
     def opened(self, skipped: int = 0) -> Iterator[TextIO]:
+        """Open the text file as a context manager, positioned after its first `skipped` rows."""
         try:
             with self.path.open(encoding=self.encoding.name, errors=self.encoding.errors, newline="") as file:
-                deque(islice(self._split(file), skipped), 0)
+                deque(islice(self._split_into_rows(file), skipped), 0)
                 yield file
         except LookupError as error:
             raise TableError(
@@ -165,28 +167,34 @@ class _Text:
             raise TableError(f"{self.path} cannot be read: {error.strerror}", code="FL-DATA-FILE") from None
 
     def rows(self, position: int = 0, number: int = 0) -> Iterator[Row]:
-        return chain.from_iterable(self._batches(position, number))
+        """Yield the file's rows of cells from the offset `position`. `number` rows precede that offset."""
+        return chain.from_iterable(self._row_batches(position, number))
 
-    def _batches(self, position: int, number: int) -> Iterator[Iterable[Row]]:
-        """Yield a few rows at a time. Those before a faulty row are yielded before the error is raised."""
+    def _row_batches(self, position: int, number: int) -> Iterator[Iterable[Row]]:
+        """Yield the file's rows in small batches.
+
+        Rows before a malformed one are yielded before the error is raised.
+        """
         batch: list[Row] = []
         try:
             with self.opened() as file:
                 file.seek(position)
                 if self.by_line:
-                    yield self._split(file)
+                    yield self._split_into_rows(file)
                     return
-                reader = self._reader(self._separated(chain.from_iterable(_blocks(file, self.path))))
+                reader = self._csv_reader(
+                    self._with_blanks_as_separators(chain.from_iterable(_line_blocks(file, self.path)))
+                )
                 while True:
                     line = reader.line_num
                     try:
                         batch.extend(islice(reader, ROWS_OF_PART))
                     except (csv.Error, TableError):
-                        yield map(self._marked, batch)
+                        yield map(self._mark_if_multiline, batch)
                         raise
                     if not batch:
                         return
-                    yield batch if reader.line_num - line == len(batch) else map(self._marked, batch)
+                    yield batch if reader.line_num - line == len(batch) else map(self._mark_if_multiline, batch)
                     number, batch = number + len(batch), []
         except csv.Error as error:
             raise TableError(
@@ -196,32 +204,34 @@ class _Text:
                 remedy=f"Correct that row. If no cell has several lines, pass --answer {QUOTED_ROWS}=rows instead.",
             ) from None
 
-    def _marked(self, row: Row) -> Row:
+    def _mark_if_multiline(self, row: Row) -> Row:
+        """Wrap a row in `Multiline` if one of its cells contains a line break."""
         text = "".join(map(str, row))
         return Multiline(row, self.separator) if "\n" in text or "\r" in text else row
 
-    def _separated(self, lines: Iterator[str]) -> Iterator[str]:
+    def _with_blanks_as_separators(self, lines: Iterator[str]) -> Iterator[str]:
+        """Return the lines with blanks replaced by a separator character, if blanks separate the file's cells."""
         return map(blanks_to_separator, lines) if self.separator == BLANKS else lines
 
-    def _reader(self, lines: Iterable[str]) -> Reader:
+    def _csv_reader(self, lines: Iterable[str]) -> Reader:
         return csv.reader(lines, delimiter=self.separator, skipinitialspace=True, strict=True)
 
-    def _split(self, file: TextIO) -> Iterator[Row]:
-        """Return the rows. No line is read ahead, so that the file's position is that of the next row."""
-        lines = self._separated(_lines(file, self.path))
-        return map(self._cells, lines) if self.by_line else self._reader(lines)
+    def _split_into_rows(self, file: TextIO) -> Iterator[Row]:
+        """Return an iterator over an open file's rows. It never reads ahead, so `tell` gives the next row's offset."""
+        lines = self._with_blanks_as_separators(_lines(file, self.path))
+        return map(self._split_line, lines) if self.by_line else self._csv_reader(lines)
 
-    def _cells(self, line: str) -> Row:
-        """Return the cells of one line. If its quotation marks do not pair up, those around single cells count."""
+    def _split_line(self, line: str) -> Row:
+        """Split one line into cells. If its quotes are unbalanced, split at every separator and unquote each cell."""
         try:
-            return next(self._reader([line]))
+            return next(self._csv_reader([line]))
         except csv.Error:
             cells = (cell.lstrip(" ") for cell in line.rstrip("\r\n").split(self.separator))
             return [cell[1:-1] if len(cell) > 1 and cell[0] == cell[-1] == '"' else cell for cell in cells]
 
 
-def _blocks(file: TextIO, path: Path) -> Iterator[Iterable[str]]:
-    """Yield the lines of `_lines` in blocks, without a Python step for each, as long as none needs mending."""
+def _line_blocks(file: TextIO, path: Path) -> Iterator[Iterable[str]]:
+    """Yield a file's lines in large blocks, for speed. From a NUL byte or a very long line on, read line by line."""
     position = file.tell()
     while text := file.read(_BLOCK):
         end = file.readline(_BLOCK)

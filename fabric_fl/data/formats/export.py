@@ -30,14 +30,14 @@ _NUMBER = re.compile(r"[-+]?[0-9]+([.,][0-9]+)?(e[-+][0-9]+)?")
 
 
 def as_text(value: object) -> object:
-    """Return a cell that a spreadsheet shows as text and never computes, whatever it begins with."""
+    """Escape a cell against formula injection: put an apostrophe before text that a spreadsheet would evaluate."""
     if not isinstance(value, str) or _NUMBER.fullmatch(value):
         return value
     return f"'{value}" if value.lstrip(" ").startswith(_FORMULA) else value
 
 
 def csv_line(*cells: object, separator: str = ",") -> str:
-    """Return one line of a CSV file."""
+    """Format cells as one line of a CSV file, escaped against formula injection."""
     written = io.StringIO()
     csv.writer(written, delimiter=separator).writerow([as_text(cell) for cell in cells])
     return written.getvalue()
@@ -50,7 +50,10 @@ def csv_with_decimal_commas(rows: Iterable[Iterable[object]]) -> str:
 
 
 def formula_with_decimal_commas(formula: str) -> str:
-    """Return a prediction's formula for a spreadsheet with decimal commas, without IF, which is translated there."""
+    """Rewrite a model's spreadsheet formula for locales that use decimal commas.
+
+    `IF` is replaced by arithmetic, because the function has another name in those locales.
+    """
 
     def changed(match: re.Match[str]) -> str:
         if match[1]:
@@ -61,7 +64,7 @@ def formula_with_decimal_commas(formula: str) -> str:
 
 
 def write_workbook(file: Path | IO[bytes], sheets: Mapping[str, Iterable[Iterable[object]]]) -> None:
-    """Write an .xlsx file with these rows in each sheet.
+    """Write an .xlsx file from a mapping of sheet names to rows of cells.
 
     Raises:
         FabricFLError: A sheet has more rows than a spreadsheet holds (FL-OUTPUT-FILE).
@@ -82,6 +85,7 @@ def write_workbook(file: Path | IO[bytes], sheets: Mapping[str, Iterable[Iterabl
 
 
 def _write_cell(sheet: Any, place: tuple[int, int], cell: object, formats: Mapping[Any, Any]) -> None:
+    """Write a value to a worksheet cell as a boolean, date, number or text. Missing values leave it empty."""
     if isinstance(cell, bool):
         sheet.write_boolean(*place, cell)
     elif type(cell) in formats:

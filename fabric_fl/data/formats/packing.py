@@ -74,7 +74,7 @@ def _atomic_folder(folder: Path) -> Iterator[Path]:
     staging = folder.with_name(f".{secrets.token_hex(8)}-{folder.name}")
     try:
         if folder.exists():
-            raise _unwritable(folder, "it exists already")
+            raise _unwritable_folder_error(folder, "it exists already")
         staging.mkdir(mode=0o700)
         yield staging
         for file in staging.iterdir():
@@ -82,12 +82,12 @@ def _atomic_folder(folder: Path) -> Iterator[Path]:
         staging.rename(folder)
         sync(folder.parent)
     except OSError as error:
-        raise _unwritable(folder, error.strerror or str(error)) from error
+        raise _unwritable_folder_error(folder, error.strerror or str(error)) from error
     finally:
         shutil.rmtree(staging, ignore_errors=True)
 
 
-def _unwritable(folder: Path, why: str) -> FabricFLError:
+def _unwritable_folder_error(folder: Path, why: str) -> FabricFLError:
     return FabricFLError(
         f"cannot write {folder}: {why}",
         code="FL-OUTPUT-FILE",

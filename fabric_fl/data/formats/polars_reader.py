@@ -47,7 +47,7 @@ class TypedReader:
         with self._text.opened(skipped) as file:
             lines = iter(partial(file.readline, min(2048 + 64 * self._width, _MAX_LINE)), "")
             self._position, self._number = file.tell(), skipped
-            while (frame := self._frame(list(islice(lines, count)))) is not None:
+            while (frame := self._parse_lines(list(islice(lines, count)))) is not None:
                 self._position, self._number = file.tell(), self._number + frame.height
                 whole = _Frame(frame)
                 for start in range(0, frame.height, size):
@@ -55,18 +55,19 @@ class TypedReader:
                     yield _Block(whole, slice(start, min(start + size, frame.height)))
 
     def rest(self) -> Iterator[Row]:
-        """Return the rows after the latest block, as Python's `csv` reads them."""
+        """Return the file's remaining rows, after the last block that `blocks` yielded."""
         return chain(self._unread.iter_rows(), self._text.rows(self._position, self._number))
 
     def hashes(self, rows: RowBlock) -> npt.NDArray[np.int64]:
-        """Return a hash of each row. Equal rows have the same, whichever reader has split them."""
+        """Return a hash of each row. Equal rows hash equally, whether polars or Python's `csv` parsed them."""
         if isinstance(rows, _Block):
             return rows.frame.hashes[rows.rows_of_frame]
         return _Frame(
             pl.DataFrame([list(rows.column(at)) for at in range(self._width)], self._schema, orient="col")
         ).hashes
 
-    def _frame(self, lines: list[str]) -> pl.DataFrame | None:
+    def _parse_lines(self, lines: list[str]) -> pl.DataFrame | None:
+        """Parse lines into a polars DataFrame of strings; None if there are none, or they need Python's `csv`."""
         separator = self._text.separator
         data = _unquoted_lines("".join(lines).encode(), separator.encode(), len(lines), self._width) if lines else None
         if data is None:
@@ -109,20 +110,23 @@ class _Column:
 
     @cached_property
     def with_point(self) -> Floats:
+        """The cells as floats, parsed with a decimal point; NaN for a cell that is not such a number."""
         return self.series.cast(pl.Float64, strict=False).to_numpy()
 
     @cached_property
     def with_comma(self) -> Floats:
+        """The cells as floats, parsed with a decimal comma; NaN for a cell that is not such a number."""
         swapped = self.series.str.replace_many([",", "."], [".", ","])
         return swapped.cast(pl.Float64, strict=False).to_numpy()
 
     @cached_property
     def has_mark(self) -> Mask:
+        """A mask of the cells that contain a point or a comma."""
         return self.series.str.contains_any([".", ","]).to_numpy()
 
     @cached_property
     def words(self) -> tuple[list[str], npt.NDArray[np.integer[Any]]]:
-        """The different cells, and each row's index among them."""
+        """The column's distinct texts, and for each row the index of its text among them."""
         different = self.series.unique()
         return different.to_list(), self.series.cast(pl.Enum(different)).to_physical().to_numpy()
 
@@ -134,6 +138,7 @@ class _Frame:
 
     @cached_property
     def hashes(self) -> npt.NDArray[np.int64]:
+        """A 64-bit hash of each row of the DataFrame."""
         return self.frame.hash_rows().to_numpy().view(np.int64)
 
 
@@ -143,6 +148,7 @@ class _Cells(TypedCells):
 
     @cached_property
     def _texts(self) -> list[str]:
+        """The cells as a list of Python strings."""
         return self._column.series[self._rows].to_list()
 
     def __len__(self) -> int:
@@ -155,14 +161,17 @@ class _Cells(TypedCells):
         return self._texts[index]
 
     def numbers(self, mark: str) -> Floats:
+        """Return the cells as floats, parsed with the decimal mark `mark`; NaN for a cell that is not a number."""
         return (self._column.with_point if mark == "." else self._column.with_comma)[self._rows]
 
     def has_mark(self) -> bool:
+        """Return whether any cell contains a point or a comma."""
         numbers = self.numbers(".")
         first = self._column.series[self._rows.start + int(np.argmax(numbers != np.rint(numbers)))]  # Saves a search.
         return "." in first or "," in first or bool(self._column.has_mark[self._rows].any())
 
     def words(self, among: Mask | None = None) -> tuple[list[str], npt.NDArray[np.intp]]:
+        """Return the distinct texts of the cells that the mask `among` selects, and each cell's index among them."""
         if among is not None and not among.any():
             return [], np.zeros(0, np.intp)
         words, codes = self._column.words
@@ -170,10 +179,12 @@ class _Cells(TypedCells):
         return [words[code] for code in used.values.tolist()], used.places
 
     def different(self) -> list[str]:
+        """Return the distinct texts of the cells."""
         cells = self._column.series[self._rows]
         return [cells[0]] if (cells == cells[0]).all() else cells.unique().to_list()
 
     def are_in(self, texts: Sequence[object]) -> Mask:
+        """Return a mask of the cells that equal one of `texts`."""
         matches = np.zeros(len(self), np.bool_)
         for text in texts:
             matches |= self._column.equals(text)[self._rows]
@@ -187,7 +198,9 @@ class _Block(RowBlock):
         super().__init__([self._columns])
 
     def column(self, position: int) -> Sequence[object]:
+        """Return the cells of the column at index `position` in this block of rows."""
         return self._columns[position]
 
     def row(self, index: int) -> list[object]:
+        """Return the cells of the row at `index` in this block of rows."""
         return list(self.frame.frame.row(self.rows_of_frame.start + index))

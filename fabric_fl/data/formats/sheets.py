@@ -17,14 +17,14 @@ _ABOVE = Skipped("")  # Replaces a title or header row of a later sheet.
 
 
 def sheet_question(names: Sequence[str], assumed: str = "") -> Question:
-    """Return the question which of several sheets with the same columns are meant."""
+    """Build the question that asks a workbook's owner which of several sheets with the same columns to read."""
     choices = {ALL_SHEETS: "all of these sheets are read as one table"}
     choices |= {name: f"only the sheet {name} is read" for name in names}
     return Question(f"{len(names)} sheets have these columns. Which should be read?", "", choices, "sheet", assumed)
 
 
 def marked_rows_question(key: str, marked: int, rows: int) -> Question:
-    """Return the question whether a sheet's hidden rows, or its struck-out ones, belong to the table."""
+    """Build the question that asks a workbook's owner whether to exclude a sheet's hidden or struck-out rows."""
     text = f"{marked:,} of {rows:,} rows are {_MARKS[key]}. Should they be excluded?"
     return Question.of(key, text, assumed="include")
 

@@ -64,19 +64,19 @@ def refuse_other_kinds(path: Path) -> None:
     with path.open("rb") as file:
         start = file.read(_SNIFFED_BYTES)
     if start.startswith(b"PK\x03\x04"):
-        _refuse_archive(path)
+        _reject_unsupported_zip(path)
         return
     for pattern, name, remedy, read in _KINDS:
         if pattern.match(start):
-            raise _unsupported(path, name, remedy.format(read=read, name=path.name))
+            raise _unsupported_format_error(path, name, remedy.format(read=read, name=path.name))
     if _SHEET_XML.search(start[:4096]):
-        raise _unsupported(
+        raise _unsupported_format_error(
             path, "a workbook in the XML of Excel 2003", "Open it in a spreadsheet and save it as .xlsx."
         )
 
 
 def holds_arrays(path: Path) -> bool:
-    """Return whether numpy wrote the file, or its name says so.
+    """Return whether a file is a NumPy .npy or .npz file, judging by its suffix or content.
 
     Raises:
         OSError: The file cannot be read.
@@ -86,24 +86,29 @@ def holds_arrays(path: Path) -> bool:
     return (
         path.suffix.lower() in (".npz", ".npy")
         or start == b"\x93NUMPY"
-        or (start.startswith(b"PK\x03\x04") and any(name.endswith(".npy") for name in _archive_names(path)))
+        or (start.startswith(b"PK\x03\x04") and any(name.endswith(".npy") for name in _zip_member_names(path)))
     )
 
 
-def _refuse_archive(path: Path) -> None:
-    names = _archive_names(path)
+def _reject_unsupported_zip(path: Path) -> None:
+    """Raise `TableError` if a ZIP file is a NumPy archive, a Word or Numbers document, or a zipped table."""
+    names = _zip_member_names(path)
     if any(name.endswith(".npy") for name in names):
-        raise _unsupported(path, "a file with numpy's arrays", "Give the trainer the arrays, or name the table itself.")
+        raise _unsupported_format_error(
+            path, "a file with numpy's arrays", "Give the trainer the arrays, or name the table itself."
+        )
     if any(name.startswith("word/") for name in names):
-        raise _unsupported(path, "a text document", "Copy its table into a spreadsheet, and save that as .xlsx.")
+        raise _unsupported_format_error(
+            path, "a text document", "Copy its table into a spreadsheet, and save that as .xlsx."
+        )
     if any(name.startswith("Index/") for name in names):
-        raise _unsupported(path, "a document of Apple's Numbers", "In Numbers: File, Export to, CSV.")
+        raise _unsupported_format_error(path, "a document of Apple's Numbers", "In Numbers: File, Export to, CSV.")
     is_workbook = any(name in ("[Content_Types].xml", "content.xml") for name in names)
     if not is_workbook and any(name.lower().endswith((".csv", ".txt", ".tsv", ".xlsx", ".xls")) for name in names):
-        raise _unsupported(path, "a ZIP archive", "Unpack it, and name the table in it.")
+        raise _unsupported_format_error(path, "a ZIP archive", "Unpack it, and name the table in it.")
 
 
-def _archive_names(path: Path) -> list[str]:
+def _zip_member_names(path: Path) -> list[str]:
     try:
         with zipfile.ZipFile(path) as archive:
             return archive.namelist()
@@ -111,7 +116,7 @@ def _archive_names(path: Path) -> list[str]:
         return []  # The workbook reader reports a damaged archive.
 
 
-def _unsupported(path: Path, name: str, remedy: str) -> TableError:
+def _unsupported_format_error(path: Path, name: str, remedy: str) -> TableError:
     return TableError(
         f"{path.name} is {name}, and tables are read from CSV and workbooks", code="FL-DATA-KIND", remedy=remedy
     )

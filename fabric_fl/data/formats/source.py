@@ -1,4 +1,4 @@
-"""Layouts: a common view of a workbook's sheet, a text file, a DataFrame or a database cursor as rows of cells.
+"""A common view (`Layout`) of a workbook's sheet, a text file, a DataFrame or a database cursor as rows of cells.
 
 Rows are read a block (`RowBlock`) at a time, and transposed into columns.
 """
@@ -61,7 +61,8 @@ class Text(Protocol):
     """A text file with a separator, which can be read from any row on."""
 
     @property
-    def separator(self) -> str: ...
+    def separator(self) -> str:
+        """The character that separates the cells of a row."""
 
     @property
     def size(self) -> int:
@@ -71,7 +72,7 @@ class Text(Protocol):
         """Open the file, positioned after its first `skipped` rows."""
 
     def rows(self, position: int, number: int) -> Iterator[Row]:
-        """Yield the rows from a position that `tell` has returned, before which there are `number` rows."""
+        """Yield the file's rows from `position`, an offset that `tell` returned. `number` rows precede that offset."""
 
 
 @dataclass(frozen=True)
@@ -115,23 +116,25 @@ class Layout:
 
 
 def frame_layout(data: Any) -> Layout | None:
-    """Return the layout of a pandas or polars DataFrame, or of a cursor; None for anything else."""
+    """Wrap a pandas or polars DataFrame, or a database cursor, as rows of cells; return None for other data."""
     if is_frame(data):
         header: Row = [str(name) for name in data.columns]
-        return _layout("a DataFrame", header, data)
+        return _layout_with_header("a DataFrame", header, data)
     if is_cursor(data):
-        return _layout("a query", [str(column[0]) for column in data.description], data)
+        return _layout_with_header("a query", [str(column[0]) for column in data.description], data)
     return None
 
 
-def _layout(name: str, header: Row, data: Any) -> Layout:
+def _layout_with_header(name: str, header: Row, data: Any) -> Layout:
+    """Build a `Layout` whose rows are `header` followed by the records of a DataFrame or database cursor."""
+
     def rows() -> Iterator[Row]:
-        return chain([header], map(_native_row, _records(data)))
+        return chain([header], map(_native_row, _iter_frame_or_cursor_rows(data)))
 
     return Layout(name, [header], rows, first=0, explicit=True)
 
 
-def _records(data: Any) -> Iterator[Any]:
+def _iter_frame_or_cursor_rows(data: Any) -> Iterator[Any]:
     if hasattr(data, "itertuples"):
         return iter(data.itertuples(index=False, name=None))
     if hasattr(data, "iter_rows"):
@@ -140,7 +143,7 @@ def _records(data: Any) -> Iterator[Any]:
 
 
 def _native_row(row: Any) -> Row:
-    """Return the row in Python's own types."""
+    """Return a row with its cells converted from NumPy, pandas or database types to built-in Python types."""
     return [_CONVERTERS[type(cell)](cell) for cell in row]
 
 
@@ -149,34 +152,35 @@ class _Converters(dict[type, Callable[[Any], object]]):
 
     def __missing__(self, kind: type) -> Callable[[Any], object]:
         if kind.__name__ in ("NAType", "NaTType"):  # These are pandas' missing values.
-            conversion: Callable[[Any], object] = _to_none
+            conversion: Callable[[Any], object] = _missing_cell_to_none
         elif kind is bytes:  # pandas.read_sas returns bytes if it has no encoding.
-            conversion = _decoded
+            conversion = _decode_bytes_cell
         elif kind.__name__ == "datetime64":  # Python's datetime has no nanoseconds.
-            conversion = _to_datetime
+            conversion = _datetime64_to_datetime
         else:
-            conversion = _numpy_item if hasattr(kind, "item") else _same
+            conversion = _numpy_scalar_to_python if hasattr(kind, "item") else _unchanged_cell
         self[kind] = conversion
         return conversion
 
 
-def _to_none(_: Any) -> None:
+def _missing_cell_to_none(_: Any) -> None:
     return None
 
 
-def _same(cell: Any) -> object:
+def _unchanged_cell(cell: Any) -> object:
+    """Return a cell as it is. This is the converter for types that need no conversion."""
     return cell
 
 
-def _numpy_item(cell: Any) -> object:
+def _numpy_scalar_to_python(cell: Any) -> object:
     return cell.item()
 
 
-def _to_datetime(cell: Any) -> object:
+def _datetime64_to_datetime(cell: Any) -> object:
     return cell.astype("datetime64[us]").item()
 
 
-def _decoded(cell: bytes) -> str:
+def _decode_bytes_cell(cell: bytes) -> str:
     return cell.decode("utf-8", OR_WINDOWS)
 
 
@@ -184,7 +188,7 @@ _CONVERTERS = _Converters()
 
 
 def columns_of(rows: Iterable[Row]) -> Columns:
-    """Return the columns of rows of one width."""
+    """Transpose rows of equal length into columns."""
     return list(zip(*rows, strict=True))
 
 
@@ -196,6 +200,7 @@ class _Cells(Sequence[object]):
 
     @cached_property
     def _whole(self) -> list[object]:
+        """All cells of the column, joined into one list."""
         return list(chain.from_iterable(self._parts))
 
     def __len__(self) -> int:
@@ -213,7 +218,7 @@ class TypedCells(Sequence[object]):
 
     @abstractmethod
     def numbers(self, mark: str) -> npt.NDArray[np.float64]:
-        """Return the plain numbers with this decimal mark, and something not finite for every other cell."""
+        """Return the cells as floats, parsed with the decimal mark `mark`; any other cell gives a non-finite value."""
 
     @abstractmethod
     def has_mark(self) -> bool:
@@ -221,15 +226,18 @@ class TypedCells(Sequence[object]):
 
     @abstractmethod
     def words(self, among: npt.NDArray[np.bool_] | None = None) -> tuple[list[str], npt.NDArray[np.intp]]:
-        """Return the different texts of all cells or of some, and the index of each cell's text."""
+        """Return the distinct texts of the cells that the mask `among` selects, and each cell's index among them.
+
+        If `among` is None, all cells are selected.
+        """
 
     @abstractmethod
     def different(self) -> list[str]:
-        """Return the different texts."""
+        """Return the distinct texts of the cells."""
 
     @abstractmethod
     def are_in(self, texts: Sequence[object]) -> npt.NDArray[np.bool_]:
-        """Return which cells are one of these texts."""
+        """Return a mask of the cells that equal one of `texts`."""
 
 
 class RowBlock:
@@ -243,11 +251,11 @@ class RowBlock:
         return _Cells([part[position] for part in self._parts])
 
     def rows(self) -> Iterator[tuple[object, ...]]:
-        """Return all rows."""
+        """Return an iterator over the block's rows, each a tuple of cells."""
         return chain.from_iterable(zip(*part, strict=True) for part in self._parts)
 
     def row(self, index: int) -> list[object]:
-        """Return one row."""
+        """Return the cells of the row at `index` in the block."""
         for part in self._parts:
             if index < len(part[0]):
                 return [column[index] for column in part]

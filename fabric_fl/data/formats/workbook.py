@@ -1,4 +1,4 @@
-"""Tables in workbooks (.xlsx, .xls and .ods), as a spreadsheet shows them. python-calamine reads their values."""
+"""Read tables from workbooks (.xlsx, .xls and .ods) with python-calamine, as a spreadsheet displays them."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def is_workbook(start: bytes) -> bool:
 
 
 def sheet_layouts(path: Path, wanted: str | None = None, *, excluded: Collection[str] = ()) -> list[Layout]:
-    """Return each visible sheet, or those that are named.
+    """Open a workbook, and return a `Layout` (rows of cells) for each visible sheet, or for each sheet in `wanted`.
 
     Args:
         path: The workbook.
@@ -46,7 +46,7 @@ def sheet_layouts(path: Path, wanted: str | None = None, *, excluded: Collection
     import python_calamine as calamine
 
     if path.stat().st_size > MAX_BYTES:
-        raise _too_large(path)
+        raise _too_many_cells_error(path)
     try:
         # An OLE file is opened first, because calamine recognises a password.
         book = None if zipfile.is_zipfile(path) else calamine.load_workbook(path)
@@ -62,7 +62,7 @@ def sheet_layouts(path: Path, wanted: str | None = None, *, excluded: Collection
             )
         chosen = [(name, book.get_sheet_by_name(name)) for name in names]
     except TooLargeError:
-        raise _too_large(path) from None
+        raise _too_many_cells_error(path) from None
     except calamine.PasswordError as error:
         raise TableError(f"{path.name} is protected by a password", remedy="Save it without a password.") from error
     except (calamine.CalamineError, zipfile.BadZipFile, expat.ExpatError, OSError, ValueError) as error:
@@ -80,24 +80,27 @@ class _Sheet:
     def __init__(self, sheet: calamine.CalamineSheet, seen: Appearance, excluded: Collection[str]) -> None:
         self._sheet, self._seen, self._excluded = sheet, seen, excluded
         self._left = sheet.start[1] if sheet.start is not None else 0  # empty columns before the table are not read
-        head = list(islice(self._values(), HEAD_ROWS))
+        head = list(islice(self._raw_rows(), HEAD_ROWS))
         first = (
-            header_row(Layout("", head, self._values)) or 0
+            header_row(Layout("", head, self._raw_rows)) or 0
         ) + 1  # a title or a header is neither filled nor hidden
         end = sheet.end[0] + 1 if sheet.end is not None else 0
         hidden = {row for rows in seen.hidden_rows for row in range(max(rows.start, first), min(rows.stop, end))}
-        self._marked = {HIDDEN_ROWS: sorted(hidden), STRUCK_ROWS: [row for row in self._struck() if row >= first]}
+        self._marked = {
+            HIDDEN_ROWS: sorted(hidden),
+            STRUCK_ROWS: [row for row in self._struck_out_rows() if row >= first],
+        }
         self._merged: dict[int, list[range]] = defaultdict(list)
         for rows, column in seen.merged:
             if first <= rows.start < rows.stop - 1 and 0 <= column - self._left < sheet.width:
                 self._merged[column - self._left].append(range(rows.start + 1, min(rows.stop, end)))
 
     def layout(self, name: str) -> Layout:
-        """Return the sheet as a layout."""
+        """Return the sheet as a `Layout`: its rows of cells, and which rows and columns are hidden or merged."""
         return Layout(
             f"the sheet {name}",
-            list(islice(self._rows(), HEAD_ROWS)),
-            self._rows,
+            list(islice(self._displayed_rows(), HEAD_ROWS)),
+            self._displayed_rows,
             uncalculated=frozenset(column - self._left for column in self._seen.uncalculated),
             sheet=name,
             marked_rows={
@@ -112,19 +115,21 @@ class _Sheet:
             },
         )
 
-    def _struck(self) -> Iterator[int]:
+    def _struck_out_rows(self) -> Iterator[int]:
         """Yield the indices of the rows in which more than half of the cells with a value are struck out."""
-        for index, row in enumerate(self._values()) if self._seen.struck else ():
+        for index, row in enumerate(self._raw_rows()) if self._seen.struck else ():
             if columns := self._seen.struck.get(index):
                 filled = {self._left + position for position, cell in enumerate(row) if cell != ""}
                 if len(filled.intersection(columns)) * 2 > len(filled):
                     yield index
 
-    def _values(self) -> Iterator[list[object]]:
+    def _raw_rows(self) -> Iterator[list[object]]:
+        """Return an iterator over the sheet's rows of stored values, without number formats or merged cells applied."""
         return iter(self._sheet.iter_rows() if self._sheet.start is not None else ())  # type: ignore[arg-type]
 
-    def _rows(self) -> Iterator[Row]:
-        rows = self._values()
+    def _displayed_rows(self) -> Iterator[Row]:
+        """Return the sheet's rows with units from number formats, merged cells filled and excluded rows emptied."""
+        rows = self._raw_rows()
         units = [
             (column - self._left, _Quantities(unit), frozenset(indices))
             for (column, unit), indices in self._seen.units.items()
@@ -157,7 +162,11 @@ class _Quantities(dict[float, Quantity]):
 def _with_units(
     rows: Iterator[list[Any]], units: Sequence[tuple[int, _Quantities, frozenset[int]]]
 ) -> Iterator[list[object]]:
-    """Yield the rows with units. `units` has a position, its unit, and the indices of the rows that show it."""
+    """Yield a sheet's rows, with each number whose format shows a unit replaced by a `Quantity`.
+
+    Each element of `units` has a column's position, the quantities of one unit, and the indices of the rows that show
+    that unit.
+    """
     for index, row in enumerate(rows):
         for position, quantities, indices in units:
             if index in indices and type(row[position]) in (int, float):
@@ -180,7 +189,7 @@ def _fill_merged_cells(rows: Iterator[list[object]], merged: dict[int, list[rang
         yield row
 
 
-def _too_large(path: Path) -> TableError:
+def _too_many_cells_error(path: Path) -> TableError:
     return TableError(
         f"{path.name} has more than {MAX_CELLS} cells, according to its own description",
         code="FL-DATA-SIZE",

@@ -1,4 +1,4 @@
-"""What a spreadsheet shows beside the values of a workbook: number formats, and merged, hidden or struck-out cells.
+"""Read a workbook's formatting: number formats, and merged, hidden or struck-out cells.
 
 python-calamine reads values only. The rest is collected in the pass that measures each sheet before it is loaded:
 calamine reserves memory for every cell between the first and the last, so a small file could ask for any amount.
@@ -87,14 +87,14 @@ class Appearance:
 
 
 def appearances(path: Path, most_cells: int) -> dict[str, Appearance]:
-    """Return how each sheet of an .xlsx, .ods or .xls file looks, by its name.
+    """Return the size and formatting of each sheet of an .xlsx, .ods or .xls file, by sheet name.
 
     Raises:
         TooLargeError: A sheet has more than `most_cells` cells, according to its own description.
         ValueError: The file is damaged. Errors of zipfile and expat mean the same.
     """
     if not zipfile.is_zipfile(path):
-        return _of_xls(path)  # An .xls sheet has at most 65,536 rows of 256 cells.
+        return _xls_appearances(path)  # An .xls sheet has at most 65,536 rows of 256 cells.
     with zipfile.ZipFile(path) as archive:
         parts = {part.filename.lower(): part for part in archive.infolist()}
         if any(part.file_size > MAX_XML for name, part in parts.items() if name.endswith((".xml", ".bin"))):
@@ -104,9 +104,9 @@ def appearances(path: Path, most_cells: int) -> dict[str, Appearance]:
         if "content.xml" in parts:
             document = _OdsDocument(most_cells)
             with archive.open(parts["content.xml"]) as file:
-                _parse(file, document.start, document.end, document.text)
+                _parse_xml(file, document.start, document.end, document.text)
             return document.sheets
-        sheets = _of_xlsx(archive, parts)
+        sheets = _xlsx_appearances(archive, parts)
     if any(sheet.height * sheet.width > most_cells for sheet in sheets.values()):
         raise TooLargeError
     return sheets
@@ -123,29 +123,35 @@ def unit_of_format(code: str) -> str | None:
 
 @lru_cache(1024)
 def _shown_unit(text: str) -> str | None:
-    """Return the text after a number if it is a unit. Currencies and a literal % change nothing about the number."""
+    """Return the literal text that a number format appends if it is a unit of measurement; otherwise None.
+
+    Currencies and a literal %, K or M do not count as units.
+    """
     unit = text.strip()
     return unit if is_common_unit(unit) and unit.upper() not in ("%", "K", "M") and not is_currency(unit) else None
 
 
-def _parse(
+def _parse_xml(
     file: IO[bytes],
     start: Callable[[str, Attributes], None],
     end: Callable[[str], None] | None = None,
     text: Callable[[str], None] | None = None,
 ) -> None:
+    """Stream an XML file through expat, with handlers for start tags, end tags and text."""
     parser = expat.ParserCreate()
     parser.buffer_text = True
     parser.StartElementHandler, parser.EndElementHandler, parser.CharacterDataHandler = start, end, text
     parser.ParseFile(file)
 
 
-def _of_xlsx(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipInfo]) -> dict[str, Appearance]:
+def _xlsx_appearances(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipInfo]) -> dict[str, Appearance]:
+    """Return the size and formatting of each sheet of an .xlsx archive, by sheet name."""
+
     def elements(name: str) -> list[tuple[str, Attributes]]:
         tags: list[tuple[str, Attributes]] = []
         if name in parts:
             with archive.open(parts[name]) as file:
-                _parse(file, lambda tag, attributes: tags.append((_local_name(tag), attributes)))
+                _parse_xml(file, lambda tag, attributes: tags.append((_local_name(tag), attributes)))
         return tags
 
     book, styles = elements("xl/workbook.xml"), elements("xl/styles.xml")
@@ -164,11 +170,12 @@ def _of_xlsx(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipInfo]) -> 
 
 
 def _local_name(name: str) -> str:
+    """Return an XML name without its namespace prefix."""
     return name.rpartition(":")[2]
 
 
 def _units_of_styles(elements: list[tuple[str, Attributes]]) -> dict[str, str]:
-    """Return the unit that each style of cells shows, by the style's number; nothing for styles that show none."""
+    """Map the index of each .xlsx cell style to the unit that its number format shows, if it shows one."""
     formats, styles, section = dict(_PERCENT_FORMATS), [], ""
     for tag, attributes in elements:
         section = tag if tag in ("numFmts", "cellStyleXfs", "cellXfs", "dxfs") else section
@@ -212,7 +219,7 @@ class _XlsxSheet:
         self._row = self._column = -1
 
     def read(self, open_part: Callable[[], IO[bytes]]) -> Appearance:
-        """Return the appearance of the sheet whose XML this function opens."""
+        """Parse a sheet's XML, which `open_part` opens, and return the sheet's size and formatting."""
         uncalculated, is_usual = set[int](), True
         with open_part() as file:
             for text in _whole_rows(file):
@@ -222,38 +229,41 @@ class _XlsxSheet:
                 }
                 is_usual = is_usual and not any(pattern.search(text) for pattern in _UNUSUAL)
                 if is_usual:
-                    self._scan(text)
+                    self._scan_with_regexes(text)
         if not is_usual:
             self._sheet, self._row = Appearance(), -1
             with open_part() as file:
-                _parse(file, lambda tag, attributes: self._start(_local_name(tag), attributes))
+                _parse_xml(file, lambda tag, attributes: self._handle_start_tag(_local_name(tag), attributes))
         self._sheet.uncalculated = uncalculated
         return self._sheet
 
-    def _scan(self, text: bytes) -> None:
+    def _scan_with_regexes(self, text: bytes) -> None:
+        """Record the size and formatting found in a chunk of the sheet's XML, using fast regular expressions."""
         sheet = self._sheet
         if columns := set(_COLUMN.findall(text)):
             sheet.width = max(sheet.width, *(_column_index(column.decode()) + 1 for column in columns))
             sheet.height = max(sheet.height, *map(int, set(_ROW_NUMBER.findall(text))))
         for column, row, style in self._styled.findall(text) if self._units or self._struck else ():
-            self._note_style(int(row) - 1, _column_index(column.decode()), style.decode())
+            self._record_cell_style(int(row) - 1, _column_index(column.decode()), style.decode())
         if any(word in text for word in (b"hidden=", b"<mergeCell ", b' ht="0"', b"<col ")):
             for tag, attributes in _LAYOUT_TAG.findall(text):
-                self._start(tag.decode(), dict(_ATTRIBUTE.findall(attributes.decode(errors="replace"))))
+                self._handle_start_tag(tag.decode(), dict(_ATTRIBUTE.findall(attributes.decode(errors="replace"))))
 
-    def _note_style(self, row: int, column: int, style: str) -> None:
+    def _record_cell_style(self, row: int, column: int, style: str) -> None:
+        """Record the unit that a cell's style shows, and whether the style strikes the cell out."""
         if unit := self._units.get(style):
             self._sheet.units[column, unit].append(row)
         if style in self._struck:
             self._sheet.struck[row].append(column)
 
-    def _start(self, tag: str, attributes: Attributes) -> None:
+    def _handle_start_tag(self, tag: str, attributes: Attributes) -> None:
+        """Record the size and formatting that an XML start tag declares for a cell, row, column or merged range."""
         sheet = self._sheet
         if tag == "c":
             place = _REFERENCE.fullmatch(attributes.get("r", ""))
             row, self._column = (int(place[2]) - 1, _column_index(place[1])) if place else (self._row, self._column + 1)
             sheet.height, sheet.width = max(sheet.height, row + 1), max(sheet.width, self._column + 1)
-            self._note_style(row, self._column, attributes.get("s", "0"))
+            self._record_cell_style(row, self._column, attributes.get("s", "0"))
         elif tag == "row":
             self._row, self._column = int(attributes.get("r", self._row + 2)) - 1, -1
             if attributes.get("hidden") in _TRUE or attributes.get("ht") == "0":
@@ -302,6 +312,7 @@ class _OdsDocument:
         self._struck: list[range] = []  # of the current row
 
     def start(self, name: str, attributes: Attributes) -> None:
+        """Handle an XML start tag of an .ods file: track the current row and column, and record their formatting."""
         if name in ("table:table-cell", "table:covered-table-cell"):
             self._start_cell(attributes)
         elif name == "table:table-row":
@@ -325,6 +336,7 @@ class _OdsDocument:
             self._struck_styles.add(self._style)
 
     def _start_cell(self, attributes: Attributes) -> None:
+        """Handle a cell's start tag: record whether the cell is struck out, a percentage, or merged across rows."""
         self._columns = _repeated_range(self._columns.stop, attributes.get("table:number-columns-repeated", "1"))
         kind = attributes.get("office:value-type")
         self._is_number = kind == "float"
@@ -342,11 +354,13 @@ class _OdsDocument:
             self._sheet.merged.append((_repeated_range(self._rows.start, spanned), self._columns.start))
 
     def text(self, shown: str) -> None:
+        """Handle a cell's displayed text: record the unit that follows its number, if there is one."""
         is_plain = not self._is_number or shown[-1:].isdigit()
         if not is_plain and (match := _AFTER_NUMBER.fullmatch(shown)) and (unit := _shown_unit(match[1])):
             self._units.append((self._columns, unit))
 
     def end(self, name: str) -> None:
+        """Handle an XML end tag: after a row with values, update the sheet's size, units and struck-out cells."""
         if name == "table:table-row" and self._width:
             sheet = self._sheet
             sheet.height, sheet.width = self._rows.stop, max(sheet.width, self._width)
@@ -360,11 +374,16 @@ class _OdsDocument:
 
 
 def _repeated_range(start: int, count: str) -> range:
+    """Return the indices of the rows or columns that an .ods element covers if it is repeated `count` times."""
     return range(start, start + max(1, int(count)))
 
 
-def _of_xls(path: Path) -> dict[str, Appearance]:
-    """Read the formats with xlrd, and the sheets record by record: xlrd would read all values again, and slowly."""
+def _xls_appearances(path: Path) -> dict[str, Appearance]:
+    """Return the size and formatting of each sheet of an .xls file, by sheet name.
+
+    xlrd reads only the formats. The sheets' BIFF records are scanned directly, because xlrd would read all values
+    again, and slowly.
+    """
     import xlrd
 
     content, log = path.read_bytes(), io.StringIO()
@@ -376,17 +395,18 @@ def _of_xls(path: Path) -> dict[str, Appearance]:
         units = {index: unit for index, style in enumerate(book.xf_list) if (unit := formats.get(style.format_key))}
         fonts = {index for index, font in enumerate(book.font_list) if font.struck_out}
         struck = {index for index, style in enumerate(book.xf_list) if style.font_index in fonts}
-        tabs = [_TAB.unpack_from(stream, at) for _, at, _ in _records(stream, 0, {_BOUNDSHEET})]
+        tabs = [_TAB.unpack_from(stream, at) for _, at, _ in _biff_records(stream, 0, {_BOUNDSHEET})]
         starts = [start for start, _, kind in tabs if kind == 0]  # others are charts and macros
         return {
-            name: _xls_sheet(stream, at, units, struck) for name, at in zip(book.sheet_names(), starts, strict=True)
+            name: _xls_sheet_appearance(stream, at, units, struck)
+            for name, at in zip(book.sheet_names(), starts, strict=True)
         }
     except Exception as error:  # xlrd raises errors of many kinds on a damaged file
         raise ValueError("not an .xls workbook") from error
 
 
-def _records(stream: bytes, at: int, kinds: Collection[int]) -> Iterator[tuple[int, int, int]]:
-    """Yield kind, start and size of the records of these kinds, in the part of a workbook that begins here."""
+def _biff_records(stream: bytes, at: int, kinds: Collection[int]) -> Iterator[tuple[int, int, int]]:
+    """Yield (type, offset, size) of each BIFF record with a type in `kinds`, in the .xls substream at offset `at`."""
     depth, unpack = 0, _RECORD.unpack_from
     while True:
         kind, size = unpack(stream, at)
@@ -397,9 +417,10 @@ def _records(stream: bytes, at: int, kinds: Collection[int]) -> Iterator[tuple[i
             return
 
 
-def _xls_sheet(stream: bytes, start: int, units: Mapping[int, str], struck: Collection[int]) -> Appearance:
+def _xls_sheet_appearance(stream: bytes, start: int, units: Mapping[int, str], struck: Collection[int]) -> Appearance:
+    """Return the units and the hidden, merged and struck-out cells that an .xls sheet's BIFF records declare."""
     sheet, cells = Appearance(), _CELLS if struck else _NUMBERS if units else ()
-    for kind, at, size in _records(stream, start, {_ROW, _COLINFO, _MERGECELLS, *cells}):
+    for kind, at, size in _biff_records(stream, start, {_ROW, _COLINFO, _MERGECELLS, *cells}):
         if kind in _CELLS:
             words = _uint16_struct(size // 2 if kind == _MULRK else 4).unpack_from(stream, at)
             for column, style in enumerate(words[2:-1:3], words[1]):
@@ -421,4 +442,5 @@ def _xls_sheet(stream: bytes, start: int, units: Mapping[int, str], struck: Coll
 
 @lru_cache(512)
 def _uint16_struct(count: int) -> struct.Struct:
+    """Return a `Struct` that unpacks `count` little-endian unsigned 16-bit integers."""
     return struct.Struct(f"<{count}H")

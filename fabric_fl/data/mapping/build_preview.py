@@ -96,7 +96,7 @@ def build_preview(
 
 
 def preview_and_read(data: Path, schema: Schema, said: ReadingOptions) -> tuple[TablePreview, Table | None]:
-    """Return what `build_preview` returns, and the records, which are None if a question must be answered first."""
+    """Return a preview of how a table maps to a schema, and the table's records (None if it cannot be read yet)."""
     return _PreviewBuilder(data, schema, said, {}).run(None)
 
 
@@ -108,20 +108,22 @@ class _PreviewBuilder:
         self._schema = schema
         self._own = {column.header: column for column in sample_columns(data, said, _COUNTED_RECORDS)}
         self._chosen = {header: name for header, name in said.columns.items() if header in self._own}
-        for header, end in self._known_ends(said, known):
+        for header, end in self._earlier_date_mappings(said, known):
             self._chosen[header] = merge_mappings(self._chosen.get(header, ""), end)
-        self._match = self._matched(said, known)
+        self._match = self._propose_matches(said, known)
         columns = self._chosen | {match.header: name for name, match in self._match.items() if match.header}
         self._headers = {name: header for header, name in columns.items()}
         proposed = {name: each for name, each in known.items() if columns.get(each.header) == name}
         for column in schema.columns:
-            if explained := _from_legend(column, self._headers.get(column.name, "")):
+            if explained := _mapping_from_legend(column, self._headers.get(column.name, "")):
                 proposed.setdefault(column.name, explained)
-        self._reading = _applicable(_with_proposals(replace(said, columns=columns), proposed, schema), schema)
+        self._reading = _options_valid_for_schema(
+            _with_proposals(replace(said, columns=columns), proposed, schema), schema
+        )
 
     def run(self, folder: Path | None) -> tuple[TablePreview, Table | None]:
-        """Read the table, into a folder if one is given."""
-        lacking = [column for column in self._schema.file_columns if not self._has(column)]
+        """Read the table and return its preview and records. The values are kept in `folder`, or in memory if None."""
+        lacking = [column for column in self._schema.file_columns if not self._is_mapped(column)]
         reading = replace(self._reading, absent=tuple({*self._reading.absent, *(column.name for column in lacking)}))
         table, notes = None, list[str]()
         try:
@@ -129,24 +131,24 @@ class _PreviewBuilder:
             is_unmatched = len(lacking) == len(self._schema.file_columns)
             examined = Examination(None, ()) if is_unmatched else examine(self._data, self._schema, reading, folder)
         except OpenQuestionError as error:
-            needs = [self._about_file(error)]
+            needs = [self._blocking_question(error)]
         else:
             table, notes = examined.table, [*filter(None, map(without_options, examined.notes))]
             questions = (
                 OpenQuestion.of(question, question.key.rpartition(":")[0] or question.key)
                 for question in examined.questions
             )
-            needs = [*self._about_columns(lacking)]
+            needs = [*self._column_questions(lacking)]
             settled = {need.column for need in needs}
-            for problem in _first_of_each_word(examined.problems):
-                needs += () if problem.column in settled else self._about(problem)
+            for problem in _deduplicate_cell_problems(examined.problems):
+                needs += () if problem.column in settled else self._questions_for_problem(problem)
             needs = [*{(need.field, need.text): need for need in (*needs, *questions)}.values()]
         complete = 0 if table is None else int(np.count_nonzero(table.complete()))
         if not needs and complete < self._schema.least:
-            needs = [self._too_few(complete)]
+            needs = [self._too_few_records_problem(complete)]
         about = {need.column for need in needs}
         preview = TablePreview(
-            lines=[self._line(column, table, about) for column in self._schema.file_columns],
+            lines=[self._column_mapping(column, table, about) for column in self._schema.file_columns],
             headers=[*self._own],
             dates=[header for header, own in self._own.items() if _are_dates(own, also_numbers=True)][:_MAX_DATES],
             needs=needs,
@@ -158,9 +160,11 @@ class _PreviewBuilder:
         )
         return preview, table
 
-    def _known_ends(self, said: ReadingOptions, known: Mapping[str, EarlierMapping]) -> list[tuple[str, str]]:
-        """Return the dates between which an earlier table's times were counted, as header and meaning."""
-        settled = self._settled(said)
+    def _earlier_date_mappings(
+        self, said: ReadingOptions, known: Mapping[str, EarlierMapping]
+    ) -> list[tuple[str, str]]:
+        """Return (header, target) for the start and end dates from which an earlier table's durations were computed."""
+        settled = self._settled_columns(said)
         free = {header for header in self._own if self._chosen.get(header, SINCE).endswith((SINCE, UNTIL))}
         known_ends = []
         for column in self._schema.file_columns:
@@ -171,16 +175,16 @@ class _PreviewBuilder:
                 known_ends += ends if all(header in free for header, _ in ends) else []
         return known_ends
 
-    def _settled(self, said: ReadingOptions) -> set[str]:
+    def _settled_columns(self, said: ReadingOptions) -> set[str]:
         """Return the names of the columns that the owner has mapped or marked as absent."""
         return {
             *said.absent,
             *(column_of(meaning) for each in self._chosen.values() for meaning in mapping_targets(each)),
         }
 
-    def _matched(self, said: ReadingOptions, known: Mapping[str, EarlierMapping]) -> dict[str, Match]:
-        """Return the proposed match for each column that is not mapped yet."""
-        settled = {*self._settled(said), *self._ends}
+    def _propose_matches(self, said: ReadingOptions, known: Mapping[str, EarlierMapping]) -> dict[str, Match]:
+        """Propose a header of the table for each column of the schema that is not mapped yet."""
+        settled = {*self._settled_columns(said), *self._ends}
         taken = {*self._chosen, *(header for ends in self._ends.values() for header in ends.values())}
         free = [column for header, column in self._own.items() if header not in taken]
         headers = {name: each.header for name, each in known.items() if each.header not in taken}
@@ -188,7 +192,7 @@ class _PreviewBuilder:
 
     @cached_property
     def _ends(self) -> dict[str, dict[str, str]]:
-        """The headers of two dates between which a column is counted, by column."""
+        """For each duration column that is computed from dates, the headers of its start and end dates."""
         headers = [*self._own]
         places = HeaderFinder(self._schema, ReadingOptions(columns=self._chosen)).read(headers).places
         return {
@@ -197,21 +201,22 @@ class _PreviewBuilder:
             if {SINCE, UNTIL} & place.positions.keys()
         }
 
-    def _has(self, column: Column) -> bool:
+    def _is_mapped(self, column: Column) -> bool:
+        """Return whether a column of the schema is mapped to a header of the table, or computed from its dates."""
         return column.name in self._headers or column.name in self._ends
 
-    def _about_file(self, error: OpenQuestionError) -> OpenQuestion:
-        """Return the question without whose answer the file cannot be read at all."""
+    def _blocking_question(self, error: OpenQuestionError) -> OpenQuestion:
+        """Return the question that the owner must answer before the file can be read at all."""
         need, header = OpenQuestion.of(error.question), self._headers.get(error.column)
         text = _ABOUT_FILE.get(error.question.option)
         return need if text is None else replace(need, text=text.format(f"“{header}”" if header else "your table"))
 
-    def _about_columns(self, lacking: Collection[Column]) -> Iterator[OpenQuestion]:
-        """Yield a need for each column that was not found, or that should be counted between two dates."""
+    def _column_questions(self, lacking: Collection[Column]) -> Iterator[OpenQuestion]:
+        """Yield a question for each schema column that was not found, or that should be computed from two dates."""
         for column in self._schema.file_columns:
             if column.name in self._reading.absent:
                 continue
-            if span := self._span(column):
+            if span := self._duration_question(column):
                 yield span
             elif column in lacking:
                 why = f"The question needs {accepted(column)}."
@@ -219,8 +224,8 @@ class _PreviewBuilder:
                     f"column.{column.name}", f"Which of your columns is “{column.name}”?", why, column=column.name
                 )
 
-    def _span(self, column: Column) -> OpenQuestion | None:
-        """Return the proposal to count a time between two dates, if the table has these instead of the time."""
+    def _duration_question(self, column: Column) -> OpenQuestion | None:
+        """Return a question that proposes to compute a duration from two dates, if the table has dates instead."""
         header = self._headers.get(column.name, "")
         if not isinstance(column, Number) or not is_time(column) or column.name in self._ends:
             return None
@@ -246,8 +251,8 @@ class _PreviewBuilder:
             f"span.{column.name}", text, why, [option], column.name, f"{text} Count it: {shlex.join(command)}"
         )
 
-    def _about(self, problem: Problem) -> Iterator[OpenQuestion]:
-        """Yield what the owner can do about a problem."""
+    def _questions_for_problem(self, problem: Problem) -> Iterator[OpenQuestion]:
+        """Yield the questions or instructions with which a table's owner can resolve a problem found in reading."""
         name, header = problem.column, self._headers.get(problem.column, problem.column)
         if problem.question is not None:
             yield OpenQuestion.of(problem.question, name)
@@ -255,12 +260,14 @@ class _PreviewBuilder:
             event = as_words(name)
             means = event if name == self._schema.target and not event.startswith("the event") else "yes"
             text = f"“{header}” has {' and '.join(problem.choices)}. Which one means {means}?"
-            options = [Option(code.word, code.word, code.hint) for code in self._codes(name, problem.choices)]
+            options = [Option(code.word, code.word, code.hint) for code in self._code_statistics(name, problem.choices)]
             yield OpenQuestion(f"yes.{name}", text, options=options, column=name, sentence=problem.text)
         elif problem.kind == MEANING:
-            yield from (replace(self._about_word(name, word), sentence=problem.text) for word in problem.choices)
+            yield from (
+                replace(self._invalid_value_question(name, word), sentence=problem.text) for word in problem.choices
+            )
         elif problem.kind == CELL:
-            yield self._about_word(name, problem.shown, problem.row, problem.fault)
+            yield self._invalid_value_question(name, problem.shown, problem.row, problem.fault)
         elif problem.kind == RANGE and problem.choices and name not in self._ends:
             options = [Option(unit, unit) for unit in problem.choices]
             why = f"{problem.fault}."
@@ -273,8 +280,8 @@ class _PreviewBuilder:
                 "", f"{without_options(problem.describe(values=True))}.", _CORRECT, (), name, problem.text
             )
 
-    def _about_word(self, name: str, word: str, row: int = 0, fault: str = "") -> OpenQuestion:
-        """Return the need for all cells of a column that have one word."""
+    def _invalid_value_question(self, name: str, word: str, row: int = 0, fault: str = "") -> OpenQuestion:
+        """Return the question how to treat all cells of a column that contain the same invalid value."""
         column, same = self._schema.column(name), word_of(word)
         headers = [self._headers[name]] if name in self._headers else [*self._ends.get(name, {}).values()]
         counts = {each: sum(word_of(cell) == same for cell in self._own[each].cells) for each in headers}
@@ -291,11 +298,11 @@ class _PreviewBuilder:
             text, why = f"“{word}” in “{header}” {without_options(fault)}.", f"It is in {cells}. {_CORRECT} Or:"
         return OpenQuestion(f"means.{name}.{same}", text, why, options, name, f"{where}: expected {accepted(column)}")
 
-    def _codes(self, name: str, words: Sequence[str]) -> Sequence[Code]:
-        """Return how many people have each of two words; for the outcome, also how long they were followed."""
+    def _code_statistics(self, name: str, words: Sequence[str]) -> Sequence[Code]:
+        """Return how many people have each code of a yes-no column; for the outcome, also their median follow-up."""
         own = self._own.get(self._headers.get(name, ""))
         counted = [Code(word, own.words[word] if own else 0) for word in words]
-        times = [each for each in self._schema.columns if is_time(each) and self._has(each)]
+        times = [each for each in self._schema.columns if is_time(each) and self._is_mapped(each)]
         times = [each for each in times if not same_measure(each.name, "age")]
         if name != self._schema.target or len(times) != 1:
             return counted
@@ -309,18 +316,20 @@ class _PreviewBuilder:
             return [replace(code, unit="") for code in codes] if is_unit_open else codes
         return counted
 
-    def _too_few(self, complete: int) -> OpenQuestion:
+    def _too_few_records_problem(self, complete: int) -> OpenQuestion:
+        """Return the message that the table has too few complete records for the organisation to take part."""
         text = f"{complete} records are complete, and an organisation needs {self._schema.least} to take part"
         absent = ", ".join(f"“{name}”" for name in self._reading.absent)
         why = f"Your table has no {absent}. " * bool(absent) + "Choose another file."
         return OpenQuestion("", f"{text}.", why, sentence=text)
 
-    def _line(self, column: Column, table: Table | None, in_question: Collection[str]) -> ColumnMapping:
+    def _column_mapping(self, column: Column, table: Table | None, in_question: Collection[str]) -> ColumnMapping:
+        """Return the preview's entry for one schema column: its header, its status and a summary of its values."""
         name = column.name
         line = ColumnMapping(column, self._headers.get(name, ""), tuple(self._ends.get(name, {}).values()))
         if name in self._reading.absent:
             return replace(line, why="not in your table: counts as missing")
-        if not self._has(column):
+        if not self._is_mapped(column):
             return replace(line, state=UNMATCHED)
         is_unit_open = False
         if isinstance(column, Number) and line.header and len(units := offered_units(column)) > 1:
@@ -333,24 +342,24 @@ class _PreviewBuilder:
             line = replace(line, state=CHECK, why="a guess")
         elif name in self._match and is_unit_open:
             line = replace(line, state=CHECK, why=f"in {line.units[0]}?")
-        return line if table is None or name not in table.values else _with_values(line, table)
+        return line if table is None or name not in table.values else _with_value_summary(line, table)
 
 
-def _first_of_each_word(problems: Sequence[Problem]) -> list[Problem]:
-    """Return the problems without those of later cells that have the same word in the same column."""
+def _deduplicate_cell_problems(problems: Sequence[Problem]) -> list[Problem]:
+    """Return the problems, keeping only the first of those about the same invalid value in the same column."""
     first: dict[object, Problem] = {}
     for problem in problems:
         first.setdefault((problem.column, word_of(problem.shown)) if problem.kind == CELL else problem, problem)
     return [*first.values()]
 
 
-def _with_values(line: ColumnMapping, table: Table) -> ColumnMapping:
-    """Return a line with what was read of its column."""
+def _with_value_summary(line: ColumnMapping, table: Table) -> ColumnMapping:
+    """Return a column's preview entry with its first values and a summary (range and median, or counts) added."""
     column, given = line.column, table.given(line.name)
     values = table.values[line.name]
     unit = f" {column.unit}" if isinstance(column, Number) and column.unit else ""
     first = [
-        _written(column, int(value)) + unit if is_given else "missing"
+        _format_value(column, int(value)) + unit if is_given else "missing"
         for value, is_given in zip(values[:_SHOWN_RECORDS], given[:_SHOWN_RECORDS], strict=True)
     ]
     known, middle = np.asarray(values[given], np.int64), None
@@ -360,8 +369,8 @@ def _with_values(line: ColumnMapping, table: Table) -> ColumnMapping:
         low, median, high = (int(each) for each in np.quantile(known, (1 / 6, 1 / 2, 5 / 6), method="nearest"))
         step = 10**column.decimals
         middle = (low / step, median / step, high / step)
-        ends = " to ".join(_written(column, int(end)) for end in (known.min(), known.max()))
-        parts = [f"{ends}{unit}", f"median {_written(column, median)}"]
+        ends = " to ".join(_format_value(column, int(end)) for end in (known.min(), known.max()))
+        parts = [f"{ends}{unit}", f"median {_format_value(column, median)}"]
     else:
         counts = zip(column.answers, np.bincount(known, minlength=len(column.answers)).tolist(), strict=False)
         parts = [f"{answer}: {count:,}" for answer, count in counts][:: -1 if isinstance(column, YesNo) else 1]
@@ -371,12 +380,13 @@ def _with_values(line: ColumnMapping, table: Table) -> ColumnMapping:
     return replace(line, first=first, summary=", ".join(parts), middle=middle)
 
 
-def _written(column: Column, value: int) -> str:
+def _format_value(column: Column, value: int) -> str:
+    """Return the display text of a column's encoded value: a level's name, yes or no, or a decimal number."""
     return column.answers[value] if column.answers else str(column.written(value))
 
 
-def _from_legend(column: Column, header: str) -> EarlierMapping | None:
-    """Return what the legend in a header says about a column's words; None if it says nothing that fits."""
+def _mapping_from_legend(column: Column, header: str) -> EarlierMapping | None:
+    """Map a column's codes by a header's legend, such as "Sex (1 = male, 2 = female)"; None if it does not apply."""
     legend = {code: folded(meaning) for code, meaning in split_legend(header)[1].items()}
     if isinstance(column, Category):
         words = words_of(column)
@@ -400,8 +410,8 @@ def _with_proposals(said: ReadingOptions, proposed: Mapping[str, EarlierMapping]
     )
 
 
-def _applicable(reading: ReadingOptions, schema: Schema) -> ReadingOptions:
-    """Return the options that fit a schema. Another question may have had other units, categories or columns."""
+def _options_valid_for_schema(reading: ReadingOptions, schema: Schema) -> ReadingOptions:
+    """Return only the reading options that apply to `schema`. They may have been given for another schema."""
     yes_no = {column.name for column in schema.file_columns if isinstance(column, YesNo)}
     units = {column.name: conversions(column) for column in schema.file_columns if isinstance(column, Number)}
     levels = {

@@ -1,4 +1,4 @@
-"""Draft one organisation's part of a linked analysis from its table, for a person to correct."""
+"""Draft one organisation's columns and identifiers for a linked analysis from its table, for a person to review."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class PartDraft:
         return blanks + [f"what is plausible for {name}" for name in self.schema.questions]
 
     def to_yaml(self) -> str:
-        """Return the part's file."""
+        """Return the draft as the YAML file that describes an organisation's columns for a linked analysis."""
         lines = ["# What we bring to an analysis over columns of different organisations. The table stays here."]
         lines += [f"from: {inline_yaml(self.owner)}", f"records: {self.records}  # at most"]
         lines += [f"people: {inline_yaml(dict(self.people))}  # headers in this table"]
@@ -60,7 +60,7 @@ class PartDraft:
 
 
 def draft_part(data: Any, target: str | None, owner: str | None, options: ReadingOptions | None = None) -> PartDraft:
-    """Draft an organisation's part of a linked analysis from its table.
+    """Draft the description of an organisation's columns and personal identifiers for a linked analysis.
 
     Args:
         data: The organisation's table.

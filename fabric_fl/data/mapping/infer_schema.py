@@ -134,7 +134,7 @@ class SchemaDraft:
         return [column["name"] for column in self.columns if UNANSWERED in column.values()]
 
     def to_yaml(self) -> str:
-        """Return the schema's file."""
+        """Return the drafted schema as the text of a YAML file, with comments for the reviewer."""
         lines = ["# What the columns of everybody's tables mean. Read it together with the others who take part."]
         if self.questions:
             lines += [f"# {UNANSWERED} asks for the lowest or highest value that is plausible anywhere, not only here"]
@@ -192,7 +192,7 @@ def draft_schema(
             if column.is_repeated:
                 repeated[name] = column.header
             continue
-        headers = {heading(header) for header in headers_in_files(_column(drafted))}
+        headers = {heading(header) for header in headers_in_files(_stand_in_column(drafted))}
         if headers & claimed:
             left_out[name] = "another column has the same name"
             continue
@@ -220,7 +220,7 @@ def draft_schema(
             remedy=TOO_WIDE,
         )
     columns = [drafts[name] for name in sheet.names if name in drafts]
-    schema = Schema(tuple(map(_column, columns)), drafts[chosen]["name"] if chosen is not None else "")
+    schema = Schema(tuple(map(_stand_in_column, columns)), drafts[chosen]["name"] if chosen is not None else "")
     twice = HeaderFinder(schema, options).read(sheet.header).twice
     notes += [duplicate_header_message(name, ways) for name, ways in twice.items()]
     group = likeliest(repeated)
@@ -255,7 +255,7 @@ def draft_schema(
     )
 
 
-def _column(fields: Mapping[str, Any]) -> Column:
+def _stand_in_column(fields: Mapping[str, Any]) -> Column:
     """Return a stand-in for a drafted column, with only the fields that determine its headers."""
     if fields["kind"] != "number":
         return YesNo(fields["name"])
@@ -296,7 +296,7 @@ class _ColumnProfile:
         counts = _with_currency_behind(_with_hours(counts))
         words = {cell: without_zeros(word_of(cell)) for cell in counts}
         if sum(counts[cell] for cell, word in words.items() if word[-1:].isdigit()) * 4 > counts.total():
-            words = {cell: _without_flag(word) for cell, word in words.items()}
+            words = {cell: _strip_lab_flag(word) for cell, word in words.items()}
         known = {*words.values()} | YES | NO | no_value
         unit = _unit_in_cells(Counter({word: counts[cell] for cell, word in words.items()}))
         for cell, count in counts.most_common():
@@ -322,8 +322,11 @@ class _ColumnProfile:
         self._lacks = self._given < counts.total()
 
     @cached_property
-    def _read(self) -> tuple[dict[str, Numbers], Counter[str], bool]:
-        """The numbers with each decimal mark, how many cells prove a mark, and whether others leave it open."""
+    def _parsed_numbers(self) -> tuple[dict[str, Numbers], Counter[str], bool]:
+        """The column's numbers as parsed with each decimal mark, and the evidence for each mark.
+
+        The evidence is the number of cells that are valid with that mark only, and whether other cells are ambiguous.
+        """
         numbers: dict[str, Numbers] = {mark: Counter() for mark in MARKS}
         proofs, is_open = Counter[str](), False
         for word, count in self._counts.items():
@@ -340,17 +343,17 @@ class _ColumnProfile:
     @property
     def proofs(self) -> Counter[str]:
         """For each decimal mark, the number of cells that are valid numbers only with that mark."""
-        return self._read[1]
+        return self._parsed_numbers[1]
 
     @property
     def is_repeated(self) -> bool:
-        """Whether enough words are repeated for the column to group records."""
+        """Whether enough of the column's values recur for it to be an ID that groups several records per patient."""
         return are_repeated(self._counts)
 
     def drafted(
         self, mark: str, said: Mapping[str, int], *, is_mark_given: bool, is_target: bool, kind: str = ""
     ) -> dict[str, Any] | str:
-        """Return the column's fields, or why it is left out.
+        """Infer the column's definition for a schema, or return the reason why the schema omits the column.
 
         Args:
             mark: The file's most likely decimal mark.
@@ -364,16 +367,16 @@ class _ColumnProfile:
         if len(self._counts) == 1:
             return "it is the same in all records"
         if kind:
-            return self._chosen(kind, mark, said, is_mark_given=is_mark_given, is_target=is_target)
+            return self._draft_as_kind(kind, mark, said, is_mark_given=is_mark_given, is_target=is_target)
         if not is_target and is_birthday(self.header) and self._are_dates():
             return DATES
         if not is_target and (is_personal(self.header) or _NUMBERED.fullmatch(heading(self.header))):
             return PERSONAL
         fields: dict[str, Any] = {"name": self._name}
         if said:
-            return fields | {"kind": "yes-no"} | self._meanings(said) | self._flag(is_target)
+            return fields | {"kind": "yes-no"} | self._meanings(said) | self._missing_flag_field(is_target)
         if self._counts.keys() <= YES | NO:
-            return fields | {"kind": "yes-no"} | self._flag(is_target)
+            return fields | {"kind": "yes-no"} | self._missing_flag_field(is_target)
         if not is_target and is_identity(self.header):
             return PERSONAL
         if self._are_dates():
@@ -383,30 +386,48 @@ class _ColumnProfile:
         if numbers is None or (
             known is None and len(self._counts) <= _MAX_CODES and all(number == int(number) for number in numbers)
         ):
-            return self._category(fields, is_target)
-        if known is None and len(self._counts) == self._given > DEFAULT_MIN_COUNT and _are_consecutive(numbers):
+            return self._draft_category(fields, is_target)
+        if (
+            known is None
+            and len(self._counts) == self._given > DEFAULT_MIN_COUNT
+            and _are_consecutive_integers(numbers)
+        ):
             return "it numbers the records"
         if not is_target and min(numbers) >= _MIN_IDENTIFIER and all(number == int(number) for number in numbers):
             return PERSONAL
-        return fields | {"kind": "number"} | self._range(numbers, known) | self._flag(is_target)
+        return (
+            fields
+            | {"kind": "number"}
+            | self._draft_range_and_unit(numbers, known)
+            | self._missing_flag_field(is_target)
+        )
 
-    def _chosen(
+    def _draft_as_kind(
         self, kind: str, mark: str, said: Mapping[str, int], *, is_mark_given: bool, is_target: bool
     ) -> dict[str, Any] | str:
-        """Return the column's fields for the kind that the user chose, or why it cannot be of that kind."""
+        """Return the column's schema fields for the kind that the user chose, or why it cannot be of that kind."""
         fields: dict[str, Any] = {"name": self._name}
         if kind == DATE:
             return DATES if any(map(self._is_date, self._spelled.items())) else "none of its cells is a date"
         if kind == CATEGORY:
-            return self._category(fields, is_target)
+            return self._draft_category(fields, is_target)
         if kind == YES_NO:
             if not said and len(self._counts) == 2 and not self._counts.keys() <= YES | NO:
                 self.codes = tuple(sorted(self._counts.items()))
-            return fields | {"kind": kind} | (self._meanings(said) if said else {}) | self._flag(is_target)
-        numbers = self._numbers(mark, is_mark_given=is_mark_given) or max(self._read[0].values(), key=Counter.total)
+            return (
+                fields | {"kind": kind} | (self._meanings(said) if said else {}) | self._missing_flag_field(is_target)
+            )
+        numbers = self._numbers(mark, is_mark_given=is_mark_given) or max(
+            self._parsed_numbers[0].values(), key=Counter.total
+        )
         if not numbers:
             return "none of its cells is a number"
-        return fields | {"kind": kind} | self._range(numbers, plausible(self.header)) | self._flag(is_target)
+        return (
+            fields
+            | {"kind": kind}
+            | self._draft_range_and_unit(numbers, plausible(self.header))
+            | self._missing_flag_field(is_target)
+        )
 
     def _meanings(self, said: Mapping[str, int]) -> dict[str, list[str]]:
         """Return `means_yes` and `means_no`: the column's words for yes and no, other than the common ones.
@@ -428,22 +449,24 @@ class _ColumnProfile:
         }
         return {name: sorted(words) for name, words in own.items() if words}
 
-    def _flag(self, is_target: bool) -> dict[str, str]:
+    def _missing_flag_field(self, is_target: bool) -> dict[str, str]:
+        """Return the schema field `if_missing: flag` for a predictor with missing values; otherwise no field."""
         return {"if_missing": "flag"} if self._lacks and not is_target else {}
 
     def _are_dates(self) -> bool:
+        """Return whether nearly all of the column's first 200 distinct values are dates."""
         some = [*islice(self._spelled.items(), 200)]
         return sum(map(self._is_date, some)) > len(some) * (1 - _STRAY_SHARE)
 
     @staticmethod
     def _is_date(spelled: tuple[str, object]) -> bool:
-        """Return whether a word, as a cell has it, is a date."""
+        """Return whether a cell, given as a pair of its normalised text and its original value, is a date or time."""
         word, cell = spelled
         return isinstance(cell, date | time) or is_date(word)
 
     def _numbers(self, mark: str, *, is_mark_given: bool) -> Numbers | None:
         """Return the numbers, read with the decimal mark that fits most cells; None if the column is not numeric."""
-        numbers, proofs, is_open = self._read
+        numbers, proofs, is_open = self._parsed_numbers
         taken = max(MARKS, key=lambda each: (numbers[each].total(), each == mark))
         best = numbers[taken]
         odd = self._given - best.total()
@@ -461,7 +484,8 @@ class _ColumnProfile:
             )
         return best
 
-    def _category(self, fields: dict[str, Any], is_target: bool) -> dict[str, Any] | str:
+    def _draft_category(self, fields: dict[str, Any], is_target: bool) -> dict[str, Any] | str:
+        """Return the column's schema fields as a category, with rare values pooled, or why it cannot be a category."""
         common = {word: count for word, count in self._counts.items() if count >= DEFAULT_MIN_COUNT}
         rare = len(self._counts) - len(common)
         if not common or len(common) > _MAX_LEVELS or sum(common.values()) * 2 < self._given:
@@ -484,7 +508,11 @@ class _ColumnProfile:
             )
         return fields | {"kind": "category", "levels": levels}
 
-    def _range(self, numbers: Numbers, known: Plausible | None) -> dict[str, Any]:
+    def _draft_range_and_unit(self, numbers: Numbers, known: Plausible | None) -> dict[str, Any]:
+        """Return a numeric column's schema fields for unit, plausible range and decimals.
+
+        The range comes from `known`, a common measurement, if the numbers fit it. Otherwise it is a placeholder.
+        """
         decimals = _decimals(numbers)
         self.quarters = _quartiles(numbers)
         self.around = _outer_range(numbers)
@@ -495,7 +523,11 @@ class _ColumnProfile:
         named, other_unit = unit_in(self.header, (*filter(None, [known.unit]), *known.units))
         if other_unit or (self._unit and not named):
             return of_header
-        fitting = [unit for unit in ([named] if named else [known.unit, *known.units]) if _fits(numbers, known, unit)]
+        fitting = [
+            unit
+            for unit in ([named] if named else [known.unit, *known.units])
+            if _fits_plausible_range(numbers, known, unit)
+        ]
         if not fitting:
             return unknown
         unit, spread = (
@@ -538,6 +570,7 @@ def _outer_range(numbers: Numbers) -> tuple[str, str]:
 
 
 def _unit_note(name: str, unit: str | None, fitting: Sequence[str | None]) -> str:
+    """Return a note that a column's numbers may be in another unit, with the `--unit` option that converts them."""
     others = " or ".join(str(other) for other in fitting if other != unit)
     option = shlex.quote(f"{name}={next(other for other in fitting if other != unit)}")
     if unit in fitting:
@@ -580,13 +613,14 @@ class _TableProfile:
 def _profile_table(
     data: Any, options: ReadingOptions, most: int = _MAX_ROWS, target: str | None = None
 ) -> _TableProfile:
+    """Read up to `most` rows of a table without a schema, and count the distinct values of each column."""
     layouts = layouts_of(data, options)
     layout, number = headed_layout(layouts)
     header = layout.head[number]
     names, places = distinct_names(header), [position for position, cell in enumerate(header) if word_of(cell)]
     units = units_below(layout.head, number)
     start = number + 1 + bool(units)
-    rows = _records(islice(layout.rows(), start, start + most), header)
+    rows = _data_rows(islice(layout.rows(), start, start + most), header)
     notes, unused = list(layout.notes), dict.fromkeys(layout.hidden_columns, "it is hidden in the sheet")
     if len(sheets := [sheet.sheet for sheet in similar_sheets(layouts)]) > 1:
         notes.append(sheet_question(sheets, layout.sheet).sentence)
@@ -618,8 +652,8 @@ def _profile_table(
     return _TableProfile(layout, header, [names[place] for place in places], cells, len(rows), notes, why)
 
 
-def _records(rows: Iterable[Row], header: Row) -> list[list[object]]:
-    """Return the rows that are records, each as wide as the header."""
+def _data_rows(rows: Iterable[Row], header: Row) -> list[list[object]]:
+    """Return a table's rows padded to the header's width, without empty rows, repeated headers and totals."""
     width = len(header)
     even = [[*row[:width], *[""] * (width - len(row))] for row in rows if not _is_no_record(row, header)]
     labels = [_label_of_totals(row) for row in even]
@@ -635,7 +669,7 @@ def _records(rows: Iterable[Row], header: Row) -> list[list[object]]:
 
 
 def _with_hours(counts: Counter[object]) -> Counter[object]:
-    """Return a column of durations such as 36:15:00 in hours, and any other column as it is."""
+    """Convert the cells in a column's value counts to hours if they are durations such as 36:15:00."""
     hours = {cell: length for cell in counts if (length := hours_in(cell)) is not None}
     if not any(length >= 24 or not isinstance(cell, str) for cell, length in hours.items()):
         return counts  # these may be times of day
@@ -646,7 +680,7 @@ def _with_hours(counts: Counter[object]) -> Counter[object]:
 
 
 def _with_currency_behind(counts: Counter[object]) -> Counter[object]:
-    """Return a column with "-12.50 $" in place of "($12.50)", so that a currency is a unit like any other."""
+    """Rewrite the amounts in a column's value counts from "($12.50)" to "-12.50 $", so that a currency is a unit."""
     moved = Counter[object]()
     for cell, count in counts.items():
         amount, currency = split_currency(folded(cell)) if isinstance(cell, str) else ("", "")
@@ -654,12 +688,13 @@ def _with_currency_behind(counts: Counter[object]) -> Counter[object]:
     return moved
 
 
-def _without_flag(word: str) -> str:
+def _strip_lab_flag(word: str) -> str:
+    """Remove a laboratory's high or low flag from a number, as in "5.6 h"; return any other text unchanged."""
     return number if (number := without_flag(word)) != word and is_number(number) else word
 
 
 def _is_no_record(row: Row, header: Row) -> bool:
-    """Return whether a row is empty, has one cell of several, or is the header again."""
+    """Return whether a row holds no record: it is empty, has only one cell filled, or repeats the header."""
     filled = list(islice((cell for cell in row if cell != "" and word_of(cell)), 2))
     return len(filled) < (2 if len(header) > 2 else 1) or list(row) == list(header)
 
@@ -698,7 +733,7 @@ def _decimal_mark(columns: Sequence[_ColumnProfile]) -> str | None:
     return proofs.most_common(1)[0][0] if proofs else None
 
 
-def _are_consecutive(numbers: Numbers) -> bool:
+def _are_consecutive_integers(numbers: Numbers) -> bool:
     return all(later - earlier == 1 for earlier, later in pairwise(sorted(numbers)))
 
 
@@ -715,7 +750,7 @@ def _decimals(numbers: Numbers) -> int:
 
 
 def _quantile(values: Counter[Q], share: float) -> Q:
-    """Return a quantile of counted values."""
+    """Return the quantile `share` (0 to 1) of values that are given as a `Counter`."""
     left = share * values.total()
     for value in sorted(values):
         left -= values[value]
@@ -724,7 +759,8 @@ def _quantile(values: Counter[Q], share: float) -> Q:
     return max(values)
 
 
-def _fits(numbers: Numbers, known: Plausible, unit: str | None) -> bool:
+def _fits_plausible_range(numbers: Numbers, known: Plausible, unit: str | None) -> bool:
+    """Return whether at least 95% of the numbers, taken to be in `unit`, are in a measurement's plausible range."""
     factor = Fraction(ratio(known.units.get(unit or "", "1")))
     zero = Fraction(known.zeros.get(unit or "", "0"))
     low, high = Fraction(known.low) / factor + zero, Fraction(known.high) / factor + zero
@@ -732,7 +768,7 @@ def _fits(numbers: Numbers, known: Plausible, unit: str | None) -> bool:
 
 
 def _unquoted(text: str) -> Any:
-    """Return a number as YAML writes it without quotes; a ratio stays text."""
+    """Convert a number's text to an int or float, so that YAML writes it unquoted. A ratio such as 1/3 stays text."""
     return text if "/" in text else float(text) if "." in text else int(text)
 
 

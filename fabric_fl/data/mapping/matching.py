@@ -87,7 +87,7 @@ class ColumnSample:
 
     @cached_property
     def given(self) -> list[object]:
-        """Return its cells that have a value."""
+        """Return the sampled cells that are not empty or missing."""
         return [cell for cell in self.cells if word_of(cell) in self.words]
 
 
@@ -110,7 +110,7 @@ def sample_columns(data: Any, options: ReadingOptions | None = None, rows: int =
 def matches(
     own: Sequence[ColumnSample], columns: Sequence[Column], known: Mapping[str, str] | None = None
 ) -> dict[str, Match]:
-    """Return the proposed match for each column of a schema, by its name.
+    """Propose the best-matching column of a table for each column of a schema, keyed by the schema's column name.
 
     Args:
         own: The table's columns.
@@ -135,7 +135,7 @@ def matches(
         names, values = scores[name, header]
         if values >= _SURE_VALUE_SCORE:
             scores[name, header] = max(names, _UNIQUE_WORD_SCORE), values
-    for name, header in sorted(scores, key=lambda pair: (-_total(scores[pair]), pair)):
+    for name, header in sorted(scores, key=lambda pair: (-_weighted_match_score(scores[pair]), pair)):
         names, values = scores[name, header]
         if name in matched or header in taken or names < _MIN_NAME_SCORE:
             continue
@@ -149,15 +149,15 @@ def matches(
 
 
 def _pairs_with_unique_word(columns: Sequence[Column], own: Sequence[ColumnSample]) -> set[tuple[str, str]]:
-    """Return the names and headers that share a word which no other column has."""
-    named = _by_word((column.name, _words(column.name)) for column in columns)
-    headed = _by_word((each.header, _words(each.header)) for each in own)
+    """Return the pairs (schema column, table header) that share a word which no other column or header contains."""
+    named = _columns_by_word((column.name, _header_words(column.name)) for column in columns)
+    headed = _columns_by_word((each.header, _header_words(each.header)) for each in own)
     both = [(named[word], headed[word]) for word in named.keys() & headed.keys()]
     return {(min(names), min(headers)) for names, headers in both if len(names) == len(headers) == 1}
 
 
-def _by_word(columns: Iterable[tuple[str, Sequence[str]]]) -> dict[str, set[str]]:
-    """Return the columns that have each word. Synonyms count as one word, and short words are ignored."""
+def _columns_by_word(columns: Iterable[tuple[str, Sequence[str]]]) -> dict[str, set[str]]:
+    """Map each word to the columns whose names contain it. Synonyms are merged, and short words are ignored."""
     named: dict[str, set[str]] = {}
     for column, words in columns:
         for word in words:
@@ -166,12 +166,13 @@ def _by_word(columns: Iterable[tuple[str, Sequence[str]]]) -> dict[str, set[str]
     return named
 
 
-def _total(score: tuple[float, float]) -> float:
+def _weighted_match_score(score: tuple[float, float]) -> float:
+    """Combine a column match's name score and value score into one, with the weights 0.7 and 0.3."""
     return score[0] * 0.7 + score[1] * 0.3
 
 
 def _score(column: Column, own: ColumnSample) -> tuple[float, float]:
-    """Return the name score and the value score of a possible match, each from 0 to 1."""
+    """Return how well a table's column matches a schema's column, by name and by values, each from 0 to 1."""
     return max(_name_score(name, own.header) for name in (column.name, *column.aliases)), _value_score(column, own)
 
 
@@ -194,6 +195,7 @@ def _value_score(column: Column, own: ColumnSample) -> float:
 
 
 def _number_score(column: Number, cells: Sequence[object], unit: str | None, mark: str) -> float:
+    """Score from 0 to 1 how well cells fit a numeric column's plausible range and overlap its usual range."""
     reader = NumberCells(column, frozenset(), unit)
     block = reader.read(cells, mark, reader.glance(cells))
     bad = np.zeros(len(cells), np.bool_)
@@ -215,7 +217,7 @@ def _number_score(column: Number, cells: Sequence[object], unit: str | None, mar
 
 def _name_score(one: str, other: str) -> float:
     """Return the similarity of two headers, from 0 to 1."""
-    first, second = _words(one), _words(other)
+    first, second = _header_words(one), _header_words(other)
     if first == second:
         return 1.0
     if not first or not second:
@@ -230,6 +232,7 @@ def _name_score(one: str, other: str) -> float:
 
 @cache
 def _word_similarity(one: str, other: str) -> float:
+    """Return the similarity of two words from 0 to 1, by equality, synonym, prefix, substring or spelling."""
     if one == other:
         return 1.0
     if _canonical_synonyms().get(one, one) == _canonical_synonyms().get(other, other):
@@ -245,11 +248,12 @@ def _word_similarity(one: str, other: str) -> float:
 
 @cache
 def _canonical_synonyms() -> dict[str, str]:
+    """Map each known header word to the first word of its group of synonyms."""
     return {word: line.split()[0] for line in _SYNONYMS.strip().splitlines() for word in line.split()}
 
 
 @cache
-def _words(header: str) -> tuple[str, ...]:
-    """Return a header's words: "MomAge (years)" has two."""
+def _header_words(header: str) -> tuple[str, ...]:
+    """Split a header into normalised words, without its unit: "MomAge (years)" gives "mom" and "age"."""
     parted = re.sub(r"(?<=[a-zà-ÿ])(?=[A-ZÀ-Þ])", " ", without_unit(header))
     return tuple(heading(parted).split())

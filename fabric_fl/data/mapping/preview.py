@@ -1,4 +1,4 @@
-"""The preview of a mapped table, with its open questions. It quotes cells: show it to the table's owner only.
+"""The preview of how a table maps to a schema. It quotes cells, so only the table's owner may see it.
 
 `build_preview` makes a `TablePreview` for the analyst or data manager. `apply_replies` applies their replies.
 """
@@ -61,12 +61,12 @@ class OpenQuestion:
 
     @property
     def anchor(self) -> str:
-        """An ID for a page, which differs from that of any other need."""
+        """The HTML element ID under which a page shows this question: a checksum of its field and text."""
         return f"need-{zlib.crc32(f'{self.field} {self.text}'.encode()):x}"
 
     @classmethod
     def of(cls, question: Question, column: str = "") -> OpenQuestion:
-        """Return the need for an answer to a question."""
+        """Convert a `Question` from the table reader into an `OpenQuestion` with a form field and its choices."""
         is_unit = question.option == "unit"
         options = [Option(answer, answer if is_unit else meaning) for answer, meaning in question.choices.items()]
         name = f"{question.option}.{question.key}" if question.key else question.option
@@ -111,7 +111,7 @@ class ColumnMapping:
 
     @property
     def icon(self) -> str:
-        """The kind of column as people see it: yes-no, category, number, time or group."""
+        """The name of the icon for the column's kind: yes-no, category, number, time or group."""
         return "time" if is_time(self.column) else self.column.kind
 
 
@@ -143,7 +143,7 @@ class TablePreview:
 
     @property
     def is_ready(self) -> bool:
-        """Whether the table can take part as it is."""
+        """Whether the table is mapped to the schema with no open question or problem, so that a task can use it."""
         return bool(self.lines) and not self.needs
 
     @property
@@ -153,12 +153,12 @@ class TablePreview:
         return [header for header in self.headers if header not in used]
 
     def source(self, line: ColumnMapping) -> str:
-        """Return where the table has a column, as the value of one of `sources`; empty if that is open."""
+        """Return the form value for a column's current source: a header, two dates or `ABSENT`; "" if undecided."""
         dates = as_value(*line.dates) if line.dates else ""
         return line.header or dates or ABSENT * (line.name in self.reading.absent)
 
     def sources(self, line: ColumnMapping) -> list[Option]:
-        """Return where the table could have a column: under a header, between two dates, or nowhere."""
+        """Return the form's choices for a schema column's source: each header, each pair of dates, or "absent"."""
         dates = [*dict.fromkeys((*line.dates, *self.dates))] if is_time(line.column) else []
         pairs: list[tuple[str, ...]] = [(since, until) for since in dates for until in dates if since != until]
         pairs += [line.dates] * (len(line.dates) == 1)  # the schema fixes the other date
@@ -170,12 +170,12 @@ class TablePreview:
 
 
 def as_value(*texts: str) -> str:
-    """Return several texts as the value of one form field."""
+    """Encode several strings as a JSON list, so that one form field can carry them."""
     return json.dumps(texts, ensure_ascii=False)
 
 
 def is_time(column: Column) -> bool:
-    """Return whether a column can be counted between two dates."""
+    """Return whether a column is a duration, such as days or years, that can be computed from two dates."""
     return isinstance(column, Number) and column.unit in SPANS
 
 

@@ -1,4 +1,4 @@
-"""Turn replies to a `TablePreview` into reading options, and describe these options in sentences."""
+"""Turn a user's answers on the table preview form into `ReadingOptions`, and describe those options in sentences."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _SENTENCES = {"decimal": "The decimal mark is “{}”", "dates": "Dates are rea
 
 
 def by_kind(fields: Mapping[str, str]) -> dict[str, dict[str, str]]:
-    """Return the filled fields that are named like `unit.age` or `unit:age`, by the first part and then by the rest."""
+    """Group non-empty form fields named like `unit.age` or `unit:age` into `{"unit": {"age": value}}`."""
     given: dict[str, dict[str, str]] = {}
     for name, value in fields.items():
         if value and (parts := _FIELD.fullmatch(name)):
@@ -27,19 +27,19 @@ def by_kind(fields: Mapping[str, str]) -> dict[str, dict[str, str]]:
 
 
 def apply_replies(before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions:
-    """Return reading options with the replies of a form. What the form does not mention stays.
+    """Return a table's reading options, updated with the answers in a submitted form. Other options are kept.
 
     Raises:
         FabricFLError: A field has a value that no page offers.
     """
     given = by_kind(fields)
     reading = _with_sources(before, given)
-    yes = _lists(reading.yes) | {name: [word] for name, word in given.get("yes", {}).items()}
-    no = _lists(reading.no) | {name: [] for name in given.get("yes", {})}
+    yes = _values_as_lists(reading.yes) | {name: [word] for name, word in given.get("yes", {}).items()}
+    no = _values_as_lists(reading.no) | {name: [] for name in given.get("yes", {})}
     levels = {name: dict(meant) for name, meant in reading.levels.items()}
     missing = [*reading.missing, *given.get("missing", {})]
     for text in given.get("means", {}).values():
-        name, word, answer, *is_level = _texts(text, 3, 4)
+        name, word, answer, *is_level = _require_string_list(text, 3, 4)
         if not answer:
             missing.append(word)
         elif answer in ("yes", "no") and not is_level:
@@ -60,14 +60,14 @@ def apply_replies(before: ReadingOptions, fields: Mapping[str, str]) -> ReadingO
         levels=levels,
         answers={key: answer for key, answer in answers.items() if key not in given.get("change", {})},
     )
-    return _undone(reading, fields.get("undo", ""))
+    return _without_reply(reading, fields.get("undo", ""))
 
 
 def apply_preview_replies(preview: TablePreview, before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions:
-    """Return what `apply_replies` returns, for a form that lists where the table has each column.
+    """Return a table's reading options, updated from a preview form that shows the source of every column.
 
-    A match that the form leaves as it was shown is kept, so that the replies about a column stay with its header. A
-    guess stays a guess.
+    A confident match that the user left unchanged is stored, so that the answers about a column stay with its header.
+    An unchanged guess remains a guess.
     """
     sure = {line.header: line.name for line in preview.lines if line.header and line.state != CHECK}
     shown = {(f"column.{line.name}", preview.source(line)) for line in preview.lines}
@@ -76,15 +76,16 @@ def apply_preview_replies(preview: TablePreview, before: ReadingOptions, fields:
 
 
 def in_sentences(reading: ReadingOptions, headers: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    """Yield each reply as the value of the field `undo` that withdraws it, and as a sentence.
+    """Yield (undo key, sentence) for each answer that the user gave about how to read a table.
 
-    Args:
-        reading: The replies.
-        headers: By column, its header in the table.
+    `reading` holds the answers, and `headers` maps each schema column to its header in the table. Sending the key in
+    the form field `undo` withdraws the answer.
     """
     for name in dict.fromkeys((*reading.yes, *reading.no, *reading.levels)):
         meant = {
-            word: answer for answer in ("yes", "no") for word in _lists(getattr(reading, answer)).get(name, ())
+            word: answer
+            for answer in ("yes", "no")
+            for word in _values_as_lists(getattr(reading, answer)).get(name, ())
         } | dict(reading.levels.get(name, {}))
         words = ", ".join(f"“{word}” means {answer}" for word, answer in meant.items())
         yield f"words.{name}", f"In “{headers.get(name, name)}”, {words}"
@@ -93,7 +94,8 @@ def in_sentences(reading: ReadingOptions, headers: Mapping[str, str]) -> Iterato
     yield from ((name, text.format(value)) for name, text in _SENTENCES.items() if (value := getattr(reading, name)))
 
 
-def _undone(reading: ReadingOptions, reply: str) -> ReadingOptions:
+def _without_reply(reading: ReadingOptions, reply: str) -> ReadingOptions:
+    """Return a table's reading options without the one answer that the undo key `reply` names."""
     kind, _, key = reply.partition(".")
     if kind == "words":  # empty replies stay, so that those of an earlier table do not return
         yes, no, levels = {**reading.yes, key: []}, {**reading.no, key: []}, {**reading.levels, key: {}}
@@ -107,13 +109,16 @@ def _undone(reading: ReadingOptions, reply: str) -> ReadingOptions:
 
 
 def _with_sources(before: ReadingOptions, given: Mapping[str, Mapping[str, str]]) -> ReadingOptions:
-    """Return the options with the headers that a form has chosen. A column that moves loses its other replies."""
+    """Return reading options with the header or dates that a form chose as the source of each column.
+
+    A column whose source changes loses the other answers about it.
+    """
     sources: dict[str, dict[str, str]] = {}  # By column, the mapping of each header.
     for role in ("since", "until"):
         for name, header in given.get(role, {}).items():
             sources.setdefault(name, {})[header] = f"{name}.{role}"
     for name, value in (*given.get("column", {}).items(), *given.get("span", {}).items()):
-        if len(dates := _decoded(value)) == 2:
+        if len(dates := _decode_string_list(value)) == 2:
             sources[name] = {dates[0]: f"{name}.since", dates[1]: f"{name}.until"}
         elif not dates:
             sources[name] = {} if value == ABSENT else {value: name}
@@ -133,19 +138,21 @@ def _with_sources(before: ReadingOptions, given: Mapping[str, Mapping[str, str]]
     return reading
 
 
-def _lists(given: Mapping[str, str | Sequence[str]]) -> dict[str, list[str]]:
+def _values_as_lists(given: Mapping[str, str | Sequence[str]]) -> dict[str, list[str]]:
+    """Return a copy of a mapping in which each value, one word or several, is a list of words."""
     return {name: [words] if isinstance(words, str) else [*words] for name, words in given.items()}
 
 
-def _decoded(value: str) -> list[str]:
-    """Return the texts that `as_value` has joined; none for any other value."""
+def _decode_string_list(value: str) -> list[str]:
+    """Decode a form value that is a JSON list of strings; return an empty list for any other value."""
     with suppress(ValueError):
         if isinstance(texts := json.loads(value), list) and all(isinstance(text, str) for text in texts):
             return texts
     return []
 
 
-def _texts(value: str, *counts: int) -> list[str]:
-    if len(texts := _decoded(value)) not in counts:
+def _require_string_list(value: str, *counts: int) -> list[str]:
+    """Decode a form value that is a JSON list of strings, and reject it unless its length is one of `counts`."""
+    if len(texts := _decode_string_list(value)) not in counts:
         raise FabricFLError("this form does not come from this page", code="FL-PAGE", remedy="Reload the page.")
     return texts

@@ -46,7 +46,7 @@ class Meanings:
     def of(
         cls, name: str, codes: Mapping[str, int | None], said: Mapping[str, int], called: Collection[str] = ()
     ) -> Self:
-        """Build the meanings from the result of `WordCells.meanings`.
+        """Sort the distinct values of a yes-no column into known, unknown and declared missing.
 
         Args:
             name: The column's name.
@@ -64,7 +64,10 @@ class Meanings:
 
     @property
     def opposite(self) -> int | None:
-        """Return the implied meaning of the only unknown word: the opposite of all the others; else None."""
+        """Infer 1 (yes) or 0 (no) for a column's only unknown value, as the opposite of all its other values.
+
+        Return None if the owner's answers do not imply a meaning.
+        """
         # The owner's words are from another file, or misspelt.
         if self.known and not self.known.keys() & self.said.keys():
             return None
@@ -72,7 +75,10 @@ class Meanings:
         return 1 - answers.pop() if self.said and len(self.unknown) == len(answers) == 1 else None
 
     def settle(self, values: Integers) -> Integers:
-        """Return the column's values, with a meaning for the word that had none."""
+        """Return a yes-no column's codes, with unknown values set to their inferred meaning or else to missing.
+
+        The codes are unchanged if the owner has not said what any value means.
+        """
         if not self.said:
             return values
         meaning = missing_in(values) if self.opposite is None else self.opposite
@@ -88,16 +94,16 @@ class Meanings:
         return f"{self.name}: {' and '.join(self.said)} means {said}, and {left} means {other}"
 
     def question(self) -> Problem | None:
-        """Return the question which words mean yes; None if all are known, or the unknown ones are mistakes."""
+        """Return the question which of a column's values mean yes; None if all are known or look like typing errors."""
         answers = {*self.known.values()}
         if self.said:
-            return self._ask(self.unknown, "yes or no?") if self.unknown and self.opposite is None else None
+            return self._yes_no_problem(self.unknown, "yes or no?") if self.unknown and self.opposite is None else None
         if self.unknown:
             words = sorted([*self.known, *self.unknown], key=lambda word: (len(word), word))
             is_mistake = len(answers) == 2 or not all(map(is_code, self.known)) or len(words) > _MAX_WORDS
             if is_mistake or (len(words) == 1 and not is_code(words[0])):
                 return None
-            return self._ask(words, "which is yes?" if len(words) > 1 else "yes or no?")
+            return self._yes_no_problem(words, "which is yes?" if len(words) > 1 else "yes or no?")
         return None
 
     def missing_answer_question(self) -> Problem | None:
@@ -105,17 +111,18 @@ class Meanings:
         if self.said or self.unknown or not self.left_out or len({*self.known.values()}) != 1:
             return None
         words = sorted([*self.known, *self.left_out][-2:])
-        return self._ask(words, "which is yes?", "--missing leaves out one of two answers. ")
+        return self._yes_no_problem(words, "which is yes?", "--missing leaves out one of two answers. ")
 
-    def _ask(self, words: Sequence[str], question: str, before: str = "") -> Problem:
+    def _yes_no_problem(self, words: Sequence[str], question: str, before: str = "") -> Problem:
+        """Build the `Problem` that asks which of a column's values mean yes, and names the options that answer it."""
         are_short = all(map(_SHORT_CODE.fullmatch, words))
         named = listed(words)
         if not are_short:
             named = f"{len(words)} words" if len(words) > 1 else "one word"
         if len(words) == 2 and not self.said:  # The meaning of one word implies that of the other.
-            answers = [self._option("--yes", word) for word in (words if are_short else ["WORD"])]
+            answers = [self._format_cli_option("--yes", word) for word in (words if are_short else ["WORD"])]
         else:
-            answers = [f"{self._option('--yes')}, {self._option('--no')}", "--missing WORD"]
+            answers = [f"{self._format_cli_option('--yes')}, {self._format_cli_option('--no')}", "--missing WORD"]
         return Problem(
             f"{self.name}: {before}{named}: {question} Say {' or '.join(answers)}",
             "" if are_short else ", ".join(words),
@@ -124,5 +131,5 @@ class Meanings:
             choices=tuple(words),
         )
 
-    def _option(self, option: str, word: str = "WORD") -> str:
+    def _format_cli_option(self, option: str, word: str = "WORD") -> str:
         return shlex.join((option, f"{self.name}={word}"))

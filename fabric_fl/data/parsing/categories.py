@@ -44,14 +44,14 @@ class WordCells:
         return {word: None if code == _MISSING else code for word, code in codes.items()}
 
     def glance(self, cells: Sequence[object]) -> Integers:
-        """Return the cells' codes. This is called while the cells are still in the CPU cache."""
+        """Look up the integer code of each cell. This first pass runs while the cells are still in the CPU cache."""
         if isinstance(cells, TypedCells):
             words, places = cells.words()
             return self.glance(words)[places]
         return np.fromiter(map(self._known.__getitem__, cells), self._type, len(cells))
 
     def read(self, seen: Sequence[Integers]) -> Block:
-        """Join consecutive results of `glance` into a block, with missing and invalid cells marked."""
+        """Concatenate the cell codes from calls of `glance` into a `Block`, with missing and invalid cells marked."""
         codes = np.concatenate(seen)
         if codes.min(initial=0) >= 0:
             return Block(codes)
@@ -61,7 +61,7 @@ class WordCells:
 
 
 def words_of(column: YesNo | Category, said: Mapping[str, int] | None = None) -> dict[str, int]:
-    """Return the code of each folded word that a column accepts. The key ``*`` matches every other word.
+    """Map each normalised text that a yes-no or categorical column accepts to its code. ``*`` matches any other.
 
     Args:
         column: The column's definition in the schema.
@@ -80,7 +80,7 @@ def words_of(column: YesNo | Category, said: Mapping[str, int] | None = None) ->
 
 
 def missing_words(column: Column, everywhere: Iterable[str]) -> frozenset[str]:
-    """Return the folded words that mean a missing value in a column.
+    """Return the normalised cell texts that mean a missing value in a column.
 
     Args:
         column: The column's definition in the schema.
@@ -105,14 +105,15 @@ class _CodeCache(dict[object, int]):
 
     def __missing__(self, cell: object) -> int:
         # a spreadsheet makes dates of words such as 1-2
-        code = _MISFIT if isinstance(cell, date | time | timedelta) else self._find(word_of(cell))
+        code = _MISFIT if isinstance(cell, date | time | timedelta) else self._code_of_word(word_of(cell))
         if isinstance(cell, Quantity) and word_of(cell) not in self._words and isinstance(cell.number, float):
             code = self[round(cell.number / 100, 12) if cell.unit == "%" else cell.number]  # the level may be 0.5
         if len(self) < _CACHE_SIZE:
             self[cell] = code
         return code
 
-    def _find(self, word: str) -> int:
+    def _code_of_word(self, word: str) -> int:
+        """Return the integer code of a cell's normalised text, or the sentinel for a missing or invalid value."""
         if not word:
             return _MISSING
         for spelled in (word, without_zeros(word), word.rstrip("."), with_ascii_digits(word)):

@@ -69,7 +69,7 @@ def codes_of(table: Table, name: str, time: str = "") -> tuple[Code, ...]:
 
 
 def _mark_likely_event(codes: Sequence[Code]) -> tuple[Code, ...]:
-    """Mark the code whose people were followed for clearly less time than those of the other one."""
+    """Of an outcome's two codes, mark the one with clearly shorter median follow-up as the likely event."""
     medians = [code.median for code in codes if code.median is not None]
     if len(codes) != 2 or len(medians) != 2 or min(medians) > _MAX_FOLLOW_UP_RATIO * max(medians):
         return tuple(codes)

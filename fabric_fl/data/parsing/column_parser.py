@@ -56,9 +56,11 @@ class ColumnCandidate:
 
     @property
     def unfit(self) -> int:
+        """The number of cells that are invalid, or outside the plausible range, under this candidate format."""
         return self.misfits + self.outside
 
     def add(self, block: Block, rows: npt.NDArray[np.int64], cells: Sequence[object]) -> None:
+        """Append a block of parsed values, and count its valid, invalid and implausible cells."""
         self.parts.add(block.values)
         if self.different is not None:
             self.different.update(cells.words()[0] if isinstance(cells, TypedCells) else cells)
@@ -159,16 +161,19 @@ class ColumnParser:
         return Meanings.of(self.column.name, codes, self._said, called)
 
     def cells(self, rows: RowBlock, number: int) -> Sequence[object]:
-        """Return the column's cells. For a duration, these are the end dates, or the only dates that the file has."""
+        """Return this column's raw cells in a block of rows; empty strings if the file lacks the column.
+
+        For a duration, these are the end dates, or the start dates if the file has only those.
+        """
         if self.place is None:
             return [""] * number
         position = next(self.place.positions[role] for role in (VALUE, UNTIL, SINCE) if role in self.place.positions)
         return rows.column(position)
 
     def read(self, rows: RowBlock, cells: Sequence[object], readings: Sequence[str]) -> dict[str, Block]:
-        """Parse a block of rows under each of these candidate formats."""
+        """Parse the column's cells in a block of rows once per candidate decimal mark or date order in `readings`."""
         if self.numbers is not None:
-            cells = self._qualified(self.numbers, rows, cells)
+            cells = self._apply_qualifier_columns(self.numbers, rows, cells)
             seen = FirstPass.of(self._seen or [self.numbers.glance(cells)])
             self._seen.clear()
             first = self.numbers.read(cells, readings[0], seen)
@@ -183,8 +188,10 @@ class ColumnParser:
         self._looked_up.clear()
         return {readings[0]: block}
 
-    def _qualified(self, numbers: NumberCells, rows: RowBlock, cells: Sequence[object]) -> Sequence[object]:
-        """Return the cells with the limits, signs and units from other columns applied."""
+    def _apply_qualifier_columns(
+        self, numbers: NumberCells, rows: RowBlock, cells: Sequence[object]
+    ) -> Sequence[object]:
+        """Return numeric cells combined with the comparison signs (<, >), signs and units that other columns hold."""
         qualifiers = {kind: rows.column(position) for kind, (position, _) in self._qualifiers.items()}
         if LIMITS in qualifiers:
             cells = without_limits(cells, qualifiers[LIMITS])
@@ -193,14 +200,14 @@ class ColumnParser:
         return numbers.with_units(cells, qualifiers[UNITS]) if UNITS in qualifiers else cells
 
     def at_fault(self, rows: RowBlock, cells: Sequence[object], reading: str, block: Block) -> Sequence[object]:
-        """Return the cells that a message quotes: of two dates, the one that does not fit."""
+        """Return the cells to quote in error messages. For a duration, an invalid start date replaces the end date."""
         if self._dates is None or self.place is None or block.misfits is None or SINCE not in self.place.positions:
             return cells
         pairs = zip(rows.column(self.place.positions[SINCE]), cells, strict=True)
         return [since if self._dates.is_misfit(since, reading) else cell for since, cell in pairs]
 
     def misfit(self, row: int, cell: str, reading: str) -> Problem:
-        """Return what is wrong with a cell, and the question whose answer would make it fit."""
+        """Return the `Problem` for an invalid cell, with a question for the owner if an answer could make it valid."""
         name, reader = self.column.name, self._dates or self.numbers
         if reader is None:
             faults = {YesNo.kind: "is neither yes nor no", Group.kind: ROUNDED}
@@ -230,7 +237,7 @@ class ColumnParser:
             yield unit_question(self.column, values)
 
     def doubt(self, values: Integers) -> str | None:
-        """Return a warning if the values are atypical although their unit is stated: it may be an earlier table's."""
+        """Return a warning if a column's values are atypical for their stated unit, which may be an earlier table's."""
         sentence = atypical(self.column, values) if self._unit and isinstance(self.column, Number) else None
         return sentence and f"{sentence}. Check that they are really in {self._unit}"
 

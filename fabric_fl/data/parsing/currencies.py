@@ -33,7 +33,7 @@ def can_be_same(one: str, other: str) -> bool:
 
 
 def split_currency(word: str) -> tuple[str, str]:
-    """Return a folded word without its currency, and that currency: "(12.50)" and "$" for "($12.50)".
+    """Split a cell's normalised text into amount and currency: "($12.50)" gives "(12.50)" and "$".
 
     A dash in place of the amount is 0, as in a spreadsheet's accounting format. The currency is "" if there is none.
     """

@@ -112,35 +112,38 @@ class DateCells:
     def read(
         self, since: Sequence[object] | None, until: Sequence[object] | None, orders: Sequence[str]
     ) -> dict[str, Block]:
-        """Read the cells of both dates in these orders. One of the dates may be the schema's own."""
+        """Compute durations from start and end date cells, once for each day-month order in `orders`.
+
+        `since` or `until` is None if the schema fixes that date.
+        """
         if self._has_open_points:
             self._has_open_points = False
             for known, cells in zip(self._known[MONTH_FIRST], (since, until), strict=True):
                 known.order = _order_with_points(cells or ())
-        first = self._read(since, until, orders[0])
+        first = self._parse_durations(since, until, orders[0])
         if not any(known.has_order for known in self._known[orders[0]]):
             return dict.fromkeys(orders, first)
-        return {orders[0]: first} | {order: self._read(since, until, order) for order in orders[1:]}
+        return {orders[0]: first} | {order: self._parse_durations(since, until, order) for order in orders[1:]}
 
     def is_misfit(self, since: object, order: str) -> bool:
-        """Return whether a cell of the earlier date is not a date."""
+        """Return whether a duration's start-date cell is not a valid date in the day-month order `order`."""
         return self._known[order][0][since] == _MISFIT
 
     def fault(self, cell: str, order: str) -> str:
-        """Return why a cell is not a date in this order."""
+        """Return a message that says why a cell is not a valid date in the day-month order `order`."""
         word = with_ascii_digits(folded(cell))
         if (match := _YEAR_FIRST.fullmatch(word)) and int(match[1]) in _OTHER_CALENDARS:
             return "is a date of the Persian or Islamic calendar: convert the column to the Gregorian calendar"
-        if _parse(word, MONTH_FIRST) == _MISFIT != _parse(word, _POINTS_TOO):
+        if _parse_date(word, MONTH_FIRST) == _MISFIT != _parse_date(word, _POINTS_TOO):
             return "has points and the month first: if all dates have the month first, pass --dates month-first"
         order = _POINTS_TOO if any(known.order == _POINTS_TOO for known in self._known[order]) else order
-        if order != YEAR_FIRST and _parse(word, order) == _MISFIT and is_date(word):
+        if order != YEAR_FIRST and _parse_date(word, order) == _MISFIT and is_date(word):
             own, other = ("month", "day") if order == DAY_FIRST else ("day", "month")
             return f"has the {own} first, and the other dates are read with the {other} first: write all in one order"
         return "is not a date, or its century is unclear"
 
     def question(self, cell: str) -> Question | None:
-        """Return the question whose answer makes a date of a cell that does not fit; None if there is none."""
+        """Return a question whose answer would make an invalid date cell readable, such as a bare year; else None."""
         word, name = without_zeros(with_ascii_digits(folded(cell))), self._column.name
         if _partial_date_code(word) != _MISFIT:
             text = f"Some dates for {name} have only a year, or a year and a month. How should they count?"
@@ -172,46 +175,56 @@ class DateCells:
                     f"{header}:{ORDER}", text, assumed="" if len(stored) >= _MIN_SWAPPED_DATES else "correct"
                 )
 
-    def _read(self, since: Sequence[object] | None, until: Sequence[object] | None, order: str) -> Block:
+    def _parse_durations(self, since: Sequence[object] | None, until: Sequence[object] | None, order: str) -> Block:
+        """Parse start and end dates in one day-month order, and return a `Block` of the durations between them."""
         length = len(since if since is not None else until or ())
-        first = self._codes(since, self._column.since, self._known[order][0], length)
-        last = self._codes(until, self._column.until, self._known[order][1], length)
+        first = self._date_codes(since, self._column.since, self._known[order][0], length)
+        last = self._date_codes(until, self._column.until, self._known[order][1], length)
         misfits = (first == _MISFIT) | (last == _MISFIT)
         given = (first > 0) & (last > 0)
-        value, plausible, unclear = self._between(first, last)
+        value, plausible, unclear = self._durations_between(first, last)
         misfits |= given & unclear
         outside = given & ~plausible & ~misfits
         kept = given & plausible & ~misfits
         values = np.where(kept, value, np.iinfo(self._type).min).astype(self._type)
         return Block(values, misfits if misfits.any() else None, outside if outside.any() else None)
 
-    def _codes(self, cells: Sequence[object] | None, fixed: object, known: _DateCache, length: int) -> Codes:
+    def _date_codes(self, cells: Sequence[object] | None, fixed: object, known: _DateCache, length: int) -> Codes:
+        """Return each cell's date as an integer yyyymmdd; if `cells` is None, repeat the schema's fixed date."""
         if cells is None:
-            return np.full(length, _code(date.fromisoformat(str(fixed))))
+            return np.full(length, _date_to_yyyymmdd(date.fromisoformat(str(fixed))))
         return np.fromiter(map(known.__getitem__, cells), np.int64, length)
 
-    def _between(self, first: Codes, last: Codes) -> tuple[Codes, npt.NDArray[np.bool_], npt.NDArray[np.bool_]]:
-        """Return the duration, whether it is plausible, and whether more than one century gives a plausible one."""
+    def _durations_between(
+        self, first: Codes, last: Codes
+    ) -> tuple[Codes, npt.NDArray[np.bool_], npt.NDArray[np.bool_]]:
+        """Return the durations between dates, with masks for plausible ones and for those with an ambiguous century."""
         elapsed = np.zeros(len(first), np.int64)
         plausible, unclear = np.zeros(len(first), np.bool_), np.zeros(len(first), np.bool_)
         short = bool(((first < 1_000_000) | (last < 1_000_000)).any())
         centuries = (19_000_000, 20_000_000) if short else (0,)
         for earlier in centuries:
             for later in centuries:
-                value = self._count(_in_century(first, earlier), _in_century(last, later)) * self._step
+                value = (
+                    self._elapsed_whole_units(
+                        _expand_two_digit_years(first, earlier), _expand_two_digit_years(last, later)
+                    )
+                    * self._step
+                )
                 fits = (value >= self._low) & (value <= self._high)
                 unclear |= fits & plausible & (value != elapsed)
                 elapsed = np.where(fits, value, elapsed)
                 plausible |= fits
         return elapsed, plausible, unclear
 
-    def _count(self, first: Codes, last: Codes) -> Codes:
+    def _elapsed_whole_units(self, first: Codes, last: Codes) -> Codes:
+        """Return the whole years, months, weeks or days, by the column's unit, between dates coded as yyyymmdd."""
         if self._column.unit == "years":
             return np.asarray((last - first) // 10_000)  # Completed years: month and day decide about the last one.
         if self._column.unit == "months":
             months = (last // 10_000 - first // 10_000) * 12 + last // 100 % 100 - first // 100 % 100
             return np.asarray(months - (last % 100 < first % 100))
-        days = _days(last) - _days(first)
+        days = _day_numbers(last) - _day_numbers(first)
         return days // 7 if self._column.unit == "weeks" else days
 
 
@@ -232,14 +245,17 @@ class _DateCache(dict[object, int]):
         self.has_order = False
 
     def __missing__(self, cell: object) -> int:
-        code = self._find(cell)
+        code = self._code_of_cell(cell)
         if len(self) < _CACHE_SIZE:
             self[cell] = code
         return code
 
-    def _find(self, cell: object) -> int:
+    def _code_of_cell(self, cell: object) -> int:
+        """Parse a cell into an integer yyyymmdd, or the sentinel for a missing or invalid date."""
         if isinstance(cell, date):  # This includes datetime.
-            return _code(date(cell.year, cell.day, cell.month) if self._is_swapped and cell.day <= 12 else cell)
+            return _date_to_yyyymmdd(
+                date(cell.year, cell.day, cell.month) if self._is_swapped and cell.day <= 12 else cell
+            )
         word = word_of(cell)
         if not word or word in self._missing:
             return _MISSING
@@ -247,27 +263,27 @@ class _DateCache(dict[object, int]):
             return _MISFIT
         word = without_zeros(with_ascii_digits(word))
         if self._epoch is not None and (number := _DAY_NUMBER.fullmatch(word)):
-            return _code(self._epoch + timedelta(int(number[1])))
-        self.has_order = self.has_order or _YEAR_LAST.fullmatch(_without_weekday(word)) is not None
-        code = _parse(word, self.order)
+            return _date_to_yyyymmdd(self._epoch + timedelta(int(number[1])))
+        self.has_order = self.has_order or _YEAR_LAST.fullmatch(_strip_leading_weekday(word)) is not None
+        code = _parse_date(word, self.order)
         if code == _MISFIT and self._partial is not None and (middle := _partial_date_code(word)) != _MISFIT:
             return middle if self._partial == "middle" else _MISSING
         return code
 
 
 def _order_with_points(cells: Sequence[object]) -> str:
-    """Return the order for a column of a table that has the month first. 30.01.2024 shows that it is an exception."""
+    """Decide how to read dotted dates in a month-first table: day first only if dates like 30.01.2024 prevail."""
     dotted = [match for cell in cells if (match := _YEAR_LAST.fullmatch(word_of(cell))) and match[2] == "."]
     days_first, days_second = (sum(int(match[part]) > 12 for match in dotted) for part in (1, 3))
     return MONTH_FIRST if days_first > days_second else _POINTS_TOO
 
 
-def _without_weekday(word: str) -> str:
+def _strip_leading_weekday(word: str) -> str:
     return word[match.end() :] if (match := _WEEKDAY.match(word)) else word
 
 
 def _partial_date_code(word: str) -> int:
-    """Return the code of the middle of the month or year that a date without a day names."""
+    """Return the middle of the year or month that a date without a day names, as yyyymmdd; else `_MISFIT`."""
     match = next(filter(None, (form.fullmatch(word) for form in _PARTIAL)), None)
     if match is None:
         return _MISFIT
@@ -277,8 +293,9 @@ def _partial_date_code(word: str) -> int:
     return _valid_date_code(match["year"], month if month.isdigit() else str(_MONTHS.get(month, 0)), "15")
 
 
-def _parse(word: str, order: str) -> int:
-    word = _without_weekday(word)
+def _parse_date(word: str, order: str) -> int:
+    """Parse a date's text in the day-month order `order` into an integer yyyymmdd; `_MISFIT` if it is invalid."""
+    word = _strip_leading_weekday(word)
     if match := _YEAR_FIRST.fullmatch(word):
         return _MISFIT if int(match[1]) in _OTHER_CALENDARS else _valid_date_code(match[1], match[3], match[4])
     if match := _YEAR_LAST.fullmatch(word):
@@ -299,12 +316,15 @@ def _parse(word: str, order: str) -> int:
 
 
 def is_date(word: str) -> bool:
-    """Return whether a folded word is a date, whatever comes first in it; a number of eight digits may be another."""
-    return any(_parse(with_ascii_digits(word), order) != _MISFIT for order in (DAY_FIRST, _POINTS_TOO, YEAR_FIRST))
+    """Return whether a cell's normalised text is a valid date with the day, the month or the year first.
+
+    A number of eight digits can pass without being meant as a date.
+    """
+    return any(_parse_date(with_ascii_digits(word), order) != _MISFIT for order in (DAY_FIRST, _POINTS_TOO, YEAR_FIRST))
 
 
 def _valid_date_code(year: str, month: str, day: str) -> int:
-    """Return the code of a date that exists, in one of the centuries at least."""
+    """Return a date as an integer yyyymmdd, or yymmdd for a two-digit year; `_MISFIT` if no such date exists."""
     years = [int(year)] if len(year) == 4 else [1900 + int(year), 2000 + int(year)]
     for full in years:
         try:
@@ -315,16 +335,18 @@ def _valid_date_code(year: str, month: str, day: str) -> int:
     return _MISFIT
 
 
-def _code(day: date) -> int:
+def _date_to_yyyymmdd(day: date) -> int:
     plain = day.date() if isinstance(day, datetime) else day
     return plain.year * 10_000 + plain.month * 100 + plain.day
 
 
-def _in_century(codes: Codes, century: int) -> Codes:
+def _expand_two_digit_years(codes: Codes, century: int) -> Codes:
+    """Turn dates coded as yymmdd into yyyymmdd by adding `century`, such as 19000000."""
     return np.where(codes < 1_000_000, codes + century, codes) if century else codes
 
 
-def _days(codes: Codes) -> Codes:
+def _day_numbers(codes: Codes) -> Codes:
+    """Convert dates coded as yyyymmdd into consecutive day numbers, so that they can be subtracted."""
     months = (codes // 10_000 - 1970) * 12 + codes // 100 % 100 - 1
     return months.astype("datetime64[M]").astype("datetime64[D]").astype(np.int64) + codes % 100
 
@@ -332,7 +354,7 @@ def _days(codes: Codes) -> Codes:
 def days_of(
     cells: Sequence[object], order: str, answers: Mapping[str, str], *, is_swapped: bool, is_order_given: bool = False
 ) -> list[str]:
-    """Return dates as 1980-12-31; "" where there is none, and where two digits of a year leave the century open.
+    """Convert date cells to ISO text such as 1980-12-31; "" if a date is missing, invalid or has a two-digit year.
 
     If the table's owner has named the order (`is_order_given`), it also holds for dates with points.
     """

@@ -78,30 +78,31 @@ class HeaderFinder:
         self._names: dict[str, dict[tuple[str, str], str | None]] = {}
         for column in schema.file_columns:
             for name in (column.name, *column.aliases):
-                self._know(name, column.name, VALUE)
+                self._register_header(name, column.name, VALUE)
             if isinstance(column, Number):
                 for alias in column.aliases:
-                    self._know_number(alias, column, is_alias=True)
+                    self._register_numeric_header(alias, column, is_alias=True)
                 for name in (column.name, *column.aliases):
                     for unit in units_of(column):
-                        self._know(f"{name} {unit}", column.name, VALUE, unit)
+                        self._register_header(f"{name} {unit}", column.name, VALUE, unit)
                 for role, headers in ((SINCE, column.since), (UNTIL, column.until)):
                     for name in headers if isinstance(headers, tuple) else ():
-                        self._know(name, column.name, role)
+                        self._register_header(name, column.name, role)
         for header, said in options.columns.items():
             for wanted in mapping_targets(said):
-                self._assign(header, wanted)
+                self._apply_column_mapping(header, wanted)
         chosen = {wanted for said in options.columns.values() for wanted in mapping_targets(said)}
         for column in schema.file_columns:
             if {f"{column.name}.{SINCE}", f"{column.name}.{UNTIL}"} <= chosen and column.name not in chosen:
                 for known in self._names.values():  # the owner's two dates count, not a header with the column's name
                     known.pop((column.name, VALUE), None)
 
-    def _know(self, header: str, column: str, role: str, unit: str | None = None) -> None:
+    def _register_header(self, header: str, column: str, role: str, unit: str | None = None) -> None:
+        """Register a header text as a name for a schema column's value, start date or end date, with its unit."""
         self._names.setdefault(heading(header), {})[column, role] = unit
 
     def read(self, row: Row) -> Header:
-        """Return which of the schema's columns a row names, possibly none."""
+        """Match a candidate header row to the schema, and return the positions of the columns that it names."""
         positions_of: dict[str, dict[str, list[int]]] = {}
         units: dict[str, str | None] = {}
         others: dict[str, OtherUnit | None] = {}
@@ -150,11 +151,13 @@ class HeaderFinder:
                     yield position, column_name, unit
 
     def _has_both_ends(self, name: str, roles: Mapping[str, list[int]]) -> bool:
+        """Return whether both dates of a duration are available, each from the file or fixed by the schema."""
         column = self._schema.column(name)
         ends = ((SINCE, column.since), (UNTIL, column.until)) if isinstance(column, Number) else ()
         return all(role in roles or isinstance(fixed, str) for role, fixed in ends)
 
-    def _assign(self, header: str, wanted: str) -> None:
+    def _apply_column_mapping(self, header: str, wanted: str) -> None:
+        """Apply a user's `--column HEADER=COLUMN` mapping, in place of the schema's own names for that column."""
         name, _, role = wanted.rpartition(".")
         if role not in (SINCE, UNTIL):
             name, role = wanted, VALUE
@@ -170,17 +173,20 @@ class HeaderFinder:
             known.pop((name, role), None)  # The owner's choice replaces every other header of this column.
         column = self._schema.column(name)
         if isinstance(column, Number) and role == VALUE:
-            self._know_number(header, column, is_alias=False)
+            self._register_numeric_header(header, column, is_alias=False)
         else:
-            self._know(header, name, role)
+            self._register_header(header, name, role)
 
-    def _know_number(self, header: str, column: Number, *, is_alias: bool) -> None:
-        """Note a header with the unit that it names, unless the table's owner has said otherwise."""
+    def _register_numeric_header(self, header: str, column: Number, *, is_alias: bool) -> None:
+        """Register a header for a numeric column, with the unit that the header names.
+
+        An unconvertible unit is recorded too, unless the owner has already specified or confirmed the column's unit.
+        """
         if column.name in self._options.units or UNIT in self._options.answers_about(column.name):
             unit, other = unit_in(header, units_of(column))[0], None
         else:
             unit, other = unit_of_header(header, column)
-        self._know(header, column.name, VALUE, unit)
+        self._register_header(header, column.name, VALUE, unit)
         if other is not None:  # The schema's author may have meant an alias as it is.
             self._other_units[heading(header), column.name] = other._replace(is_certain=False) if is_alias else other
 
@@ -198,7 +204,7 @@ def distinct_names(row: Row) -> list[str]:
 
 
 def units_row(row: Row, header: Header, schema: Schema) -> dict[str, str] | None:
-    """Return the units below the header, known or not, by column; None if the row is not a row of units."""
+    """Return each numeric column's unit from a row below the header; None if that row does not hold units."""
     units = {}
     for name, place in header.places.items():
         column = schema.column(name)
@@ -236,7 +242,7 @@ def units_below(head: Sequence[Row], number: int) -> dict[int, str]:
 
 
 def with_units(header: Header, head: Sequence[Row], schema: Schema, below: Mapping[str, str]) -> Header:
-    """Return a header with the units that are not in it: those in the row below it, and those in other columns.
+    """Return a matched header with units added from the row below it and from separate unit columns.
 
     Args:
         header: The match of the first row of `head`.
@@ -282,9 +288,9 @@ def unit_columns(header: Row, records: Sequence[Row]) -> dict[int, int]:
 
 def header_row(layout: Layout) -> int | None:
     """Return the index of the first row that looks like a header, without using a schema; None if none does."""
-    most = max((len(_filled(row)) for row in layout.head), default=0)
+    most = max((len(_non_empty_cells(row)) for row in layout.head), default=0)
     for number, row in enumerate(layout.head[:1] if layout.explicit else layout.head):
-        names = _filled(row)
+        names = _non_empty_cells(row)
         if len(names) >= max(2, most * 0.7) and all(
             isinstance(name, str) and not is_number(word_of(name)) for name in names
         ):
@@ -293,7 +299,7 @@ def header_row(layout: Layout) -> int | None:
 
 
 def header_variants(layout: Layout) -> list[Layout]:
-    """Return the ways to read a layout's header, the likeliest first. It may take two rows, or have labels below it."""
+    """Return the ways to read a table's header, the likeliest first: as one row, two rows, or with rows of labels."""
     if layout.explicit or layout.exact:
         return [layout]
     if (joined := _with_two_header_rows(layout)) is not None:
@@ -302,11 +308,11 @@ def header_variants(layout: Layout) -> list[Layout]:
         return [layout]
     below = dict(enumerate(layout.head[number + 1 : number + 3], number + 1))
     metadata = [at for at, row in below.items() if row and all(_METADATA.fullmatch(str(cell)) for cell in row)]
-    layout = _with_rows(layout, {at: Labels(()) for at in metadata}) if metadata else layout
+    layout = _with_replaced_rows(layout, {at: Labels(()) for at in metadata}) if metadata else layout
     if number + 2 in metadata or (
         below and _are_labels(below[number + 1], layout.head[number], layout.head[number + 2 :])
     ):
-        return [_with_rows(layout, {number + 1: Labels(below[number + 1])}), layout]
+        return [_with_replaced_rows(layout, {number + 1: Labels(below[number + 1])}), layout]
     return [layout]
 
 
@@ -327,7 +333,7 @@ def _are_labels(row: Row, header: Row, records: Sequence[Row]) -> bool:
 
 
 def _with_two_header_rows(layout: Layout) -> Layout | None:
-    """Return a table whose names take two rows with these joined, as "Glucose baseline" and "Glucose month 6".
+    """Return the table with a two-row header joined into one row of names, such as "Glucose month 6".
 
     Returns:
         None if one row has all names.
@@ -337,36 +343,37 @@ def _with_two_header_rows(layout: Layout) -> Layout | None:
         if single is not None and number > single:
             break
         if names := _joined_names(top, bottom, layout.head[number + 2 :]):
-            return _with_rows(layout, {number: [], number + 1: names})
+            return _with_replaced_rows(layout, {number: [], number + 1: names})
     return None
 
 
 def _joined_names(top: Row, bottom: Row, records: Sequence[Row]) -> list[str] | None:
     """Return the names that two rows give together; None if they are not the two rows of a header."""
     width = max(len(top), len(bottom))
-    upper, lower = ([*map(_name, row), *[""] * (width - len(row))] for row in (top, bottom))
+    upper, lower = ([*map(_cell_as_header_name, row), *[""] * (width - len(row))] for row in (top, bottom))
     pairs = list(zip(upper, lower, strict=True))
     has_single = any(above and not below for above, below in pairs)
     has_span = any(all(pairs[place - 1]) and pairs[place][1] and not pairs[place][0] for place in range(1, width))
     if not has_single or not has_span or any(is_number(word_of(cell)) for cell in (*top, *bottom)):
         return None
     for place, name in enumerate(lower):
-        if name and any(place < len(row) and _name(row[place]) == name for row in records):
+        if name and any(place < len(row) and _cell_as_header_name(row[place]) == name for row in records):
             return None  # it is the first record
     names, group = [], ""
     for above, below in pairs:
         group = above if above or not below else group
         names.append(f"{group} {below}".strip())
         group = group if below else ""
-    return names if len(_filled(names)) >= max(map(len, map(_filled, records)), default=0) else None
+    return names if len(_non_empty_cells(names)) >= max(map(len, map(_non_empty_cells, records)), default=0) else None
 
 
-def _name(cell: object) -> str:
+def _cell_as_header_name(cell: object) -> str:
+    """Return a cell's text with its whitespace collapsed; "" if the cell is empty."""
     return " ".join(str(cell).split()) if word_of(cell) else ""
 
 
-def _with_rows(layout: Layout, changed: Mapping[int, Row]) -> Layout:
-    """Return a layout with other rows at these indices."""
+def _with_replaced_rows(layout: Layout, changed: Mapping[int, Row]) -> Layout:
+    """Return a copy of a table's `Layout` with some rows replaced. `changed` maps row indices to the new rows."""
 
     def rows() -> Iterator[Row]:
         source = layout.rows()
@@ -377,7 +384,7 @@ def _with_rows(layout: Layout, changed: Mapping[int, Row]) -> Layout:
 
 
 def headed_layout(layouts: Sequence[Layout]) -> tuple[Layout, int]:
-    """Return the layout with the widest header, without using a schema, and the index of its header row.
+    """Choose the way to split a file (`Layout`) that gives the widest header; return it and its header's row index.
 
     Raises:
         TableError: No row has a name above each column.
@@ -390,8 +397,8 @@ def headed_layout(layouts: Sequence[Layout]) -> tuple[Layout, int]:
             remedy="Write names above the columns.",
         )
     # Spaces count as the separator only if no other separator works.
-    return max(headed, key=lambda pair: (not pair[0].exact, len(_filled(pair[0].head[pair[1]]))))
+    return max(headed, key=lambda pair: (not pair[0].exact, len(_non_empty_cells(pair[0].head[pair[1]]))))
 
 
-def _filled(row: Row) -> list[object]:
+def _non_empty_cells(row: Row) -> list[object]:
     return [cell for cell in row if word_of(cell)]

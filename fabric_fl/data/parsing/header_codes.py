@@ -12,7 +12,7 @@ _ENTRY = re.compile(r"([^\s=]{1,3})\s*=\s*([^=]{1,60})")
 
 
 def split_legend(header: str) -> tuple[str, dict[str, str]]:
-    """Return a header without its legend, and the meaning of each folded code; no codes if it has no legend."""
+    """Split a header such as "Sex (1 = male, 2 = female)" into its name and the meaning of each code, if any."""
     brackets = _BRACKETED.search(header)
     entries = [_ENTRY.fullmatch(part.strip()) for part in _BETWEEN.split(brackets[1])] if brackets else []
     meanings = {folded(entry[1]): entry[2].strip() for entry in entries if entry}

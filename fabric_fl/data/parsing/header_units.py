@@ -57,12 +57,14 @@ class OtherUnit(NamedTuple):
 
 
 def unit_of_header(header: str, column: Number) -> tuple[str | None, OtherUnit | None]:
-    """Return which of a column's units a header names, and what else it names that may change the numbers."""
+    """Return the convertible unit that a header names for a column, and any other unit or scale that it names."""
     known = conversions(column)
     unit, bracketed = unit_in(header, known)
     own = heading(" ".join((column.name, *known)))
     scales = (match[0] for match in _SCALE.finditer(folded(header).replace("_", " ")))
-    if scale := next((scale for scale in scales if _squeezed(scale) not in _squeezed(own)), None):
+    if scale := next(
+        (scale for scale in scales if _normalise_without_spaces(scale) not in _normalise_without_spaces(own)), None
+    ):
         return unit, OtherUnit(f"the scale {scale}", is_certain=column.unit is not None and "10" not in own)
     if bracketed is not None:
         return None, OtherUnit(f"the unit {bracketed}", is_certain=column.unit is not None)
@@ -70,24 +72,24 @@ def unit_of_header(header: str, column: Number) -> tuple[str | None, OtherUnit |
     if unit is not None or expected is None:
         return unit, None
     for written in _units_among(header, own):
-        if _are_same(written, expected):
+        if _are_same_unit(written, expected):
             break
         is_clear = len(written) > 1 and written != "in"
         if is_clear and (unit := find_unit(written, known)):
             return unit, None
-        sizes = _size(written), _size(expected)
-        is_certain = is_clear and column.unit is not None and _kind(sizes[0]) == _kind(sizes[1]) != ""
+        sizes = _dimension_and_scale(written), _dimension_and_scale(expected)
+        is_certain = is_clear and column.unit is not None and _dimension_of(sizes[0]) == _dimension_of(sizes[1]) != ""
         return None, OtherUnit(f"the unit {written.replace(' ', '/')}", is_certain)
     return None, None
 
 
 def is_unit(text: str) -> bool:
     """Return whether a text is a common unit, or one metric unit per another."""
-    return is_common_unit(text) or (" " in heading(text) and _size(text) is not None)
+    return is_common_unit(text) or (" " in heading(text) and _dimension_and_scale(text) is not None)
 
 
 def _units_among(header: str, own: str) -> Iterator[str]:
-    """Yield the units in a header, the longest first, without those that consist of the words of `own`."""
+    """Yield the units named in a header, longest first, except words that belong to the column's own name or units."""
     words = heading(re.sub(r"(?<=[a-z]{2})(?=[A-Z][a-z])", " ", header)).split()
     for length in range(_MAX_UNIT_WORDS, 0, -1):
         for start in range(len(words) - length, -1, -1):
@@ -103,8 +105,8 @@ def _units_among(header: str, own: str) -> Iterator[str]:
                 return  # Its single words are no further units.
 
 
-def _size(unit: str) -> tuple[str, Fraction] | None:
-    """Return the kind and size of a unit such as mg/dl, here "g/l" and 1/100; None if it is not one of this form."""
+def _dimension_and_scale(unit: str) -> tuple[str, Fraction] | None:
+    """Return a metric unit's base unit and scale, such as "g/l" and 1/100 for mg/dl; None for any other text."""
     parts = [_SIZES.get(word) for word in unit_key(unit).split()]
     match parts:
         case [(kind, size)]:
@@ -114,16 +116,21 @@ def _size(unit: str) -> tuple[str, Fraction] | None:
     return None
 
 
-def _kind(size: tuple[str, Fraction] | None) -> str:
+def _dimension_of(size: tuple[str, Fraction] | None) -> str:
+    """Return the base unit of a (base unit, scale) pair, such as "g/l"; "" for None."""
     return "" if size is None else size[0]
 
 
-def _are_same(written: str, unit: str) -> bool:
+def _are_same_unit(written: str, unit: str) -> bool:
     """Return whether two texts name one unit: ng/ml is µg/l."""
-    if find_unit(written, [unit]) or (_size(written) is not None and _size(written) == _size(unit)):
+    if find_unit(written, [unit]) or (
+        _dimension_and_scale(written) is not None and _dimension_and_scale(written) == _dimension_and_scale(unit)
+    ):
         return True
-    return _squeezed(written) == _squeezed(unit) or any({written, heading(unit)} <= same for same in _EQUIVALENT_UNITS)
+    return _normalise_without_spaces(written) == _normalise_without_spaces(unit) or any(
+        {written, heading(unit)} <= same for same in _EQUIVALENT_UNITS
+    )
 
 
-def _squeezed(text: str) -> str:
+def _normalise_without_spaces(text: str) -> str:
     return heading(text).replace(" ", "")

@@ -37,7 +37,7 @@ _HUGE = Fraction(1 << 98)  # stands for any larger number, such as 1e400, which 
 
 
 def _number_pattern(mark: str, other: str) -> re.Pattern[str]:
-    """Return how a number is written with this decimal mark, in folded text; the other mark may group its digits."""
+    """Compile the regex for a number with the decimal mark `mark`, whose digits may be grouped by `other`."""
     return re.compile(
         r"'?\s*(?P<sign>[+-]?)\s*"  # Programs write '-5, so that a spreadsheet does not take it for a formula.
         rf"(?:(?P<grouped>[1-9][0-9]{{0,2}}(?P<by>[ '’{re.escape(other)}])[0-9]{{3}}(?:(?P=by)[0-9]{{3}})*"  # noqa: RUF001
@@ -79,7 +79,7 @@ class FirstPass:
 
     @classmethod
     def of(cls, parts: Sequence[FirstPass]) -> FirstPass:
-        """Join the results for consecutive runs of cells."""
+        """Concatenate the results of the fast first parsing pass over consecutive runs of a column's cells."""
         numbers = [part.numbers for part in parts if part.numbers is not None]
         whole = np.concatenate(numbers) if len(numbers) == len(parts) else None
         return cls(whole, any(part.marked for part in parts))
@@ -120,17 +120,21 @@ class NumberCells:
         # A missing-value code that is a plausible number stays a number.
         answered = {code for code, answer in self._answers.items() if answer == "missing"}
         codes = {word: self.exact(word, POINT) for word in missing | answered}
-        self._missing = answered | {word for word, value in codes.items() if value is None or self._is_outside(value)}
-        self._codes = np.array([float(word) for word in self._missing if codes[word] is not None and _is_plain(word)])
+        self._missing = answered | {
+            word for word, value in codes.items() if value is None or self._is_outside_plausible_range(value)
+        }
+        self._codes = np.array(
+            [float(word) for word in self._missing if codes[word] is not None and _is_finite_float_text(word)]
+        )
         self._empty = {"": "nan"}
         self.proven: set[str] = set()  # Marks that a cell has proved to be this column's decimal mark.
         # A sample of the unconverted numbers, to find the unit in which they are plausible.
         self.seen: list[float] = []
 
     def glance(self, cells: Sequence[object]) -> FirstPass:
-        """Read plain numbers with a decimal point: quickly, while the cells are in the processor's cache."""
+        """Parse plain numbers with a decimal point, in a fast first pass while the cells are in the CPU cache."""
         if isinstance(cells, TypedCells):
-            return FirstPass(self._plain_of_typed(cells, POINT), cells.has_mark())
+            return FirstPass(self._parse_typed_cells(cells, POINT), cells.has_mark())
         try:
             text = "".join(cells)  # type: ignore[arg-type]
         except TypeError:  # A workbook's cells are not all text.
@@ -138,7 +142,7 @@ class NumberCells:
             numbers = self._quantities(cells) if numbers is None else numbers
             return FirstPass(numbers, numbers is None)
         # Python would read 4_8 as a number.
-        numbers = None if "_" in text else self._plain(cells, POINT)  # type: ignore[arg-type]
+        numbers = None if "_" in text else self._parse_plain_numbers(cells, POINT)  # type: ignore[arg-type]
         return FirstPass(numbers, POINT in text or COMMA in text)
 
     def _quantities(self, cells: Sequence[object]) -> Floats | None:
@@ -172,7 +176,7 @@ class NumberCells:
 
     @property
     def is_converted(self) -> bool:
-        """Whether cells name a known unit other than that of cells without one."""
+        """Whether some cells name a known unit that differs from the unit assumed for bare numbers."""
         return any(each not in (None, (self._zero, self._factor)) for each in self._conversions.values())
 
     def can_convert(self, unit: str) -> bool:
@@ -180,30 +184,46 @@ class NumberCells:
         return unit == "%" or find_unit(unit, self._units) is not None
 
     def _conversion(self, unit: str) -> Conversion | None:
-        """Return how numbers with this unit in their cell are converted; None if the schema does not say."""
+        """Return the offset and factor that convert `unit` to the column's unit; None if the schema has none."""
         if unit not in self._conversions:
             name = find_unit(unit, self._units)
             is_percent = unit == "%" and (self._column.unit is None or PERCENT in self._answers)
-            self._conversions[unit] = self._percent() if is_percent else None if name is None else self._units[name]
+            self._conversions[unit] = (
+                self._percent_conversion() if is_percent else None if name is None else self._units[name]
+            )
         return self._conversions[unit]
 
     def _conversion_of_unit(self, unit: str) -> Conversion:
-        """Return how numbers with this unit beside them are converted. The reader asks about unknown units."""
-        self.units.add(unit)
-        return self._conversion(unit) or (self._percent() if unit == "%" else (self._zero, self._factor))
+        """Record a unit from a number format or unit column, and return its offset and factor.
 
-    def _percent(self) -> Conversion:
-        """Return how 46% is read in a column that is not in per cent: as 46 if its decimals cannot hold 0.46."""
+        An unknown unit gets the conversion of bare numbers; the reader later asks the owner about it.
+        """
+        self.units.add(unit)
+        return self._conversion(unit) or (self._percent_conversion() if unit == "%" else (self._zero, self._factor))
+
+    def _percent_conversion(self) -> Conversion:
+        """Return the offset and factor that read 46% as 46 or as 0.46, in a column whose unit is not per cent.
+
+        Unless the owner has chosen, it is 46 if the column's decimals cannot hold 0.46.
+        """
         self._has_percent = True
-        is_shown = self._answers[PERCENT] == "shown" if PERCENT in self._answers else self._is_coarse()
+        is_shown = (
+            self._answers[PERCENT] == "shown" if PERCENT in self._answers else self._is_too_coarse_for_fractions()
+        )
         return Fraction(0), Fraction(1, 1 if is_shown else 100)
 
-    def _is_coarse(self) -> bool:
+    def _is_too_coarse_for_fractions(self) -> bool:
+        """Return whether the column has no unit, fewer than two decimals and a maximum above 1, so 46% must be 46."""
         return self._column.unit is None and self._column.decimals < 2 and self._high > self._step
 
     def percent_question(self) -> Question | None:
         """Return the question whether 46% means 46 or 0.46, if cells have per cent and the schema allows both."""
-        if not self._has_percent or PERCENT in self._answers or self._is_coarse() or self._high <= self._step:
+        if (
+            not self._has_percent
+            or PERCENT in self._answers
+            or self._is_too_coarse_for_fractions()
+            or self._high <= self._step
+        ):
             return None
         text = f"{self._column.name} has cells in per cent, and the schema does not name that unit. What does 46% mean?"
         return Question.of(f"{self._column.name}:{PERCENT}", text, assumed="fraction")
@@ -212,15 +232,18 @@ class NumberCells:
         """Parse the cells with this decimal mark. `seen` is the result of `glance` for the same cells."""
         numbers = seen.numbers
         if seen.marked and mark == COMMA and isinstance(cells, TypedCells):
-            numbers = self._plain_of_typed(cells, mark)
+            numbers = self._parse_typed_cells(cells, mark)
         elif seen.marked and mark == COMMA:
-            numbers = self._plain(cells, mark) if set(map(type, cells)) == {str} else None  # type: ignore[arg-type]
-        block = self._each(cells, mark) if numbers is None else self._scaled(numbers, cells, mark)
-        unclear = self._unclear(cells, mark) if seen.marked and mark not in self.proven else None
+            numbers = self._parse_plain_numbers(cells, mark) if set(map(type, cells)) == {str} else None  # type: ignore[arg-type]
+        block = self._parse_cell_by_cell(cells, mark) if numbers is None else self._encode_floats(numbers, cells, mark)
+        unclear = self._ambiguous_mark_mask(cells, mark) if seen.marked and mark not in self.proven else None
         return block if unclear is None else replace(block, unclear=unclear)
 
-    def _unclear(self, cells: Sequence[object], mark: str) -> Mask | None:
-        """Return the cells in which the mark could also group digits, unless another cell proves what it is."""
+    def _ambiguous_mark_mask(self, cells: Sequence[object], mark: str) -> Mask | None:
+        """Return a mask of cells such as 1,234, in which `mark` may be a decimal mark or a thousands separator.
+
+        Return None if there are none, or if another cell proves that it is the decimal mark.
+        """
         marked = [index for index, cell in enumerate(cells) if isinstance(cell, str) and mark in cell]
         doubtful = np.zeros(len(cells), np.bool_)
         for index in marked:
@@ -230,21 +253,22 @@ class NumberCells:
                     self.proven.add(mark)
                     return None
                 continue
-            other = self._known_value(cells[index], COMMA if mark == POINT else POINT)
-            doubtful[index] = other is not None and not self._is_outside(other)
+            other = self._cached_cell_value(cells[index], COMMA if mark == POINT else POINT)
+            doubtful[index] = other is not None and not self._is_outside_plausible_range(other)
         return doubtful if doubtful.any() else None
 
     def exact(self, word: str, mark: str) -> int | None:
-        """Return the value of a folded word in steps of the last decimal; None where it is not a number."""
-        value = self._unrounded(word, mark)
+        """Parse a cell's text exactly into an integer, its value times 10**decimals; None if it is not a number."""
+        value = self._parse_unrounded(word, mark)
         return None if value is None else round(value)  # half to even
 
-    def _unrounded(self, word: str, mark: str, conversion: Conversion | None = None) -> Fraction | None:
+    def _parse_unrounded(self, word: str, mark: str, conversion: Conversion | None = None) -> Fraction | None:
+        """Parse a cell's text into an exact fraction, in the column's unit times 10**decimals; None if invalid."""
         if ":" in word or word.startswith("pt"):
             seconds, conversion = self._seconds(word), self._conversion("seconds")
             return None if seconds is None or conversion is None else seconds * conversion[1] * self._step
         amount, currency = split_currency(word)
-        parts = _parts_of(
+        parts = _match_number(
             minus_first(amount) if self._low < 0 else amount, mark
         )  # Elsewhere it may mean something else.
         if parts is None or (currency and parts["after"]):
@@ -255,8 +279,8 @@ class NumberCells:
             named = ""
         applied = self._conversion(named) if named else conversion or (self._zero, self._factor)
         if applied is None:
-            return self._without_flag(word, mark, conversion)
-        value: Fraction = (Fraction(_value_of(parts)) - applied[0]) * applied[1] * self._step
+            return self._parse_with_lab_flag(word, mark, conversion)
+        value: Fraction = (Fraction(_decimal_from_match(parts)) - applied[0]) * applied[1] * self._step
         return value
 
     def _note_currency(self, currency: str) -> None:
@@ -265,8 +289,8 @@ class NumberCells:
             self.units.add(currency)
 
     def _seconds(self, word: str) -> Fraction | None:
-        """Return the length of a time such as 36:15:00; None if it is none, or if 36:15 can mean two things."""
-        match = _clock(word)
+        """Return the seconds of a duration such as 36:15:00; None for other text, or an ambiguous 36:15."""
+        match = _match_duration(word)
         if match is None or (match[3] is None and CLOCK not in self._answers):
             return None
         first_two = Fraction(int(match[1]) * 60 + int(match[2]))
@@ -274,18 +298,18 @@ class NumberCells:
             return first_two
         return first_two * 60 + Fraction((match[3] or "0").replace(COMMA, POINT))
 
-    def _without_flag(self, word: str, mark: str, conversion: Conversion | None) -> Fraction | None:
-        """Return the value of "5.6 H", unless H and L may be the hours and litres of this column."""
+    def _parse_with_lab_flag(self, word: str, mark: str, conversion: Conversion | None) -> Fraction | None:
+        """Parse a number with a laboratory's high or low flag, as "5.6 H"; None if H or L could be hours or litres."""
         number, unit = without_flag(word), self._column.unit
         is_flag = FLAGS in self._answers or word[-1] in "↑↓" or (unit and unit_key(unit) not in _FLAG_LIKE)
-        value = self._unrounded(number, mark, conversion) if is_flag and number != word else None
+        value = self._parse_unrounded(number, mark, conversion) if is_flag and number != word else None
         self.has_flags |= value is not None
         return value
 
     def question(self, cell: str) -> Question | None:
-        """Return the question whose answer makes a number of a cell that does not fit; None if there is none."""
+        """Return a question whose answer would make an invalid numeric cell readable, such as "36:15"; else None."""
         word, name = folded(cell), self._column.name
-        if _clock(word) and self.can_convert("seconds"):
+        if _match_duration(word) and self.can_convert("seconds"):
             return Question.of(f"{name}:{CLOCK}", f"{name} has times such as 36:15. What are the two parts?")
         if without_flag(word) != word and is_number(without_flag(word)) and FLAGS not in self._answers:
             text = f"{name} has numbers with H or L after them. Are these a laboratory's flags for high and low?"
@@ -301,10 +325,10 @@ class NumberCells:
             return f"has a {written} before its decimals, and other numbers of the file have a {wanted}"
         if word[:1] in ("<", ">", "≤", "≥"):
             return "is a limit, not a number: replace it with a number, or pass it to --missing"
-        if _clock(word):
+        if _match_duration(word):
             return "is a time, and the schema gives this column no unit of time, such as hours"
         amount, currency = split_currency(word)
-        parts = _parts_of(amount, mark)
+        parts = _match_number(amount, mark)
         if parts and (_UNIT.fullmatch(parts["after"]) if parts["after"] else currency):
             return "has a unit that the schema does not name"
         return "is not a number"
@@ -315,11 +339,11 @@ class NumberCells:
         values = np.rint((np.array(self.seen) - float(zero)) * float(factor * self._step))
         return bool(len(values)) and bool(np.mean((values >= self._low) & (values <= self._high)) >= 0.95)
 
-    def _is_outside(self, value: int) -> bool:
+    def _is_outside_plausible_range(self, value: int) -> bool:
         return not self._low <= value <= self._high
 
-    def _plain(self, texts: Sequence[str], mark: str) -> Floats | None:
-        """Return the numbers of texts that are nothing but plain numbers or empty; None where others are among them."""
+    def _parse_plain_numbers(self, texts: Sequence[str], mark: str) -> Floats | None:
+        """Convert texts to floats, with NaN for missing values; return None if any text is not a plain number."""
         length = len(texts)
         if mark == COMMA:
             joined = "\n".join(texts)
@@ -335,21 +359,28 @@ class NumberCells:
                 continue
         return None
 
-    def _plain_of_typed(self, cells: TypedCells, mark: str) -> Floats | None:
-        """Return what `_plain` does, which then only reads the different cells that are not converted yet."""
+    def _parse_typed_cells(self, cells: TypedCells, mark: str) -> Floats | None:
+        """Convert cells that polars has read to floats; return None if any is neither a plain number nor missing.
+
+        Only the distinct cells that polars could not convert are parsed in Python.
+        """
         numbers = cells.numbers(mark)
         others = ~np.isfinite(numbers)
         words, places = cells.words(others)
         if not words:
             return numbers
-        values = None if "_" in "".join(words) else self._plain(words, mark)
+        values = None if "_" in "".join(words) else self._parse_plain_numbers(words, mark)
         if values is None:
             return None
         numbers = numbers.copy()
         numbers[others] = values[places]
         return numbers
 
-    def _scaled(self, numbers: Floats, cells: Sequence[object], mark: str) -> Block:
+    def _encode_floats(self, numbers: Floats, cells: Sequence[object], mark: str) -> Block:
+        """Convert floats to the column's unit and round them to its fixed-point integers, as a `Block`.
+
+        Cells that are close to a rounding boundary are parsed again with exact arithmetic.
+        """
         if len(self._codes):
             numbers = np.where(np.isin(numbers, self._codes), np.nan, numbers)
         with np.errstate(over="ignore", invalid="ignore"):
@@ -365,77 +396,83 @@ class NumberCells:
         misfits: Mask | None = None
         if unsure.any() or np.isinf(numbers).any():
             for index in np.flatnonzero((unsure & given) | np.isinf(numbers)).tolist():
-                value = self._known_value(cells[index], mark)
+                value = self._cached_cell_value(cells[index], mark)
                 if value is None:
                     misfits = np.zeros(len(cells), np.bool_) if misfits is None else misfits
                     misfits[index], given[index], outside[index] = True, False, False
                 elif value == _MISSING:
                     given[index], outside[index] = False, False
                 else:
-                    rounded[index], outside[index] = value, self._is_outside(value)
+                    rounded[index], outside[index] = value, self._is_outside_plausible_range(value)
         with np.errstate(invalid="ignore"):
             changed = scaled[given & ~outside & (np.abs(scaled - rounded) > _TOLERANCE)]
-        block = self._block(np.where(given, rounded, 0.0), given, misfits, outside, numbers)
+        block = self._build_block(np.where(given, rounded, 0.0), given, misfits, outside, numbers)
         return replace(block, rounded=changed) if len(changed) else block
 
-    def _each(self, cells: Sequence[object], mark: str) -> Block:
+    def _parse_cell_by_cell(self, cells: Sequence[object], mark: str) -> Block:
+        """Parse cells one at a time with exact arithmetic into a `Block`: the slow path for irregular numbers."""
         values, given = np.zeros(len(cells), np.float64), np.zeros(len(cells), np.bool_)
         misfits, outside = given.copy(), given.copy()
         numbers = np.full(len(cells), np.nan)
         finer, changed, zero = self._finer[mark], [], float(self._zero)
         for index, cell in enumerate(cells):
-            value = self._known_value(cell, mark)
+            value = self._cached_cell_value(cell, mark)
             if value is None:
                 misfits[index] = True
             elif value != _MISSING:
-                values[index], given[index], outside[index] = value, True, self._is_outside(value)
+                values[index], given[index], outside[index] = value, True, self._is_outside_plausible_range(value)
                 numbers[index] = value / self._multiplier + zero
                 if cell in finer:
                     changed.append(finer[cell])
-        block = self._block(values, given, misfits if misfits.any() else None, outside, numbers)
+        block = self._build_block(values, given, misfits if misfits.any() else None, outside, numbers)
         return replace(block, rounded=np.array(changed)) if changed else block
 
-    def _block(self, values: Floats, given: Mask, misfits: Mask | None, outside: Mask, numbers: Floats) -> Block:
+    def _build_block(self, values: Floats, given: Mask, misfits: Mask | None, outside: Mask, numbers: Floats) -> Block:
+        """Build a `Block` in which implausible values are missing. Keep a sample of the numbers to guess their unit."""
         if not outside.any():
-            return Block(self._typed(values, given), misfits)
+            return Block(self._to_integer_array(values, given), misfits)
         if len(self.seen) < _CACHE_SIZE:
             self.seen += numbers[given][:_CACHE_SIZE].tolist()
-        return Block(self._typed(values, given & ~outside), misfits, outside)
+        return Block(self._to_integer_array(values, given & ~outside), misfits, outside)
 
-    def _typed(self, values: Floats, given: Mask) -> Integers:
+    def _to_integer_array(self, values: Floats, given: Mask) -> Integers:
+        """Cast values to the column's integer type, with the missing-value sentinel where `given` is false."""
         if given.all():
             return values.astype(self._type)
         return np.where(given, values, float(self._none)).astype(self._type)
 
-    def _known_value(self, cell: object, mark: str) -> int | None:
-        """Return a cell's value: `_MISSING` if it is missing, None if it is not a number."""
+    def _cached_cell_value(self, cell: object, mark: str) -> int | None:
+        """Return a cell's fixed-point value, using a cache: `_MISSING` if it is missing, None if it is not a number."""
         known = self._known[mark]
         if cell in known and not isinstance(cell, bool):
             return known[cell]
-        value = self._value(cell, mark)
+        value = self._parse_cell(cell, mark)
         if len(known) < _CACHE_SIZE and not isinstance(cell, bool):
             known[cell] = value
         return value
 
-    def _value(self, cell: object, mark: str) -> int | None:
+    def _parse_cell(self, cell: object, mark: str) -> int | None:
+        """Parse one cell into its fixed-point value: `_MISSING` if it is missing, None if it is not a number."""
         plain = cell.number if isinstance(cell, Quantity) else cell
         if isinstance(plain, time | timedelta):
             length = _as_timedelta(plain).total_seconds()
-            return self._rounded(cell, f"{length:f} seconds", POINT)
+            return self._parse_and_round(cell, f"{length:f} seconds", POINT)
         if isinstance(plain, bool) or not isinstance(plain, str | int | float | Decimal | None):
             return None
         word = word_of(plain)
         if not word or word in self._missing or word == "nan":
-            if isinstance(cell, str) and len(self._empty) < _CACHE_SIZE and not _is_plain(word):
+            if isinstance(cell, str) and len(self._empty) < _CACHE_SIZE and not _is_finite_float_text(word):
                 self._empty[cell] = "nan"
             return _MISSING
         mark_of_cell = mark if isinstance(plain, str) else POINT
-        value = self._rounded(cell, word, mark_of_cell)
+        value = self._parse_and_round(cell, word, mark_of_cell)
         return _MISSING if value is not None and self._is_code(word, mark_of_cell) else value
 
-    def _rounded(self, cell: object, word: str, mark: str) -> int | None:
-        """Return the value of a cell in steps of the last decimal, and remember what rounding changes."""
-        value = self._unrounded(word, mark, self._conversion_of_unit(cell.unit) if isinstance(cell, Quantity) else None)
+    def _parse_and_round(self, cell: object, word: str, mark: str) -> int | None:
+        """Parse a cell and round it to the column's decimals; remember the original value if that changes it."""
+        value = self._parse_unrounded(
+            word, mark, self._conversion_of_unit(cell.unit) if isinstance(cell, Quantity) else None
+        )
         if value is None:
             return None
         value = max(-_HUGE, min(value, _HUGE))
@@ -446,11 +483,11 @@ class NumberCells:
     def _is_code(self, word: str, mark: str) -> bool:
         """Return whether a word is another spelling of a numeric missing-value code."""
         plain = word.replace(mark, POINT)
-        return _is_plain(plain) and float(plain) in self._codes
+        return _is_finite_float_text(plain) and float(plain) in self._codes
 
 
-def _parts_of(word: str, mark: str) -> re.Match[str] | None:
-    """Return the parts of a folded word that has a number in it, perhaps with something after it."""
+def _match_number(word: str, mark: str) -> re.Match[str] | None:
+    """Match a cell's text as a number, with groups for sign, digits, decimals, exponent and suffix; else None."""
     if len(word) > _MAX_LENGTH:
         return None
     if not word.isascii():
@@ -460,30 +497,31 @@ def _parts_of(word: str, mark: str) -> re.Match[str] | None:
     return match if match and (match["grouped"] or match["whole"] or match["decimals"]) else None
 
 
-def _value_of(parts: re.Match[str]) -> Decimal:
+def _decimal_from_match(parts: re.Match[str]) -> Decimal:
+    """Build a `Decimal` from the sign, digits, decimals and exponent that the number regex has matched."""
     digits = re.sub(r"[^0-9]", "", parts["grouped"] or parts["whole"] or "0")
     return Decimal(f"{parts['sign']}{digits}.{parts['decimals'] or '0'}{parts['power'] or ''}")
 
 
 def number_in(word: str, mark: str) -> Decimal | None:
-    """Return the number that a folded word is with this decimal mark; None where it is none or has a unit."""
+    """Parse a cell's normalised text with the decimal mark `mark`; return None if it is not a number or has a unit."""
     # The common case. Three digits after the mark may be a group, and are not matched.
     if plain := _PLAIN.fullmatch(word):
         return Decimal(word) if mark == POINT or plain[1] is None else None
-    parts = _parts_of(minus_first(word), mark)
-    return None if parts is None or parts["after"] else _value_of(parts)
+    parts = _match_number(minus_first(word), mark)
+    return None if parts is None or parts["after"] else _decimal_from_match(parts)
 
 
 def unit_behind(word: str) -> str:
-    """Return the text after the number in a folded word, such as kg; "" if there is none."""
+    """Return what follows the number in a cell's normalised text, such as "kg" in "70 kg"; "" if nothing does."""
     if word[-1:].isdigit():
         return ""
-    parts = _parts_of(word, POINT) or _parts_of(word, COMMA)
+    parts = _match_number(word, POINT) or _match_number(word, COMMA)
     return "" if parts is None else parts["after"] or ""
 
 
 def without_flag(word: str) -> str:
-    """Return "5.6" for "5.6 h", as a laboratory marks a high value; any other folded word as it is."""
+    """Remove a laboratory's high or low flag from a number: "5.6 h" gives "5.6". Other text is unchanged."""
     match = _FLAGGED.fullmatch(word)
     return match[1] if match else word
 
@@ -492,14 +530,14 @@ def hours_in(cell: object) -> float | None:
     """Return the hours of a duration in a workbook, or of a text such as 36:15:00; None for any other cell."""
     if isinstance(cell, timedelta):
         return cell.total_seconds() / 3600
-    match = _clock(folded(cell)) if isinstance(cell, str) and (":" in cell or cell.startswith("PT")) else None
+    match = _match_duration(folded(cell)) if isinstance(cell, str) and (":" in cell or cell.startswith("PT")) else None
     if match is None or match[3] is None:
         return None
     return int(match[1]) + int(match[2]) / 60 + float(match[3].replace(COMMA, POINT)) / 3600
 
 
-def _clock(word: str) -> re.Match[str] | None:
-    """Return the two or three parts of a folded word such as 36:15:00."""
+def _match_duration(word: str) -> re.Match[str] | None:
+    """Match text such as 36:15, 36:15:00 or an ISO 8601 duration, with a group for each part; else return None."""
     return _CLOCK.fullmatch(with_ascii_digits(word)) or _ISO_DURATION.fullmatch(word)
 
 
@@ -510,7 +548,7 @@ def _as_timedelta(length: time | timedelta) -> timedelta:
 
 
 def is_number(word: str) -> bool:
-    """Return whether a folded word is a number with one of the decimal marks, or an amount of money."""
+    """Return whether a cell's normalised text is a number, with a decimal point or comma, or an amount of money."""
     amount = word if word[-1:].isdigit() and word[0].isdigit() else split_currency(word)[0]
     return any(number_in(amount, mark) is not None for mark in MARKS)
 
@@ -525,7 +563,7 @@ def _typed_numbers(cells: Sequence[object]) -> Floats | None:
     return np.array([np.nan if cell == "" or cell is None else cell for cell in cells], np.float64)
 
 
-def _is_plain(word: str) -> bool:
+def _is_finite_float_text(word: str) -> bool:
     try:
         return "_" not in word and bool(np.isfinite(float(word)))
     except ValueError:

@@ -1,4 +1,4 @@
-"""Columns that are not read, but change what a number means: its unit or currency, its sign, or a < before it."""
+"""Detect and apply columns that qualify a number in another column: its unit, currency, sign, or a < or >."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ class Qualifiers:
             for name, place in header.places.items()
             if isinstance(column := schema.column(name), Number) and VALUE in place.positions
         }
-        self._numeric = {*self._read, *(position for position in header.unused if _has_numbers(records, position))}
+        self._numeric = {
+            *self._read,
+            *(position for position in header.unused if _column_is_mostly_numeric(records, position)),
+        }
         watched = {*header.unused} - self._numeric - {*unit_columns(row, records).values()} if self._read else ()
         self._measures = {  # These begin with a unit that is not a currency.
             position
@@ -55,17 +58,23 @@ class Qualifiers:
         self._cells: dict[int, set[object]] = {position: set() for position in sorted(watched)}
 
     def applied(self, name: str) -> dict[str, tuple[int, str]]:
-        """Return the position and the answer of each column that the owner has applied to this one, by its kind."""
+        """Return the unit, sign and comparison columns that the owner has applied to the numeric column `name`.
+
+        The result maps each kind of qualifier to that column's position and the owner's answer.
+        """
         return {
             kind: (position, answer)
             for position in self._cells
             for kind in (UNITS, SIGNS, LIMITS)
             if (answer := self._answers.get(f"{self._names[position]}:{kind}", "ignore")) != "ignore"
-            and any(self._read[subject][0].name == name for subject in self._subjects(position, kind))
+            and any(self._read[subject][0].name == name for subject in self._qualified_positions(position, kind))
         }
 
     def add(self, rows: RowBlock, excluded: Sequence[int]) -> None:
-        """Scan the next rows, except those at `excluded`. Most columns are ruled out after the first block."""
+        """Collect the distinct cells of unused columns from the next rows, to find columns of units, signs or < and >.
+
+        Rows at the indices `excluded` are skipped. Most columns are ruled out after the first block.
+        """
         for position, seen in [*self._cells.items()]:
             cells = rows.column(position)
             if excluded:
@@ -77,7 +86,7 @@ class Qualifiers:
                 del self._cells[position]
 
     def _may_qualify(self, words: set[str]) -> bool:
-        """Return whether a column with these words so far can still turn out to be a qualifier."""
+        """Return whether a column with these distinct values could still be one of units, signs or comparisons."""
         units = [unit for column, _ in self._read.values() for unit in conversions(column)]
         return not words or any(word in _SIGNS or is_unit(word) or find_unit(word, units) for word in words)
 
@@ -88,17 +97,19 @@ class Qualifiers:
             for kind, what, fits in (
                 (UNITS, "units or currencies", _are_other_units),
                 (SIGNS, "signs, or debit and credit", _are_signs),
-                (LIMITS, "comparisons such as <", _are_limits),
+                (LIMITS, "comparisons such as <", _are_comparison_signs),
             ):
-                columns = [self._read[subject][0] for subject in self._subjects(position, kind)] if words else []
+                columns = (
+                    [self._read[subject][0] for subject in self._qualified_positions(position, kind)] if words else []
+                )
                 if f"{header}:{kind}" not in self._answers and any(fits(words, column) for column in columns):
                     names = " and ".join(column.name for column in columns)
                     text = f"The column {header} is not read, and has {what}. Do they apply to {names}?"
                     yield Question.of(f"{header}:{kind}", text, assumed="ignore")
                     break
 
-    def _subjects(self, position: int, kind: str) -> list[int]:
-        """Return the positions of the numbers that are read, and that a column of this kind would qualify.
+    def _qualified_positions(self, position: int, kind: str) -> list[int]:
+        """Return the positions of the numeric columns to which a column of units, signs or comparisons would apply.
 
         That is the column whose name its header repeats, or else the nearest one with numbers. A currency or a sign
         may be anywhere in the row, and applies to all amounts of money.
@@ -116,6 +127,7 @@ class Qualifiers:
         return [at for at in subjects if at in self._read and (kind != UNITS or self._has_open_unit(at))]
 
     def _has_open_unit(self, position: int) -> bool:
+        """Return whether neither a header nor a unit column gives the unit of the numeric column at `position`."""
         place = self._read[position][1]
         return place.unit is None and place.unit_position is None
 
@@ -123,37 +135,41 @@ class Qualifiers:
 def with_signs(
     cells: Sequence[object], signs: Sequence[object], answer: str, is_missing: Callable[[object], bool]
 ) -> list[object]:
-    """Return the cells with a minus before each whose sign is on the side that the owner has called negative."""
+    """Negate each cell whose entry in a sign column, such as debit or credit, the owner has declared negative."""
     negative = {sign for sign in set(signs) if word_of(sign) in _NEGATIVE[answer]}
     return [
-        _negative(cell) if sign in negative and not is_missing(cell) else cell
+        _make_negative(cell) if sign in negative and not is_missing(cell) else cell
         for cell, sign in zip(cells, signs, strict=True)
     ]
 
 
 def without_limits(cells: Sequence[object], comparisons: Sequence[object]) -> list[object]:
-    """Return the cells, with an empty one in place of each that is only a limit."""
+    """Blank each cell that a column of comparisons marks with a sign such as < or >, since it is only a bound."""
     bounds = {each for each in set(comparisons) if word_of(each) in _BOUNDS}
     return ["" if each in bounds else cell for cell, each in zip(cells, comparisons, strict=True)]
 
 
-def _negative(cell: object) -> object:
+def _make_negative(cell: object) -> object:
+    """Return a positive numeric cell (text, number or `Quantity`) negated, and any other cell unchanged."""
     if isinstance(cell, str):
         amount = split_currency(word_of(cell).removeprefix("'"))[0]
         is_positive = re.search("[1-9]", amount) and not amount.startswith(("-", "(")) and not amount.endswith("-")
         return "-" + cell.strip().lstrip("'+") if is_positive else cell
     if isinstance(cell, Quantity):
-        return cell._replace(number=_negative(cell.number))
+        return cell._replace(number=_make_negative(cell.number))
     return -cell if isinstance(cell, int | float | Decimal) and cell > 0 else cell
 
 
-def _has_numbers(records: Sequence[Row], position: int) -> bool:
+def _column_is_mostly_numeric(records: Sequence[Row], position: int) -> bool:
     words = [word for row in records if position < len(row) and (word := word_of(row[position])) not in NOTHING]
     return sum(map(is_number, words)) * 2 > sum(map(bool, words))
 
 
 def _are_other_units(words: set[str], column: Number) -> bool:
-    """Return whether words are units, and not all the column's own. Single letters, as for a sex, are none."""
+    """Return whether a column's values are units, not all equal to the unit of the numeric column `column`.
+
+    Single letters alone do not count, because they may be codes, as for sex.
+    """
     words, known = {word.rstrip(".") for word in words - NOTHING}, conversions(column)
     units = {word for word in words if find_unit(word, known) or is_unit(word)}
     clear = {word for word in units if len(word) > 1 or not word.isalpha()}
@@ -165,11 +181,15 @@ def _are_other_units(words: set[str], column: Number) -> bool:
 
 
 def _are_signs(words: set[str], column: Number) -> bool:
-    """Return whether words are both signs. Single letters and "+" are also grades and results of tests."""
+    """Return whether a column's distinct values are a pair of opposite signs, such as debit and credit.
+
+    Single characters count only for money or a column that can be negative: they may be grades or test results.
+    """
     may_be_signed = is_currency(column.unit or "") or column.bounds[0] < 0
     pair = words - (NOTHING - {"-"})
     return any(pair == {debit, credit} and (len(debit) > 1 or may_be_signed) for debit, credit in _SIDES)
 
 
-def _are_limits(words: set[str], _: Number) -> bool:
+def _are_comparison_signs(words: set[str], _: Number) -> bool:
+    """Return whether a column's values include a sign such as < or >, and otherwise only "=" or missing values."""
     return not _BOUNDS.isdisjoint(words) and words <= _BOUNDS | NOTHING | {"="}

@@ -1,4 +1,4 @@
-"""Units as people write them, in each language that the program knows, and the factors between units of time."""
+"""Recognise units of measurement in several languages, and convert between units of time."""
 
 from __future__ import annotations
 
@@ -87,12 +87,12 @@ def unit_key(text: str) -> str:
 
 
 def is_common_unit(text: str) -> bool:
-    """Return whether people write this unit after a column's name."""
+    """Return whether a text is a well-known unit of measurement or a currency, such as "kg", "months" or "EUR"."""
     return heading(text) in _NAMES or heading(text) in _OTHERS or is_currency(heading(text))
 
 
 def is_plain_unit(word: str) -> bool:
-    """Return whether a word, as `heading` writes it, names a unit even without brackets: "lbs" does, "day" does not."""
+    """Return whether a normalised header word is a unit even without brackets: "lbs" is, "day" is not."""
     return word in _PLAIN
 
 
@@ -109,12 +109,15 @@ def is_unit_header(header: str) -> bool:
 
 
 def without_unit_word(header: str) -> str:
-    """Return "haemoglobin" for "haemoglobin_unit", as `heading` writes it."""
+    """Return a normalised header without the word for "unit": "haemoglobin_unit" gives "haemoglobin"."""
     return " ".join(word for word in heading(header).split() if word not in _UNIT_WORDS).removesuffix("单位")
 
 
 def conversions(column: Number) -> dict[str, Conversion]:
-    """Return how each unit is converted to a column's own: the units of the schema, and for a time all others."""
+    """Map each unit that a numeric column accepts to the offset and factor that convert it to the column's unit.
+
+    These are the units in the schema and, for a duration, all other units of time.
+    """
     known = {unit: (column.zero(unit), column.factor(unit)) for unit in units_of(column)}
     if own := SECONDS.get(unit_key(column.unit or "")):
         named = set(map(unit_key, known))
@@ -123,7 +126,7 @@ def conversions(column: Number) -> dict[str, Conversion]:
 
 
 def offered_units(column: Number) -> list[str]:
-    """Return the units among which people choose for a column, its own first."""
+    """Return the units that a form offers for a numeric column, with the column's own unit first."""
     is_long = unit_key(column.unit or "") in SPANS
     unlikely = {"seconds", "minutes", "hours"} if is_long else {"weeks", "months", "years"}
     return [unit for unit in conversions(column) if unit not in unlikely or unit in units_of(column)]
@@ -139,11 +142,15 @@ def find_unit(text: str, units: Iterable[str]) -> str | None:
 
 
 def split_header(header: str) -> tuple[str, str | None]:
-    """Return a header without the common unit in brackets at its end, and that unit as it is written there."""
+    """Split a header such as "Weight (kg)" into its name and its bracketed unit; the unit is None if it has none."""
     match = _BRACKETED.fullmatch(header)
     while match and match[3]:  # the last brackets count
         match = _BRACKETED.fullmatch(header, match.start(3))
-    if match and (name := header[: match.start(2) - 1].rstrip()) and is_common_unit(unit := _after_in(match[2])):
+    if (
+        match
+        and (name := header[: match.start(2) - 1].rstrip())
+        and is_common_unit(unit := _strip_leading_in(match[2]))
+    ):
         return name, unit
     return header, None
 
@@ -169,7 +176,7 @@ def split_ending(header: str) -> tuple[str, str | None]:
 
 
 def unit_in(header: str, units: Iterable[str]) -> tuple[str | None, str | None]:
-    """Return which of these units a header names, and else the common unit that it names in brackets.
+    """Find the unit that a header names: return (one of `units`, None), or else (None, a bracketed unit or None).
 
     Args:
         header: As it is written in the file, such as "Body weight (lb)".
@@ -177,7 +184,7 @@ def unit_in(header: str, units: Iterable[str]) -> tuple[str | None, str | None]:
     """
     known, bracketed, rest = list(units), [], header
     while match := _BRACKETED.fullmatch(rest):
-        bracketed.append(_after_in(match[2]))
+        bracketed.append(_strip_leading_in(match[2]))
         rest = match[3]
     for text in bracketed:
         if unit := find_unit(text, known):
@@ -189,7 +196,7 @@ def unit_in(header: str, units: Iterable[str]) -> tuple[str | None, str | None]:
     return None, next(filter(is_common_unit, bracketed), None)
 
 
-def _after_in(text: str) -> str:
-    """Return "months" for "in months"."""
+def _strip_leading_in(text: str) -> str:
+    """Remove a leading "in", in any known language, from a unit's text: "in months" gives "months"."""
     first, _, rest = text.strip().partition(" ")
     return rest.strip() if rest and first.lower() in _IN else text.strip()

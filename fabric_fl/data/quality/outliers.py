@@ -46,13 +46,14 @@ def code_questions(
         # Other codes do not show the range of the real values, unless they are shorter than this one.
         is_other = ~np.isin(numbers, [each for each in codes if len(codes[each]) >= len(code) or each == steps])
         count = int(counts[numbers == steps][0])
-        if code not in answered and _is_outlier(code, steps, count, numbers[is_other], counts[is_other]):
+        if code not in answered and _looks_like_missing_code(code, steps, count, numbers[is_other], counts[is_other]):
             share = f"{np.count_nonzero(values == steps):,} of {np.count_nonzero(values != missing_in(values)):,}"
             text = f"{column.name}: {share} values are exactly {code}. Does {code} mean that the value is missing?"
             yield Question.of(f"{column.name}:{code}", text, assumed="value")
 
 
-def _is_outlier(code: str, steps: int, count: int, others: Integers, counts: Integers) -> bool:
+def _looks_like_missing_code(code: str, steps: int, count: int, others: Integers, counts: Integers) -> bool:
+    """Return whether a number such as 999 or -1 is far from a column's other values, or far more frequent."""
     if len(others) < 2:
         return False
     if code.startswith("-") and others[0] >= 0 > steps:
@@ -66,7 +67,7 @@ def _is_outlier(code: str, steps: int, count: int, others: Integers, counts: Int
 
 
 def typical_range(column: Number, values: Integers) -> tuple[float, float] | None:
-    """Return the range of the middle two thirds of the values, to two digits; None if there are too few."""
+    """Return the range of the middle two thirds of a column's values, to two digits; None if there are too few."""
     sample = _sample(values)
     if len(sample) < DEFAULT_MIN_COUNT:
         return None

@@ -87,20 +87,21 @@ class Plausible:
 
 
 def plausible(header: str) -> Plausible | None:
-    """Return the range of the measurement that a header names, such as "Age at admission"; None if it is unknown."""
+    """Return the plausible range of the measurement that a header names, such as "Age"; None if it is unknown."""
     words = f" {heading(header)} "
-    names = [name for name in _known() if f" {name} " in words]
-    return _known()[max(names, key=len)] if names else None
+    names = [name for name in _ranges_by_measurement() if f" {name} " in words]
+    return _ranges_by_measurement()[max(names, key=len)] if names else None
 
 
 def same_measure(one: str, other: str) -> bool:
     """Return whether two headers name the same common measurement, such as "Alter" and "age"."""
-    first = _known().get(heading(one))
-    return first is not None and first is _known().get(heading(other))
+    first = _ranges_by_measurement().get(heading(one))
+    return first is not None and first is _ranges_by_measurement().get(heading(other))
 
 
 @cache
-def _known() -> dict[str, Plausible]:
+def _ranges_by_measurement() -> dict[str, Plausible]:
+    """Parse the built-in table of plausible ranges into a mapping from each measurement's names to its range."""
     known: dict[str, Plausible] = {}
     for line in _KNOWN.strip().splitlines():
         names, unit, low, high, others = (part.strip() for part in line.split("|"))

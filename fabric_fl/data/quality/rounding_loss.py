@@ -27,12 +27,13 @@ class RoundingLoss:
     kept: list[npt.NDArray[np.float64]] = field(default_factory=list)
 
     def add(self, values: npt.NDArray[np.float64]) -> None:
+        """Count values that rounding has changed, and keep the first ones as a sample."""
         if self.count < _SAMPLE_SIZE:
             self.kept.append(values)
         self.count += len(values)
 
     def loss(self, column: Number, parts: ColumnBuffer) -> str | None:
-        """Return a sentence that says what rounding costs the column; None if it costs nothing.
+        """Return a warning if rounding to the schema's decimals makes too many of a column's values equal; else None.
 
         Args:
             column: The column's definition in the schema.
@@ -49,14 +50,14 @@ class RoundingLoss:
         numbers, counts = np.unique(values, return_counts=True)
         most = int(counts.argmax())
         same = f"{Decimal(int(numbers[most])).scaleb(-column.decimals):f}"
-        decimals = column.decimals + _decimals(before, float(quartiles[2] - quartiles[0]))
+        decimals = column.decimals + _extra_decimals_needed(before, float(quartiles[2] - quartiles[0]))
         return (
             f"{column.name}: rounding makes {counts[most]:,} of {len(values):,} values {same}; "
             f"{'write' if column.decimals else 'add'} `decimals: {decimals}` in the schema"
         )
 
 
-def _decimals(values: npt.NDArray[np.float64], spread: float) -> int:
+def _extra_decimals_needed(values: npt.NDArray[np.float64], spread: float) -> int:
     """Return how many more decimals nearly all of the values have, or need to be distinguished."""
     for more in range(1, 9):
         finer = values * 10.0**more

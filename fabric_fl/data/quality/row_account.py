@@ -1,4 +1,4 @@
-"""Account for each row of a table that is not an ordinary record: why it is excluded, or how it was split wrongly."""
+"""Report the rows of a table that were excluded, or that seem to be split into the wrong cells."""
 
 from __future__ import annotations
 
@@ -34,6 +34,7 @@ class _Rows:
         self.first: list[int] = []
 
     def add(self, number: int) -> None:
+        """Count one more row, and keep its row number if it is among the first few."""
         self.count += 1
         if len(self.first) < _MAX_LISTED:
             self.first.append(number)
@@ -71,23 +72,23 @@ class RowAccount:
                     self._lost.add(number)
 
     def exclude(self, kind: str, number: int) -> None:
-        """Note a row that is no record. `kind` is what such rows are called; "" if they need no note."""
+        """Record that a row is excluded. `kind` names such rows in the report; if it is "", they are not reported."""
         if kind:
             self._excluded[kind].add(number)
 
     def check_quotes(self, numbers: Iterable[int], rows: Sequence[Row]) -> None:
-        """Note the rows in which a cell holds whole records."""
+        """Record the rows in which stray quotation marks seem to have joined several records into one cell."""
         for number, row in zip(numbers, rows, strict=True):
             if isinstance(row, Multiline) and (count := self._shape.count_joined_records(row, row.separator)):
                 self._joined.add(int(number))
                 self._swallowed += count
 
     def note_width(self, number: int, width: int) -> None:
-        """Note a row of the present block that is not as wide as the header."""
+        """Record that a row in the current block has `width` cells, which differs from the header's number."""
         self._pending[number] = width
 
     def add_records(self, numbers: npt.NDArray[np.int64]) -> None:
-        """Take the numbers of the records in the present block."""
+        """Count the current block's records, given by row number, according to how many cells each has."""
         regular = numbers
         if self._pending:
             is_irregular = np.isin(numbers, [*self._pending])
@@ -99,7 +100,7 @@ class RowAccount:
         self._regular.count += len(regular)
 
     def report(self, findings: Findings) -> None:
-        """Add what the table's owner should know or answer."""
+        """Add notes and questions about excluded, wrongly joined and uneven rows to `findings`."""
         if self._joined.count and QUOTED_ROWS not in self._answers:
             text = (
                 f"In {self._joined}, quotation marks join {self._swallowed:,} lines that look like records. This "
@@ -115,6 +116,7 @@ class RowAccount:
             self._report_widths(findings)
 
     def _report_widths(self, findings: Findings) -> None:
+        """Report to the table's owner the rows that have more or fewer cells than most rows."""
         widths = {**self._widths, self._width: self._regular}
         counts = +Counter({width: rows.count for width, rows in widths.items()})
         wide, short = self._shape.odd_widths(counts)

@@ -87,7 +87,7 @@ def count_in(cell: object) -> int | None:
 
 
 def counts_question(header: str) -> Question:
-    """Return the question whether a column with this header counts records."""
+    """Build the question that asks a table's owner whether the column `header` holds each row's frequency."""
     text = f"The table has each combination of values once, and a column {header}. Does {header} count the records?"
     return Question.of(ROWS, text, "counts", "records", assumed="records")
 
@@ -116,15 +116,18 @@ class RowGrain:
         self._backwards: list[int] = []
 
     def add(self, rows: RowBlock, is_record: Mask, numbers: Indices, hashes: Hasher | None = None) -> None:
-        """Look at the next rows. `numbers` are those of the rows that are records; `hashes` replaces Python's."""
+        """Collect row hashes, patient IDs and frequencies from a block, to detect duplicates, visits and counts.
+
+        `numbers` are the row numbers of the records. `hashes`, if given, hashes the rows in place of Python's `hash`.
+        """
 
         def records(cells: Iterable[T]) -> Iterable[T]:
             return cells if len(numbers) == len(is_record) else compress(cells, is_record)
 
         if not self._seen:
-            self._begin([*islice(records(rows.rows()), _SAMPLED_ROWS)])
+            self._detect_count_and_period_columns([*islice(records(rows.rows()), _SAMPLED_ROWS)])
         if self._seen < _MAX_COMPARED_ROWS or self._answers.get(REPEATED_ROWS) == "exclude":
-            self._hashes.append((hashes(rows) if hashes else _hashes(rows, len(is_record)))[is_record])
+            self._hashes.append((hashes(rows) if hashes else _row_hashes(rows, len(is_record)))[is_record])
         self._seen += len(numbers)
         if self._unnamed is not None:
             self._unnamed.add(records(rows.column(self._unnamed.position)))
@@ -132,9 +135,10 @@ class RowGrain:
             self._counts += map(count_in, records(rows.column(self._count)))
         if self._periods is not None and self._periods[1] in self._read:
             starts, stops = (records(rows.column(position)) for position in self._periods)
-            self._backwards += compress(numbers.tolist(), map(_is_backwards, starts, stops))
+            self._backwards += compress(numbers.tolist(), map(_stops_before_start, starts, stops))
 
-    def _begin(self, records: Sequence[Row]) -> None:
+    def _detect_count_and_period_columns(self, records: Sequence[Row]) -> None:
+        """Find, from the first records, a column of frequencies and the start and stop columns of time periods."""
         self._count = count_column(self._row, records, self._answers.get(ROWS))
         if ROWS not in self._answers and self._count is not None and self._read.get(self._count) == self._schema.target:
             self._count = None  # the counts are what is analysed
@@ -148,26 +152,30 @@ class RowGrain:
                 self._periods = start, stop
 
     def settle(self, table: Table, findings: Findings) -> Table:
-        """Return the table with one record for each thing that is analysed, and add what its owner should know."""
+        """Return the table with frequencies expanded, duplicates removed or visits combined, as its owner has chosen.
+
+        Notes, warnings and questions about the rows are added to `findings`.
+        """
         if self._count is not None:
-            return self._counted(table, findings)
-        people, table = self._people(table), self._without_copies(table, findings)
+            return self._expand_frequencies(table, findings)
+        people, table = self._count_subjects(table), self._handle_duplicate_rows(table, findings)
         if self._answers.get(ROWS) == "visits":
             return _combine_visits(table, findings)
         if people < len(table):
             if self._unnamed is not None and (doubt := self._unnamed.doubt()):
                 findings.doubts.append(doubt)
-            self._several_rows(table, people, findings)
+            self._report_repeated_subjects(table, people, findings)
         return replace(table, has_periods=self._periods is not None)
 
-    def _people(self, table: Table) -> int:
-        """Return how many patients or machines the records are of."""
+    def _count_subjects(self, table: Table) -> int:
+        """Return the number of distinct patients or machines in the table; without IDs, the number of records."""
         if self._unnamed is not None:
             counts = self._unnamed.counts
             return len(table) - counts.total() + len(counts) if are_repeated(counts) else len(table)
         return len(table) if table.groups is None else int(table.by_group().max(initial=-1)) + 1
 
-    def _several_rows(self, table: Table, people: int, findings: Findings) -> None:
+    def _report_repeated_subjects(self, table: Table, people: int, findings: Findings) -> None:
+        """Add the notes, warnings and questions for a table in which a patient or machine has several rows."""
         summary = f"{len(table):,} rows belong to {people:,} patients or machines"
         if self._periods is not None:
             start, stop = (self._row[position] for position in self._periods)
@@ -199,8 +207,8 @@ class RowGrain:
                     )
                 return
 
-    def _counted(self, table: Table, findings: Findings) -> Table:
-        """Return each row of a table of counts as often as its count says, if its owner has confirmed that."""
+    def _expand_frequencies(self, table: Table, findings: Findings) -> Table:
+        """Repeat each row of a frequency table as often as its count says, once the owner has confirmed the counts."""
         header = str(self._row[self._count or 0])
         if ROWS not in self._answers:
             findings.ask(counts_question(header))
@@ -217,7 +225,8 @@ class RowGrain:
             return table.take(np.repeat(np.arange(len(table)), counts))
         return table
 
-    def _without_copies(self, table: Table, findings: Findings) -> Table:
+    def _handle_duplicate_rows(self, table: Table, findings: Findings) -> Table:
+        """Remove a table's duplicate rows if its owner chose that; otherwise ask if rows seem exported twice."""
         answer = self._answers.get(REPEATED_ROWS)
         hashes = np.concatenate(self._hashes or [np.zeros(0, np.int64)])
         if answer == "include" or np.diff(np.sort(hashes)).all():
@@ -236,8 +245,8 @@ class RowGrain:
             findings.notes.append(f"{copies:,} rows are copies of earlier rows, and are excluded")
             return table.take(~is_copy)
         is_whole = times > 1 and len(sizes) >= _MIN_DISTINCT
-        is_named = self._person is not None and self._different_people(table) >= len(sizes) >= _MIN_RUN
-        if copies and (is_whole or is_named or _has_run(firsts[kinds], rank > 0)):
+        is_named = self._person is not None and self._count_distinct_ids(table) >= len(sizes) >= _MIN_RUN
+        if copies and (is_whole or is_named or _has_repeated_run(firsts[kinds], rank > 0)):
             text = (
                 f"{copies:,} of {len(table):,} rows are the same as an earlier row in every column, the first in row "
                 f"{table.rows[is_copy.argmax()]}. Were they exported twice?"
@@ -245,25 +254,27 @@ class RowGrain:
             findings.ask(Question.of(REPEATED_ROWS, text, assumed="include"))
         return table
 
-    def _different_people(self, table: Table) -> int:
-        return len(self._unnamed.counts) if self._unnamed is not None else self._people(table)
+    def _count_distinct_ids(self, table: Table) -> int:
+        """Return the number of distinct patient or machine IDs, also if they are in a column outside the schema."""
+        return len(self._unnamed.counts) if self._unnamed is not None else self._count_subjects(table)
 
 
-def _hashes(rows: RowBlock, count: int) -> Indices:
+def _row_hashes(rows: RowBlock, count: int) -> Indices:
     try:
         return np.fromiter(map(hash, rows.rows()), np.int64, count)
     except TypeError:  # a DataFrame may hold lists
         return np.fromiter(map(hash, map(repr, rows.rows())), np.int64, count)
 
 
-def _has_run(firsts: Indices, is_repeated: Mask) -> bool:
-    """Return whether some rows in succession repeat as many earlier rows in their order."""
+def _has_repeated_run(firsts: Indices, is_repeated: Mask) -> bool:
+    """Return whether at least `_MIN_RUN` consecutive rows repeat a run of earlier rows in the same order."""
     follows = np.r_[False, is_repeated[1:] & (np.diff(firsts) == 1), False]
     edges = np.flatnonzero(np.diff(follows))
     return bool((edges[1::2] - edges[::2]).max(initial=0) >= _MIN_RUN)
 
 
-def _is_backwards(start: object, stop: object) -> bool:
+def _stops_before_start(start: object, stop: object) -> bool:
+    """Return whether a period's start and stop cells are both numbers, and the stop is before the start."""
     first, last = (number_in(word_of(cell).replace(COMMA, POINT), POINT) for cell in (start, stop))
     return first is not None and last is not None and last < first
 

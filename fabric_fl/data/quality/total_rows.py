@@ -1,4 +1,4 @@
-"""The rule for rows of totals (`fl_device.totals`), for all kinds of cells and numbers that the SDK reads."""
+"""Detect rows of totals in a table, by extending `fl_device.totals` to all cell types that the SDK reads."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Totals(totals.Totals):
         super().__init__(records, is_number, values)
 
     def texts_of(self, cells: Sequence[object]) -> set[str]:
-        """Return the different cells that may be labels, without a step for each number of a large file."""
+        """Return a column's distinct cells that may be labels such as "Total". Numbers in a large file are skipped."""
         if isinstance(cells, TypedCells):
             return set(cells.words(~np.isfinite(cells.numbers(POINT)))[0])
         return super().texts_of(cells)

@@ -593,10 +593,10 @@ def test_sample_tables_give_their_expected_records(tmp_path, expected, kind):
 def resaved(path, schema, target):
     """Save the table again as a spreadsheet would: plain numbers and dates in cells of their own kind."""
     from fabric_fl.data.parsing.header import HeaderFinder
-    from fabric_fl.data.reader import _best, layouts_of
+    from fabric_fl.data.reader import _find_best_header, layouts_of
 
     options = ReadingOptions()
-    layout, *_ = _best(layouts_of(path, options), HeaderFinder(schema, options), len(schema.columns))
+    layout, *_ = _find_best_header(layouts_of(path, options), HeaderFinder(schema, options), len(schema.columns))
     write_workbook(target, [[_cell(value) for value in row] for row in layout.rows()])
     return target
 

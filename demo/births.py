@@ -1,4 +1,4 @@
-"""The four clinics of `fabric-fl example hospital` train with TensorFlow Federated, through the calls of the README."""
+"""Run the demo: four clinics train a birth-weight model with TensorFlow Federated, and an auditor recomputes it."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ TASK = "hospital"
 
 
 def run(home: Path, *, masked: bool) -> DemoRun:
-    """Run the task on a network in `home`, and return what happened."""
+    """Start a local network in `home`, train the clinics' common model on it, audit it, and return the results."""
     if (home / ".network").exists():
         raise ExampleError(f"there is a network in {home} already", remedy="Name another folder with --home.")
     trade = EXAMPLES[TASK]
@@ -66,16 +66,16 @@ def run(home: Path, *, masked: bool) -> DemoRun:
         result = network.train(TASK, tables, holdout=HOLDOUT)
 
         example = RunningExample(TASK, home, engine, files, lambda _: None)
-        with _auditing(auditor.profile) as audit:
+        with _audit_process(auditor.profile) as audit:
             outcomes = example.compared({me.profile: me.evaluate(result.committed)["loss"] for me in network.values()})
             expected = answer(creator, result.committed, [site for site, _ in files.values()])
             facts = ledger_facts(creator, result, example)
-            return DemoRun(engine, result, outcomes, expected, facts, _verdict(audit))
+            return DemoRun(engine, result, outcomes, expected, facts, _wait_for_audit_result(audit))
 
 
 @contextmanager
-def _auditing(folder: Path) -> Iterator[subprocess.Popen[str]]:
-    """Have a separate process, with a newly enrolled identity, recompute the task from the ledger and the stores."""
+def _audit_process(folder: Path) -> Iterator[subprocess.Popen[str]]:
+    """Yield a running `fabric-fl audit` process that recomputes the demo's task under a newly enrolled identity."""
     enrol(folder)
     command = [str(Path(sys.executable).with_name("fabric-fl")), "audit", TASK, "--profile", str(folder)]
     pipe = subprocess.PIPE
@@ -86,7 +86,8 @@ def _auditing(folder: Path) -> Iterator[subprocess.Popen[str]]:
             process.kill()
 
 
-def _verdict(audit: subprocess.Popen[str]) -> dict[str, int | bool]:
+def _wait_for_audit_result(audit: subprocess.Popen[str]) -> dict[str, int | bool]:
+    """Wait for the audit process, and return how many rounds it recomputed and whether all were identical."""
     output, errors = audit.communicate()
     if not output:
         raise SystemExit(f"The audit failed: {errors.strip()}")

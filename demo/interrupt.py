@@ -12,9 +12,9 @@ _received = False
 
 
 def listen() -> None:
-    """Install the handlers for SIGINT and SIGTERM."""
-    signal.signal(signal.SIGINT, _note)
-    signal.signal(signal.SIGTERM, _note)
+    """Install handlers for SIGINT and SIGTERM that record the signal and raise KeyboardInterrupt."""
+    signal.signal(signal.SIGINT, _record_signal_and_interrupt)
+    signal.signal(signal.SIGTERM, _record_signal_and_interrupt)
 
 
 def check() -> None:
@@ -23,7 +23,7 @@ def check() -> None:
         raise KeyboardInterrupt
 
 
-def _note(_signal: int, _frame: object) -> None:
+def _record_signal_and_interrupt(_signal: int, _frame: object) -> None:
     global _received  # noqa: PLW0603 -- a process has one set of signal handlers
     _received = True
     raise KeyboardInterrupt

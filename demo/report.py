@@ -1,4 +1,4 @@
-"""The demo's final output, and the details that it writes to report.json."""
+"""Format the results that the demo prints, and write its report.json and its plot."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def final_lines(story: DemoRun) -> Iterator[str]:
 
 
 def write(story: DemoRun, folder: Path, seconds: float) -> tuple[Path, Path]:
-    """Write report.json and the picture, and return their paths."""
+    """Write the demo's report.json and its plot answer.png to `folder`, and return both paths."""
     folder.mkdir(parents=True, exist_ok=True)
     report, picture = folder / "report.json", folder / "answer.png"
     fields = {"engine": story.engine, "organisations": [vars(outcome) for outcome in story.outcomes], **story.facts}
@@ -72,7 +72,7 @@ def write(story: DemoRun, folder: Path, seconds: float) -> tuple[Path, Path]:
 
 
 def ledger_facts(me: Participant, result: Result, example: RunningExample) -> dict[str, Any]:
-    """Return what the ledger holds of the task, as report.json has it."""
+    """Read the demo task's rounds, scores, payments and record counts from the ledger, for report.json."""
     ledger, task = me.ledger, result.committed.task
     rounds = ledger.rounds(task.id)
     models = {model.j: model for model in ledger.models(task.id)}

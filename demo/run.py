@@ -1,4 +1,4 @@
-"""Run the demo, print its result, and write the details.
+"""The demo's command line: parse the options, run the demo, print its result, and write report.json.
 
     python -m demo [--masked] [--home FOLDER]
 

@@ -8,7 +8,7 @@ _WORDS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", 
 
 
 def listed(names: Sequence[str]) -> str:
-    """Return names as people list them: "heart, lungs and skin"."""
+    """Join names into an English list, such as "heart, lungs and skin"."""
     return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
 
 
@@ -23,5 +23,5 @@ def capitalised(text: str) -> str:
 
 
 def in_words(number: int) -> str:
-    """Return a number as people write it in a sentence: small ones as words."""
+    """Return a number as text for a sentence: 0 as "no", 1 to 12 as words, and larger ones as digits."""
     return _WORDS[number] if number < len(_WORDS) else str(number)

@@ -1,4 +1,4 @@
-"""The checks that a caller can waive with `accept`, by name."""
+"""Names of the safety checks that a caller can skip with the `accept` argument, and helpers to parse it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Accept = bool | str | Collection[str]
 
 
 def waived(accept: Accept) -> frozenset[str]:
-    """Return the names of the checks that `accept` waives.
+    """Return the names of the safety checks that a caller's `accept` argument skips; all of them for True.
 
     Raises:
         FabricFLError: A name is unknown.
@@ -37,5 +37,5 @@ def waived(accept: Accept) -> frozenset[str]:
 
 
 def how_to_waive(check: str) -> str:
-    """Return the option and the argument that waive only this check, for a remedy."""
+    """Return the command-line option and the Python argument that skip one safety check, for an error message."""
     return f'`--accept-only {check}`, or in Python `accept="{check}"`'

@@ -94,7 +94,7 @@ class CommittedModels:
             del self._records[min(number for number in self._records if number not in (0, record.j))]
 
     def layout(self, number: int) -> Layout:
-        """Return the names and shapes that every model of the task has, read once from the number-th.
+        """Return the tensor names and shapes that all models of the task share; the first call reads model `number`.
 
         Raises:
             BlobUnavailableError: no store that this organisation can read has it.
@@ -104,11 +104,11 @@ class CommittedModels:
         return self._layout
 
     def sources(self, authors: Iterable[str]) -> tuple[str, ...]:
-        """Return the MSP IDs whose stores to try, without duplicates: the authors first, then the validators."""
+        """Return the MSP IDs whose blob stores to try for a blob: its authors first, then the task's validators."""
         return tuple(dict.fromkeys((*authors, *self._task.validators)))
 
     def weights(self, number: int) -> BlobFile:
-        """Fetch the number-th model's weights; 0 is the initial model.
+        """Fetch the weights of model `number` as a verified local file; 0 is the initial model.
 
         Raises:
             BlobUnavailableError: no store that this organisation can read has it.
@@ -116,13 +116,13 @@ class CommittedModels:
         """
         spec = self._task.model
         if number == 0:
-            return self._fetch(spec.initial, spec.size, [self._task.sponsor])
+            return self._fetch_blob(spec.initial, spec.size, [self._task.sponsor])
         record = self.record(number)
         # every model of a task has the initial one's layout, and so its size
-        return self._fetch_committed(record.digest, spec.size, record.attested_by)
+        return self._fetch_blob_with_retry(record.digest, spec.size, record.attested_by)
 
     def read(self, number: int) -> ModelBlob:
-        """Fetch the number-th model's weights and read them into memory.
+        """Fetch the weights of model `number`, and read them into memory.
 
         Raises:
             As `weights`.
@@ -131,7 +131,7 @@ class CommittedModels:
         return read_model(file.path, file.digest, file.size, file.verified)
 
     def files(self, number: int) -> ModelFiles:
-        """Fetch the number-th model with its server state.
+        """Fetch the weights of model `number` and the server optimizer's state, as verified local files.
 
         Raises:
             BlobUnavailableError: no store that this organisation can read has it.
@@ -142,12 +142,14 @@ class CommittedModels:
         if record.state is None:
             return ModelFiles(number, model, None)
         size = state_size(self.layout(number), self._task.server.to_json())
-        return ModelFiles(number, model, self._fetch_committed(record.state, size, record.attested_by))
+        return ModelFiles(number, model, self._fetch_blob_with_retry(record.state, size, record.attested_by))
 
-    def _fetch_committed(self, digest: str, size: int, authors: Iterable[str]) -> BlobFile:
-        return retry_on(BlobUnavailableError, lambda: self._fetch(digest, size, authors), _POLL_S, self._patience)
+    def _fetch_blob_with_retry(self, digest: str, size: int, authors: Iterable[str]) -> BlobFile:
+        """Fetch a committed blob, and retry for a while if no store has it yet."""
+        return retry_on(BlobUnavailableError, lambda: self._fetch_blob(digest, size, authors), _POLL_S, self._patience)
 
-    def _fetch(self, digest: str, size: int, authors: Iterable[str]) -> BlobFile:
+    def _fetch_blob(self, digest: str, size: int, authors: Iterable[str]) -> BlobFile:
+        """Fetch a blob by its digest from its authors' or the validators' stores, as a verified local file."""
         path = self._reader.fetch(digest, size, self.sources(authors))
         return BlobFile(path, digest, size, self._reader.verified(digest))
 

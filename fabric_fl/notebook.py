@@ -78,7 +78,7 @@ class TaskBar:
         if not self._shown:
             return
         if self._bar is None:
-            self._bar = _bar(total=status.task.rounds, desc=name_of(status.task), unit="model")
+            self._bar = _new_tqdm_bar(total=status.task.rounds, desc=name_of(status.task), unit="model")
         self._bar.n = status.head.j
         activity = [_ACTIVITIES[wait.what] for wait in waits(status)][:1]
         self._bar.set_postfix_str(
@@ -86,7 +86,7 @@ class TaskBar:
         )
 
     def write(self, line: str) -> None:
-        """Write a line above the bar."""
+        """Write a line of text to stderr, above the progress bar if one is shown."""
         if self._once and line in self._seen:
             return
         self._seen.add(line)
@@ -138,12 +138,12 @@ def history(ledger: FLLedger, task: str) -> pd.DataFrame:
 
 
 def plot(ledger: FLLedger, task: str, metric: str | None = None) -> Axes:
-    """Read a task's history, and draw it as `plot_history` does."""
+    """Read a task's metrics from the ledger, plot one of them over the task's models, and return the axes."""
     return plot_history(ledger.task(task), history_rows(ledger, task), metric)
 
 
 def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | None = None) -> Axes:
-    """Draw a metric over a task's models: the validators' mean and range, beside the simplest guess.
+    """Plot a metric over a task's models: the validators' mean and range, and a naive baseline if one is known.
 
     Args:
         task: The task's record.
@@ -154,7 +154,7 @@ def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | No
         NotebookPackageError: matplotlib is not installed.
         FabricFLError: No model was measured by this metric.
     """
-    pyplot = _pyplot()
+    pyplot = _import_pyplot()
     if metric is None and kind_of(task.model.kind).is_analysis:
         raise FabricFLError(
             f"{task.id} is an analysis, and has no metrics to plot",
@@ -206,7 +206,7 @@ def plot_contributions(found: Contributions, names: Mapping[str, str] | None = N
             remedy="Draw contributions for a task whose updates have been scored.",
         )
     axes: Axes
-    _, axes = _pyplot().subplots(figsize=(7, 3.5), layout="constrained")
+    _, axes = _import_pyplot().subplots(figsize=(7, 3.5), layout="constrained")
     curves = found.curves()
     lines = [axes.plot(*zip(*curve.items(), strict=True), marker="o", markersize=4)[0] for curve in curves.values()]
     lines.append(axes.axhline(1, color="#87949b", linestyle="--", zorder=1))
@@ -217,7 +217,7 @@ def plot_contributions(found: Contributions, names: Mapping[str, str] | None = N
     return _style_axes(axes, xlabel="round", ylabel="contribution", title=title)
 
 
-def _pyplot() -> Any:
+def _import_pyplot() -> Any:
     try:
         from matplotlib import pyplot
     except ImportError as error:
@@ -235,7 +235,7 @@ def _style_axes(axes: Axes, **texts: str) -> Axes:
     return axes
 
 
-def _bar(**options: Any) -> Any:
+def _new_tqdm_bar(**options: Any) -> Any:
     with warnings.catch_warnings():  # without ipywidgets the bar is text, which is good enough
         warnings.simplefilter("ignore")
         from tqdm.auto import tqdm

@@ -1,4 +1,4 @@
-"""An organisation's training job: connect, take part in a task until it ends, use the committed model.
+"""`Participant`, the SDK's main class: connect as an organisation, create and train tasks, and use their models.
 
 Example::
 
@@ -70,7 +70,7 @@ logger = logging.getLogger(__name__)
 
 
 def connect(profile: str | Path | None = None, **options: Any) -> Participant:
-    """Connect as one organisation.
+    """Connect to the network as one organisation, and return its `Participant`.
 
     Args:
         profile: The organisation's folder, as `fabric-fl network up` writes it; FABRIC_FL_PROFILE by default.
@@ -169,6 +169,7 @@ class Participant:
 
     @profile.setter
     def profile(self, folder: Path | None) -> None:
+        """Set the organisation's folder, whose approvals its jobs obey."""
         self._member.approvals = replace(self._member.approvals, profile=folder)
 
     @property
@@ -178,7 +179,7 @@ class Participant:
 
     @property
     def logged(self) -> Mapping[str, float]:
-        """The newest value of each metric that this organisation's `fit` has given to `job.log`."""
+        """The newest value of each training metric that the user's `fit` function has passed to `job.log`."""
         return self._member.logged
 
     @classmethod
@@ -295,21 +296,23 @@ class Participant:
         has_trainer = data is None and holdout is None and not options
         table = None
         if not has_trainer and record.id == task:
-            self._warn_if_ended(task, stop)
+            self._warn_if_task_ended(task, stop)
         if has_trainer:
-            self._use_given()
+            self._restore_original_trainer()
         if record.id != task:  # The kind of model is not known until the records are counted.
             if not has_trainer:
-                self._use_new(record, data, holdout, {name: options[name] for name in options.keys() & {"reading"}})
+                self._use_new_trainer(
+                    record, data, holdout, {name: options[name] for name in options.keys() & {"reading"}}
+                )
             if not workflow.count_in_one_rank(member, task, record, choices):
                 return self.result(record.id)
             table = self.table
             record = self.ledger.task(task)
         if not has_trainer:
-            self._use_new(record, data, holdout, options, table)
+            self._use_new_trainer(record, data, holdout, options, table)
         model = workflow.run(member, task, choices, then=partial(self._report_benefit, stop))
         workflow.await_settlement(member, model.task, stop)
-        result = self._result(model)
+        result = self._read_result(model)
         if rounds is not None and not choices.is_stopped and result.committed.task.id == task:
             rounds.report(result.history)  # An organisation that does not validate ends before the last settlement.
         return result
@@ -348,7 +351,7 @@ class Participant:
         Raises:
             LedgerRefused: There is no such task.
         """
-        return self._result(self.latest(task))
+        return self._read_result(self.latest(task))
 
     def balance(self, organisation: str | None = None) -> int:
         """Return the tokens of this organisation, or of another one by its name or MSP ID."""
@@ -427,7 +430,7 @@ class Participant:
             FabricFLError: the data do not fit, training diverged, or the store is full. Nothing is lost: correct the
                 cause and run again.
         """
-        self._use_given()
+        self._restore_original_trainer()
         return workflow.run(self._member, task, RunOptions(stop, accept, without_noise, progress, approval))
 
     def latest(self, task: str) -> CommittedModel:
@@ -439,7 +442,7 @@ class Participant:
         return self.model(task, number_to_use(self.ledger, task))
 
     def model(self, task: str, number: int) -> CommittedModel:
-        """Fetch a task's number-th committed model; 0 is the initial one."""
+        """Fetch a task's committed model by its number; 0 is the initial model."""
         return self._member.model(task, number)
 
     def evaluate(self, model: CommittedModel) -> dict[str, float]:
@@ -468,7 +471,9 @@ class Participant:
         return inference.predictions(own, record, self._member.trainer, partial(self.module, model))
 
     def decide(self, model: CommittedModel, state: Any) -> int:
-        """Return the number of the best action in a state, among those that the organisations' logs have taken.
+        """Return the index of the best action in a state, according to a policy learnt by offline RL.
+
+        Only actions that occur in the organisations' logs are considered.
 
         Args:
             model: A committed model of a task with a `policy`.
@@ -487,7 +492,7 @@ class Participant:
         Raises:
             ModelError: The task's PyTorch module is not known here, and its factory is not allowed.
         """
-        return self._builder(model.task)(self._member.with_own_layers(model))
+        return self._module_builder(model.task)(self._member.with_own_layers(model))
 
     def compare(self, task: str, number: int | None = None) -> Comparison:
         """Compare a committed model with one that this organisation trains only on its own data.
@@ -515,7 +520,7 @@ class Participant:
         return compare(self._member, task, chosen)[0]
 
     def comparison(self, task: str) -> Comparison | None:
-        """Return the stored result of `compare` for a task's best model, or None if there is none yet."""
+        """Return the stored comparison of a task's best model with this organisation's own; None before `compare`."""
         from fabric_fl.tabular.benefit.comparison import Comparison
 
         kept = Comparison.kept(self._member.private, task)
@@ -557,7 +562,7 @@ class Participant:
         return notebook.history(self.ledger, task)
 
     def plot(self, task: str, metric: str | None = None) -> Axes:
-        """Draw a metric over a task's models, beside the simplest guess; return matplotlib's axes.
+        """Plot a metric over a task's models, beside a naive baseline, and return matplotlib's axes.
 
         Args:
             task: ID of the task.
@@ -569,7 +574,7 @@ class Participant:
         return f"Participant({self.msp_id!r})"
 
     def close(self) -> None:
-        """End the worker process and the connection, if `connect` opened it."""
+        """End the aggregation worker process, and close the connection to the network if `connect` opened it."""
         self._resources.close()
 
     def __enter__(self) -> Self:
@@ -580,13 +585,16 @@ class Participant:
     ) -> None:
         self.close()
 
-    def _use_new(
+    def _use_new_trainer(
         self, task: Task, data: Any, holdout: Any, options: Mapping[str, Any], table: OwnTable | None = None
     ) -> None:
-        """Make a trainer for a task. It takes over a `table` that was read before: a cursor can be read only once."""
+        """Create a trainer for a task from the data passed to `train`, and make it the current trainer.
+
+        It takes over a `table` that was read before, because a database cursor can be read only once.
+        """
         if task.id in self.creator.modules and data is not None:
             options = {"model": deepcopy(self.creator.modules[task.id]), **options}
-        trainer = trainer_for_task(task, data, holdout, options, partial(self._site, task.id))
+        trainer = trainer_for_task(task, data, holdout, options, partial(self._site_for_own_code, task.id))
         if table is not None and isinstance(trainer, BaseTrainer) and type(trainer.table) is type(table):
             trainer.table = table
         self._made.close()
@@ -595,28 +603,32 @@ class Participant:
         self._made_for = task
         self._member.use(trainer)
 
-    def _warn_if_ended(self, task: str, stop: threading.Event | None) -> None:
+    def _warn_if_task_ended(self, task: str, stop: threading.Event | None) -> None:
         if self._member.outage.call_with_retry(partial(self.ledger.status, task), stop).finished:
             self._member.notify(
                 f"{task} had already ended, so this call trains nothing: the model and its history come from the data "
                 "and options of the earlier call. To train with other ones, create a task with another ID."
             )
 
-    def _use_given(self) -> None:
-        """Return to the trainer that was given to `connect`: data that were passed to `train` are for that call."""
+    def _restore_original_trainer(self) -> None:
+        """Close the trainer that `train` created, if any, and switch back to the one that was passed to `connect`."""
         if self._given is not None:
             self._made.close()
             self._member.use(self._given)
             self._given = self._made_for = None
 
-    def _builder(self, task: Task) -> Callable[[CommittedModel], Any]:
-        """Return a function that builds a task's models in their own library. It also works after `close`."""
+    def _module_builder(self, task: Task) -> Callable[[CommittedModel], Any]:
+        """Return a function that turns a task's committed model into an object of its library, such as Keras.
+
+        The function still works after `close`.
+        """
         trainer, other = self._member.trainer, self._made_for or task
         if other.id != task.id and any(kind_of(each.model.kind).own_code for each in (task, other)):
             trainer = NoData()  # Own code knows only its own task's model.
         return module_builder(task, trainer, self.creator.modules.get(task.id))
 
-    def _site(self, task: str) -> Site:
+    def _site_for_own_code(self, task: str) -> Site:
+        """Return the `Site` for a user's own training code: the organisation's name, metrics log and holdout memory."""
         from fabric_fl.learning.own_code.local_metrics import LocalMetrics
         from fabric_fl.learning.own_code.site import Site
 
@@ -628,12 +640,14 @@ class Participant:
         return Site(record.name, LocalMetrics(self._member.private, task, show), self._member.holdouts)
 
     def _add_local_metrics(self, task: Task, rows: list[dict[str, Any]]) -> None:
+        """Add the metrics that the user's `fit` function logged on this computer to the rows of a task's history."""
         if task.model.kind == TORCH or kind_of(task.model.kind).own_code:  # Only these tasks can have a `fit`.
             from fabric_fl.learning.own_code.local_metrics import LocalMetrics
 
             LocalMetrics(self._member.private, task.id).add_to(rows)
 
     def _round_caller(self, task: str, on_round: OnRound) -> RoundCaller:
+        """Return a `RoundCaller`, which calls the user's `on_round` callback for each committed model of a task."""
         from fabric_fl.sdk.rounds import RoundCaller
 
         def row(number: int) -> dict[str, Any]:
@@ -646,8 +660,12 @@ class Participant:
 
         return RoundCaller(task, on_round, retried, lambda number: self.module(self.model(task, number)))
 
-    def _result(self, model: CommittedModel) -> Result:
-        build = partial(self._builder(model.task), self._member.with_own_layers(model))
+    def _read_result(self, model: CommittedModel) -> Result:
+        """Return a `Result` with a committed model, and with its task's scores and history from the ledger.
+
+        If the organisation has left and the peers refuse it, the result has only the model.
+        """
+        build = partial(self._module_builder(model.task), self._member.with_own_layers(model))
         if not self.has_left:
             result = self._member.outage.call_with_retry(partial(Result.read, self.ledger, model, build))
             self._add_local_metrics(model.task, result.history)
@@ -657,12 +675,13 @@ class Participant:
         return Result.of_model_only(model, build)
 
     def _msp_id_of(self, name: str) -> str:
+        """Return the MSP ID of an organisation that is given by its registered name or its MSP ID."""
         from fabric_fl.sdk.names import organisation_id
 
         return organisation_id(self.ledger, name)
 
     def await_task(self, task: str, counting: Task, stop: threading.Event | None = None) -> bool:
-        """Wait until the task that follows the initial counts has been created.
+        """Wait until a task is created, which happens after the organisations have shared their initial counts.
 
         Args:
             task: ID of the task.
@@ -676,10 +695,11 @@ class Participant:
 
     @property
     def table(self) -> OwnTable | None:
-        """Return the organisation's own table; None if its trainer has none."""
+        """The table of records that this organisation's trainer reads; None if the trainer has no table."""
         return self._member.table
 
     def _report_benefit(self, stop: threading.Event | None, task: Task) -> None:
+        """After a task on tables, report how much better the common model is than the organisations' own models."""
         if task.data is not None:  # Only tasks on tables have a benefit.
             from fabric_fl.tabular.benefit.job import report_benefit
 

@@ -35,7 +35,7 @@ _NAMES_IN_OTHER_LIBRARIES = {"lr": "learning_rate", "local_epochs": "epochs", "n
 
 
 def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = None) -> TaskDraft:
-    """Return the task that the arguments of `Participant.create_task` describe.
+    """Build and check a `TaskDraft` from the arguments of `Participant.create_task`.
 
     Args:
         model: A model object, or the `model` field of a task file, or None.
@@ -49,7 +49,7 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     fields = {name: value for name, value in arguments.items() if value is not None}
     for name, value in fields.items():
         require_no_process(value, name)
-        _require_known(name)
+        _require_known_argument(name)
     if fields.get("masking") is True:
         fields["masking"] = {}
     turned_off = {name: "none" for name in OPTIONAL_FEATURES if fields.get(name) is False}
@@ -57,9 +57,9 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     for name in PARTS.keys() & fields.keys():
         if not isinstance(fields[name], Mapping):
             setting = next(iter(PARTS[name]({})), "rule")
-            raise _error(f'{name} is {fields[name]!r}, not a dict such as {{"{setting}": …}}')
+            raise _argument_error(f'{name} is {fields[name]!r}, not a dict such as {{"{setting}": …}}')
     if "budget" in fields and not isinstance(fields["budget"], int | np.integer):
-        raise _error(f"budget is {fields['budget']!r}, not a whole number of tokens")
+        raise _argument_error(f"budget is {fields['budget']!r}, not a whole number of tokens")
     described, notes, compare = None, list[str](), None
     optimizer = fields.get("client_optimizer")
     if callable(optimizer):
@@ -67,23 +67,23 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     if model is None or isinstance(model, Mapping):
         fields["model"] = model if "loss" not in fields else {**(model or {}), "loss": loss_name(fields.pop("loss"))}
     else:
-        brought = _with_compiled(unwrapped(model))
+        brought = _with_compiled_loss_and_metrics(unwrapped(model))
         loss = fields.get("loss", brought.loss)
         described = _describe_model(brought, fields)
-        notes = _take_metrics(brought, described, fields)
+        notes = _collect_metric_names(brought, described, fields)
         if getattr(brought.model, "optimizer", None) is not None and "client_optimizer" not in fields:
             training = fields.get("training", {})
             if "optimizer" not in training:
                 optimizer = brought.model.optimizer
                 fields["training"] = optimizer_fields(optimizer) | training
         compare = partial(_require_same_training, brought.model, loss, optimizer, described)
-    _take_optimizers(fields)
+    _convert_optimizers(fields)
     continues = isinstance(model, Mapping) and "from" in model
     if "masking" not in fields and (not continues or "masking" in turned_off):
         fields.setdefault("sending", "sealed")
     fields |= turned_off
     if unused := [name for name in _TORCH_ARGUMENTS if name in fields]:
-        raise _error(f"{unused[0]} is for a model that is a torch.nn.Module")
+        raise _argument_error(f"{unused[0]} is for a model that is a torch.nn.Module")
     written = json.dumps({name: _to_json_value(name, value) for name, value in fields.items() if value is not None})
     try:
         draft = read_task(loads_json(written, _CALL, TaskFileError), Path(_CALL), described, RECOMMENDED_SCORING, fetch)
@@ -96,20 +96,21 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     return replace(draft, notes=(*draft.notes, *notes))
 
 
-def _require_known(name: str) -> None:
+def _require_known_argument(name: str) -> None:
+    """Reject an unknown keyword of `create_task`, and suggest the field that was probably meant."""
     known = (*FIELDS, *ARGUMENTS, *LEDGER_NAMES.values())
     if (setting := _NAMES_IN_OTHER_LIBRARIES.get(name, name)) in _PARENT_FIELD:
-        raise _error(f'{name} belongs in {_PARENT_FIELD[setting]}={{"{setting}": …}}')
+        raise _argument_error(f'{name} belongs in {_PARENT_FIELD[setting]}={{"{setting}": …}}')
     if name not in known:
         similar = (
             [_NAMES_IN_OTHER_LIBRARIES[name]]
             if name in _NAMES_IN_OTHER_LIBRARIES
             else get_close_matches(name, known, 1, cutoff=0.7)
         )
-        raise _error(f"there is no field {name}" + (f"; did you mean {similar[0]}?" if similar else ""))
+        raise _argument_error(f"there is no field {name}" + (f"; did you mean {similar[0]}?" if similar else ""))
 
 
-def _with_compiled(brought: Unwrapped) -> Unwrapped:
+def _with_compiled_loss_and_metrics(brought: Unwrapped) -> Unwrapped:
     """Return a Keras model with the loss and metrics that `compile` gave it."""
     model = brought.model
     if brought.loss is not None or not is_from(model, "keras", "tf_keras"):
@@ -120,11 +121,11 @@ def _with_compiled(brought: Unwrapped) -> Unwrapped:
 
 
 def _describe_model(brought: Unwrapped, fields: dict[str, Any]) -> ModelDescription:
-    """Return a model as data, and remove the arguments that describe it from `fields`."""
+    """Convert a Keras or PyTorch model to a `ModelDescription`, and pop the arguments used for it from `fields`."""
     model, loss = brought.model, fields.pop("loss", brought.loss)
     if isinstance(model, ModelDescription):
         if loss is not None and loss_name(loss) != model.loss:
-            raise _error(f"the model is described with the loss {model.loss}, not {loss_name(loss)}")
+            raise _argument_error(f"the model is described with the loss {model.loss}, not {loss_name(loss)}")
         return model
     if not is_from(model, "keras", "tf_keras", "torch"):
         raise ModelError(
@@ -134,13 +135,15 @@ def _describe_model(brought: Unwrapped, fields: dict[str, Any]) -> ModelDescript
             'or the `model` field of a task file, such as {"kind": "logistic"}.',
         )
     if loss is None:
-        raise _incomplete('the loss is missing; add for example loss="sparse_categorical_crossentropy"')
+        raise _incomplete_model_error('the loss is missing; add for example loss="sparse_categorical_crossentropy"')
     if is_from(model, "keras", "tf_keras"):
         return describe_keras_model(model, loss_name(loss))
     from fabric_fl.learning.torch.model import describe_torch_model, trained_patterns
 
     if "input" not in fields:
-        raise _incomplete("a PyTorch module needs the shape of one example; add for example input=(3, 32, 32)")
+        raise _incomplete_model_error(
+            "a PyTorch module needs the shape of one example; add for example input=(3, 32, 32)"
+        )
     given = fields.pop("input")
     shape, below = (given["shape"], given.get("below")) if isinstance(given, Mapping) else (given, None)
     trained = () if "lora" in fields else trained_patterns(model)
@@ -158,7 +161,7 @@ def _describe_model(brought: Unwrapped, fields: dict[str, Any]) -> ModelDescript
 def _require_same_training(
     model: Any, loss: Any, optimizer: Any, described: ModelDescription, spec: Mapping[str, Any]
 ) -> None:
-    """Reject a task that trains differently than the objects from which it was described."""
+    """Reject a task whose training step would differ from that of the user's own model, loss and optimizer."""
     settings = {} if optimizer is None else optimizer_fields(optimizer)
     if is_from(model, "torch"):
         from fabric_fl.learning.torch import step_check as torch_steps
@@ -173,12 +176,15 @@ def _require_same_training(
         keras_steps.require_same_training(model, loss, optimizer, described, settings, limits=limits)
 
 
-def _take_metrics(brought: Unwrapped, described: ModelDescription, fields: dict[str, Any]) -> list[str]:
-    """Put the names of metrics into `fields`; return a note if the model has metrics that a task cannot express."""
+def _collect_metric_names(brought: Unwrapped, described: ModelDescription, fields: dict[str, Any]) -> list[str]:
+    """Set `fields["metrics"]` to the names of the requested metrics and of those compiled into the model.
+
+    Return a note for the user if the model has metrics that a task cannot express.
+    """
     given = fields.pop("metrics", ())
     requested, unknown = metric_names(given if isinstance(given, list | tuple) else [given])
     if unknown:
-        raise _error(f"metrics: a task cannot express {', '.join(unknown)}")
+        raise _argument_error(f"metrics: a task cannot express {', '.join(unknown)}")
     own, unknown = metric_names(brought.metrics)
     unknown += [name for name in own if not is_known(described.loss, name)]
     # Validators measure the accuracy unasked.
@@ -187,10 +193,10 @@ def _take_metrics(brought: Unwrapped, described: ModelDescription, fields: dict[
     return [f"A task cannot express these metrics, so nobody measures them: {', '.join(unknown)}."] if unknown else []
 
 
-def _take_optimizers(fields: dict[str, Any]) -> None:
-    """Replace the optimizer objects in `fields` by `training` and `server`."""
+def _convert_optimizers(fields: dict[str, Any]) -> None:
+    """Replace `client_optimizer` and `server_optimizer` in `fields` by the task settings `training` and `server`."""
     if "client_optimizer" in fields:
-        _add(fields, "training", optimizer_fields(fields.pop("client_optimizer")), "client_optimizer")
+        _merge_settings(fields, "training", optimizer_fields(fields.pop("client_optimizer")), "client_optimizer")
     if "server_optimizer" in fields:
         settings = optimizer_fields(fields.pop("server_optimizer"))
         name = settings.pop("optimizer")
@@ -200,18 +206,21 @@ def _take_optimizers(fields: dict[str, Any]) -> None:
                 code="FL-MODEL-OPTION",
                 remedy='Choose one by name, such as server={"step": "fedadam", "learning_rate": 0.01}.',
             )
-        _add(fields, "server", {"step": "fedavg" if name == "sgd" else "fedavgm", **settings}, "server_optimizer")
+        _merge_settings(
+            fields, "server", {"step": "fedavg" if name == "sgd" else "fedavgm", **settings}, "server_optimizer"
+        )
 
 
-def _add(fields: dict[str, Any], part: str, settings: Mapping[str, Any], source: str) -> None:
+def _merge_settings(fields: dict[str, Any], part: str, settings: Mapping[str, Any], source: str) -> None:
+    """Merge an optimizer's settings into the dict `fields[part]`, and reject values that contradict it."""
     given = fields.get(part, {})
     if twice := [name for name in settings if name in given and given[name] != settings[name]]:
-        raise _error(f"{source} and {part} give different values for {twice[0]}; leave out one of them")
+        raise _argument_error(f"{source} and {part} give different values for {twice[0]}; leave out one of them")
     fields[part] = {**settings, **given}
 
 
 def _to_json_value(name: str, value: Any) -> Any:
-    """Return an argument as JSON has it."""
+    """Convert an argument of `create_task`, such as a path or a numpy value, to plain JSON types, or reject it."""
     if isinstance(value, Mapping):
         return {str(key): _to_json_value(f"{name}.{key}", item) for key, item in value.items() if item is not None}
     if isinstance(value, list | tuple | np.ndarray):
@@ -223,14 +232,15 @@ def _to_json_value(name: str, value: Any) -> Any:
     if isinstance(value, np.generic):
         return value.item()
     if not isinstance(value, str | int):
-        raise _error(f"{name}: expected text, a number, a list or a dict, found a {type(value).__name__}")
+        raise _argument_error(f"{name}: expected text, a number, a list or a dict, found a {type(value).__name__}")
     return value
 
 
-def _incomplete(sentence: str) -> TaskFileError:
-    """Return the error for a missing part of the description, which own code would not need."""
+def _incomplete_model_error(sentence: str) -> TaskFileError:
+    """Return the error for a model without its loss or input shape, with a hint to train with one's own code."""
     return TaskFileError(f"{_CALL}: {sentence}", remedy=f"{_REMEDY}\n{OWN_CODE_HINT}")
 
 
-def _error(sentence: str) -> TaskFileError:
+def _argument_error(sentence: str) -> TaskFileError:
+    """Return a `TaskFileError` about a wrong argument of `create_task`."""
     return TaskFileError(f"{_CALL}: {sentence}", remedy=_REMEDY)

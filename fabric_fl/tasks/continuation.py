@@ -22,7 +22,7 @@ def next_task(
     including: Collection[str] = (),
     plain: bool = False,
 ) -> TaskDraft:
-    """Return the draft of a task for the remaining rounds, or for an analysis the draft of its repetition.
+    """Draft a task that continues training for an earlier task's remaining rounds, or that repeats its analysis.
 
     Args:
         task: The task that is continued.
@@ -81,7 +81,7 @@ def next_task(
 
 
 def _repeat_analysis(task: Task, name: str, without: Collection[str], including: Collection[str]) -> TaskDraft:
-    """Return a draft that repeats an analysis for new patients, with a fresh model and the first one's counts."""
+    """Draft a task that repeats an analysis on new patients, from a fresh model and the original initial counts."""
     trainers = sorted({*task.trainers, *including} - set(without))
     validators = [validator for validator in task.validators if validator not in without]
     if len(trainers) < MIN_GROUP_SIZE or not validators:

@@ -46,15 +46,15 @@ def create_task(
     store.put(draft.initial)
     budget = draft.spec["budget"]
     created = pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
-    notices = (*task_notices(created), *_revocations(ledger, created.id))
+    notices = (*task_notices(created), *_revoked_data_notices(ledger, created.id))
     names = {member.msp_id: member.name for member in ledger.participants()} if notices else {}
     for notice in notices:
         notify(named(notice, names))
     return created
 
 
-def _revocations(ledger: FLLedger, task: str) -> Iterator[str]:
-    """Yield a notice for each revoked declaration from whose data a task's initial model has learnt."""
+def _revoked_data_notices(ledger: FLLedger, task: str) -> Iterator[str]:
+    """Yield a warning for each revoked data declaration whose data a task's initial model was trained on."""
     remedy = f" All its models will carry this warning. To end it: `{command_line('task', 'cancel', task)}`."
     for data in revoked_data(ledger, task, 0):
         yield f"{task} starts from an earlier model. " + data.sentence + remedy
@@ -63,7 +63,9 @@ def _revocations(ledger: FLLedger, task: str) -> Iterator[str]:
 def checked_draft(
     ledger: FLLedger, msp_id: str, draft: TaskDraft, *, accept: Accept = False
 ) -> tuple[TaskDraft, list[str]]:
-    """Return a draft with MSP IDs, and notes for its creator. This comes before any organisation works for the task.
+    """Check a task draft against the ledger; return it with MSP IDs for names, and warnings for its creator.
+
+    Call this before any organisation works for the task.
 
     Args:
         ledger: The ledger, which is only read.

@@ -33,7 +33,7 @@ def declare_data(
     *,
     num_examples: int | None = None,
 ) -> Declaration:
-    """Declare a file of examples for a purpose; repeating it changes nothing.
+    """Record on the ledger that a data file may be used for a purpose; repeating the call changes nothing.
 
     The ledger gets the number of examples and a keyed digest (HMAC-SHA256) of the file, or of a packed folder's
     concatenated files. Without the organisation's key, the digest cannot be used to test guesses about the content. A
@@ -56,7 +56,7 @@ def declare_data(
         LedgerRefused: The contract refuses it.
     """
     key = declaring_key(private or _user_state_dir(msp_id))
-    digest, plain = _digests(data, key)
+    digest, plain = _keyed_and_plain_digests(data, key)
     num_examples = count_examples(data, reading) if num_examples is None else num_examples
     if any(declaration.digest == plain for declaration in ledger.declarations(msp_id)):  # known for any purpose
         digest = plain
@@ -64,7 +64,9 @@ def declare_data(
 
 
 def declare_examples(ledger: FLLedger, msp_id: str, purpose: str, data: Any, private: Path) -> Declaration:
-    """Declare arrays (features, labels), or a DataFrame, as `declare_data` declares a file.
+    """Record on the ledger that arrays (features, labels) or a DataFrame may be used for a purpose.
+
+    As with `declare_data`, the ledger gets only the number of examples and a keyed digest.
 
     Raises:
         DataError: The data are in another form.
@@ -89,7 +91,7 @@ def declare_examples(ledger: FLLedger, msp_id: str, purpose: str, data: Any, pri
 def _declare_once(
     ledger: FLLedger, msp_id: str, purpose: str, digest: str, num_examples: int, last_round: int | None
 ) -> Declaration:
-    """Return the newest declaration for a purpose if it says the same, and otherwise a new one."""
+    """Write a data declaration to the ledger and return it; reuse the purpose's newest one if it is identical."""
     newest = [declaration for declaration in ledger.declarations(msp_id) if declaration.purpose == purpose][-1:]
     for declaration in newest:
         details = declaration.num_examples, declaration.last_round, declaration.revoked
@@ -100,7 +102,7 @@ def _declare_once(
 
 
 def is_plain(declaration: Declaration, data: Path) -> bool:
-    """Return whether a declaration of an earlier version has the plain SHA-256 of this file."""
+    """Return whether a data declaration has this file's unkeyed SHA-256, as earlier versions wrote it."""
     return declaration.digest == plain_digest(data)
 
 
@@ -110,16 +112,17 @@ def plain_digest(data: Path) -> str:
     Raises:
         DataError: It cannot be read.
     """
-    return _digests(data, b"")[1]
+    return _keyed_and_plain_digests(data, b"")[1]
 
 
 def _user_state_dir(msp_id: str) -> Path:
+    """Return the organisation's folder under `XDG_STATE_HOME`, by default under `~/.local/state`."""
     state = os.environ.get("XDG_STATE_HOME")
     return (Path(state) if state else Path.home() / ".local" / "state") / "fabric-fl" / msp_id
 
 
-def _digests(data: Path, key: bytes) -> tuple[str, str]:
-    """Return the keyed digest of a file, and the plain one."""
+def _keyed_and_plain_digests(data: Path, key: bytes) -> tuple[str, str]:
+    """Return the HMAC-SHA256 and the plain SHA-256 of a file, or of a folder's concatenated files."""
     keyed, plain = hmac.new(key, digestmod="sha256"), hashlib.sha256()
     try:
         for file in sorted(data.iterdir()) if data.is_dir() else [data]:
@@ -129,11 +132,11 @@ def _digests(data: Path, key: bytes) -> tuple[str, str]:
                     plain.update(part)
         return keyed.hexdigest(), plain.hexdigest()
     except OSError as error:
-        raise _error(f"{data} cannot be read: {error.strerror}") from error
+        raise _data_file_error(f"{data} cannot be read: {error.strerror}") from error
 
 
 def count_examples(data: Path, reading: ReadingOptions | None) -> int:
-    """Return how many examples a table, a packed folder or a file with arrays has."""
+    """Return the number of examples in a table, an .npz file, or a folder written by `fabric-fl data pack`."""
     from fabric_fl.data.formats.sniff import holds_arrays
     from fabric_fl.data.mapping.infer_schema import count_records
 
@@ -146,11 +149,11 @@ def count_examples(data: Path, reading: ReadingOptions | None) -> int:
         with np.load(data, allow_pickle=False) as arrays:
             count, labels = len(arrays["x"]), len(arrays["y"])
     except (OSError, ValueError, KeyError, EOFError, TypeError) as error:
-        raise _error(f"{data} has no arrays x and y: {error}") from error
+        raise _data_file_error(f"{data} has no arrays x and y: {error}") from error
     if count != labels or not count:
-        raise _error(f"{data} has {count} rows in x and {labels} in y")
+        raise _data_file_error(f"{data} has {count} rows in x and {labels} in y")
     return count
 
 
-def _error(message: str) -> DataError:
+def _data_file_error(message: str) -> DataError:
     return DataError(message, code="FL-DATA-FILE", remedy=_REMEDY)

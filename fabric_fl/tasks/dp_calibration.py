@@ -21,9 +21,10 @@ _MAX_NOISE = 10**9  # thousandths of noise, beyond which nothing can be learnt
 
 
 def read_privacy(given: Field, spec: Mapping[str, Any], earlier: PrivacySpec | None = None) -> dict[str, Any]:
-    """Read `privacy` of a task file; with an epsilon the noise follows from the task's rounds and epochs.
+    """Parse the `privacy` field of a task file into the DP-SGD settings `batches`, `clip` and `noise`.
 
-    `earlier` is that of the task which this one continues, and gives the defaults of `batches` and `clip`.
+    If the field gives an epsilon, the noise multiplier is calibrated to the task's rounds and epochs. `earlier` has the
+    privacy settings of the task that this one continues, which are the defaults of `batches` and `clip`.
     """
     batches, clip = (1, "1") if earlier is None else (earlier.batches, earlier.clip)
     fields = given.mapping((), ("epsilon", "delta", "noise", "clip", "batches"))
@@ -54,7 +55,7 @@ def calibrate_noise(epsilon: str, delta: str, batches: int, epochs: int, rounds:
     """
 
     def fits(thousandths: int) -> bool:
-        cost = privacy_accountant.cost(_decimal(thousandths), batches, epochs * batches)
+        cost = privacy_accountant.cost(_thousandths_to_decimal_text(thousandths), batches, epochs * batches)
         return privacy_accountant.fits(epsilon, delta, privacy_accountant.compose([0] * len(cost), cost, rounds))
 
     low, high = 10, 10_000  # 0.01, below which the contract takes none
@@ -69,11 +70,13 @@ def calibrate_noise(epsilon: str, delta: str, batches: int, epochs: int, rounds:
     while high - low > 1:
         middle = (low + high) // 2
         low, high = (low, middle) if fits(middle) else (middle, high)
-    return _decimal(high)
+    return _thousandths_to_decimal_text(high)
 
 
 def set_privacy_budget(ledger: FLLedger, msp_id: str, purpose: str, epsilon: str, delta: str | None) -> None:
-    """Set an organisation's privacy budget for a purpose. Without `delta`, it keeps its own or gets `DELTA`.
+    """Write an organisation's privacy budget (epsilon, delta) for a purpose to the ledger.
+
+    If `delta` is None, the budget keeps its present delta, and a new budget gets `DELTA`.
 
     Raises:
         FabricFLError: As `require_no_task_without_noise`, or the contract rejects the numbers.
@@ -84,7 +87,7 @@ def set_privacy_budget(ledger: FLLedger, msp_id: str, purpose: str, epsilon: str
 
 
 def require_no_task_without_noise(ledger: FLLedger, msp_id: str) -> None:
-    """Reject a privacy budget while the organisation trains without noise in a running task, which it cannot bound.
+    """Raise if the organisation trains without DP noise in a running task, which no privacy budget could cover.
 
     Raises:
         FabricFLError: It names the tasks (FL-PRIVACY-NOISE).
@@ -103,5 +106,5 @@ def require_no_task_without_noise(ledger: FLLedger, msp_id: str) -> None:
         )
 
 
-def _decimal(thousandths: int) -> str:
+def _thousandths_to_decimal_text(thousandths: int) -> str:
     return f"{Decimal(thousandths) / 1000:f}"

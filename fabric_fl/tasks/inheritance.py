@@ -1,4 +1,4 @@
-"""The settings that a task takes over from the task whose model it continues: all but the reward budget."""
+"""Copy an earlier task's settings, except its reward budget, to a new task that continues from its model."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _OF_TRAINING = {"optimizer": ("learning_rate", *SETTINGS), "algorithm": ("mu",)}
 
 
 def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collection[str]) -> dict[str, Any]:
-    """Return the given fields of a task, completed by those of the earlier one.
+    """Return a new task's fields, with those that it omits copied from the earlier task that it continues.
 
     What depends on a field that changes is left to its default, such as the learning rate of another optimizer.
 
@@ -47,14 +47,19 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
     if not changed & {"masking", "privacy", "scoring"}:
         fields["start"] = earlier.start
     parts = {
-        name: _completed(name, part, given.get(name, {}))
+        name: _inherit_nested_settings(name, part, given.get(name, {}))
         for name, part in fields.items()
         if isinstance(part, dict) and name != "privacy" and isinstance(given.get(name, {}), dict)
     }
     return fields | dict(given) | parts
 
 
-def _completed(name: str, earlier: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+def _inherit_nested_settings(name: str, earlier: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Fill in a nested field such as `training` from the earlier task, except settings of a changed choice.
+
+    For example, the earlier learning rate is not kept if the optimizer changes.
+    """
+
     def is_changed(setting: str) -> bool:
         return setting in given and given[setting] != earlier.get(setting)
 

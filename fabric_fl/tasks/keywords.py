@@ -25,7 +25,7 @@ _OF_THE_CALL = {
 
 
 def with_task_fields(method: F) -> F:
-    """Add a keyword for each field to a method's signature, and describe each before `fields` in its docstring."""
+    """Decorate a method so that its signature and its docstring list every task field as a keyword argument."""
     signature = inspect.signature(method)
     *own, rest = signature.parameters.values()
     texts = {name: field.description(_OF_THE_CALL.get(name, "")) for name, field in FIELDS.items()} | dict(ARGUMENTS)

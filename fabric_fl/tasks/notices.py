@@ -1,4 +1,4 @@
-"""What the creator of a task should know: the one source for Python, commands and the web interface's forms.
+"""Warnings for the creator of a new task, shared by the Python SDK, the command line and the web forms.
 
 Add a notice that follows from the task itself to `task_notices`. One that needs the ledger belongs in
 `create.checked_draft`, which all three also call. With `in_form`, remedies name the form's fields.
@@ -16,7 +16,10 @@ from fl_chaincode.records import Task
 
 
 def task_notices(task: Task, *, in_form: bool = False) -> tuple[str, ...]:
-    """Return the notices about a task's scores, payments, privacy and traffic. It need not be on the ledger yet."""
+    """Return warnings for a task's creator about its scoring, payments, privacy and network traffic.
+
+    The task need not be on the ledger yet.
+    """
     notices = (
         *creation_notices(task, in_form=in_form),
         unrounded_metric_warning(task),
@@ -26,7 +29,7 @@ def task_notices(task: Task, *, in_form: bool = False) -> tuple[str, ...]:
 
 
 def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Iterator[str]:
-    """Yield a notice if validators can read each update. Commands say this in their summary of the new task.
+    """Yield a warning if a new task has no masking, so that validators can read each organisation's update.
 
     It takes the draft's fields, because a program must say it before the organisations count their records.
     """

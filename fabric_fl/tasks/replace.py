@@ -47,7 +47,9 @@ def replace_task(
     *,
     accept: Accept = True,
 ) -> Replacement:
-    """Cancel the newest task of a file and create the next. Do nothing if the running task matches the file.
+    """Cancel the newest task that was created from a task file, and create a new one from the file's content.
+
+    Nothing changes if the running task already matches the file.
 
     If the creator lacks tokens, wait until the old task's round ends and its reward budget is refunded.
 
@@ -95,7 +97,9 @@ def replace_task(
 
 
 def count_for_replacement(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
-    """Return what `count_data` does, for the next task of a file; with another schema the data is counted anew.
+    """Run `count_data`, which gets a draft's initial counts, for a task that replaces an earlier one.
+
+    The earlier task's counts are reused if the schema is the same. Otherwise the data are counted anew.
 
     Raises:
         As `count_data`.

@@ -1,4 +1,4 @@
-"""Complete a task draft from the ledger: MSP IDs for names, validators, and the defaults of its first creation."""
+"""Complete a task draft from the ledger: replace names by MSP IDs, choose validators, and keep earlier defaults."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _SHARED = ("validators", "q", "patience_s", "horizon_rounds", "start")
 
 
 def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) -> TaskDraft:
-    """Return the draft with MSP ids for registered names, and with the defaults with which it was first created.
+    """Complete a task draft: replace names by MSP IDs and, if the task exists, reuse the defaults it was given.
 
     Without `validators`, the trainers validate, or seven of them. The same file gives the same task even if a later
     version changes a default. If the file changes any field, all defaults are the current ones.
@@ -45,12 +45,12 @@ def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) ->
             if is_same_task(plain.spec, made):
                 return plain
     spec = dict(draft.spec)
-    if _has_names(spec):
+    if _has_organisation_lists(spec):
         participants = ledger.participants()
         for field in ("trainers", "validators"):
             spec[field] = [msp_id_of(name, participants, field) for name in spec[field]]
         if spec.get("crossing"):
-            spec["data"] = _with_ids(spec, participants)
+            spec["data"] = _linked_data_with_msp_ids(spec, participants)
     if "validators" in draft.defaults:
         members = ledger.consortium().organisations
         spec["validators"] = drawn_validators(str(spec["id"]), spec["trainers"], members)
@@ -60,13 +60,13 @@ def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) ->
     made = existing or ledger.find_task(str(spec["id"]))
     for task, fields in ((counting, _SHARED), (made, tuple(draft.defaults))):
         if task is not None:
-            spec = _as_created(spec, task, draft.defaults.intersection(fields))
+            spec = _with_original_defaults(spec, task, draft.defaults.intersection(fields))
     return replace(draft, spec=spec)
 
 
 def with_msp_ids(ledger: FLLedger, draft: TaskDraft) -> TaskDraft:
-    """Return the resolved draft if it calls an organisation by its registered name, and otherwise the draft itself."""
-    if not _has_names(draft.spec):
+    """Return a task draft with organisations' registered names replaced by MSP IDs; unchanged if it uses none."""
+    if not _has_organisation_lists(draft.spec):
         return draft
     named = {*draft.spec["trainers"], *draft.spec["validators"]}
     participants = ledger.participants()
@@ -75,22 +75,25 @@ def with_msp_ids(ledger: FLLedger, draft: TaskDraft) -> TaskDraft:
 
 
 def is_same_task(spec: Mapping[str, Any], existing: Task) -> bool:
-    """Return whether a specification is that of an existing task."""
-    wanted = _as_record(spec, existing)
+    """Return whether a task specification would create exactly the given existing task."""
+    wanted = _as_task_record(spec, existing)
     return wanted is not None and wanted | {"sponsor": existing.sponsor} == existing.to_json()
 
 
-def _as_record(spec: Mapping[str, Any], existing: Task) -> dict[str, Any] | None:
-    """Return a specification as the ledger would store it; None if the contract would reject it."""
+def _as_task_record(spec: Mapping[str, Any], existing: Task) -> dict[str, Any] | None:
+    """Return a task specification as the JSON record that the ledger would store; None if it is invalid."""
     try:
         return specification("task", canonical.encode(dict(with_newest_versions(spec, existing))).decode()).to_json()
     except FLError:
         return None
 
 
-def _as_created(spec: dict[str, Any], existing: Task, defaults: frozenset[str]) -> dict[str, Any]:
-    """Copy the existing task's values for the fields in `defaults`, unless the file differs from it in others."""
-    wanted = _as_record(spec, existing)
+def _with_original_defaults(spec: dict[str, Any], existing: Task, defaults: frozenset[str]) -> dict[str, Any]:
+    """Return `spec` with the existing task's values in the fields `defaults`, which the task file omits.
+
+    If `spec` differs from the existing task in its other fields, it is returned unchanged.
+    """
+    wanted = _as_task_record(spec, existing)
     if wanted is None:  # the contract says what is wrong with it
         return spec
     record = existing.to_json()
@@ -102,8 +105,8 @@ def _as_created(spec: dict[str, Any], existing: Task, defaults: frozenset[str]) 
     return {name: value for name, value in spec.items() if name not in defaults} | kept
 
 
-def _with_ids(spec: Mapping[str, Any], participants: Sequence[Participant]) -> str:
-    """Return a linked analysis's `data` with the MSP IDs of the organisations that provide columns."""
+def _linked_data_with_msp_ids(spec: Mapping[str, Any], participants: Sequence[Participant]) -> str:
+    """Return the `data` field of a linked (vertical) analysis, with its parties' names replaced by MSP IDs."""
     terms = DataSpec.from_text(spec["data"])
     assert terms.crossing is not None  # what the kind of model fixes follows from it
     ids = {part.owner: msp_id_of(part.owner, participants) for part in terms.crossing.parts}
@@ -115,7 +118,8 @@ def _with_ids(spec: Mapping[str, Any], participants: Sequence[Participant]) -> s
     return replace(terms, crossing=renamed).to_text()
 
 
-def _has_names(spec: Mapping[str, Any]) -> bool:
+def _has_organisation_lists(spec: Mapping[str, Any]) -> bool:
+    """Return whether a task specification's `trainers` and `validators` are both lists of strings."""
     named = (spec.get("trainers"), spec.get("validators"))
     return all(isinstance(names, list) and all(isinstance(name, str) for name in names) for names in named)
 

@@ -1,4 +1,4 @@
-"""Reject an analysis with a site column: totals by such a column are those of single organisations."""
+"""Reject an analysis that uses a column naming the organisations, because it would reveal each one's totals."""
 
 from __future__ import annotations
 

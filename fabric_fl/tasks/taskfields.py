@@ -46,11 +46,11 @@ class TaskField:
     private: Any = None
 
     def description(self, default: str = "") -> str:
-        """Return the meaning and the default, or `default` in its place."""
+        """Return the field's help text: its meaning and its default. A given `default` replaces the usual one."""
         return f"{self.meaning}. {self.default_text(default)}."
 
     def default_text(self, default: str = "") -> str:
-        """Return what holds if the field is left out."""
+        """Return the help text about the field's default, such as "Default: 20" or "Required"."""
         if self.required and not default:
             return "Required"
         with_noise = "" if self.private is None else f"; with `privacy`, {in_yaml(self.private)}"
@@ -58,7 +58,7 @@ class TaskField:
 
 
 def in_yaml(value: Any) -> str:
-    """Return a default as a task file has it."""
+    """Format a value as inline YAML without quotes, such as `{rule: merit}`, for help texts."""
     return json.dumps(value).replace('"', "")
 
 
@@ -193,7 +193,7 @@ _SERVER_STEP_DEFAULTS = {
 """What server steps take besides the learning rate: the values with which docs/tasks.md shows them."""
 
 
-def _training(given: Mapping[str, Any]) -> dict[str, Any]:
+def _default_training_settings(given: Mapping[str, Any]) -> dict[str, Any]:
     usual: dict[str, Any] = FIELDS["training"].default
     adaptive = given.get("optimizer", "sgd") != "sgd"  # which need smaller steps
     implied = ({"mu": "0.01"} if given.get("algorithm") == FEDPROX else {}) | (
@@ -202,35 +202,35 @@ def _training(given: Mapping[str, Any]) -> dict[str, Any]:
     return usual | implied | ({"learning_rate": "0.001"} if adaptive else {})
 
 
-def _server(given: Mapping[str, Any]) -> dict[str, Any]:
+def _default_server_step_settings(given: Mapping[str, Any]) -> dict[str, Any]:
     step = str(given.get("step", "fedavg"))
     rate = "0.01" if "epsilon" in STEPS.get(step, ()) else "1"
     return {"step": step, "learning_rate": rate} | {name: _SERVER_STEP_DEFAULTS[name] for name in STEPS.get(step, ())}
 
 
-def _aggregation(given: Mapping[str, Any]) -> dict[str, Any]:
+def _default_aggregation_settings(given: Mapping[str, Any]) -> dict[str, Any]:
     return {"byzantine": 1} if "byzantine" in RULES.get(str(given.get("rule")), ()) else {}
 
 
-def _stop(given: Mapping[str, Any]) -> dict[str, Any]:
+def _default_stop_rule_settings(given: Mapping[str, Any]) -> dict[str, Any]:
     metric = given.get("metric", "loss")
     return {"metric": metric, "direction": "min" if metric in (*ERROR_METRICS, "step") else "max"}
 
 
 PARTS: Mapping[str, Callable[[Mapping[str, Any]], dict[str, Any]]] = {
-    "training": _training,
-    "server": _server,
-    "aggregation": _aggregation,
+    "training": _default_training_settings,
+    "server": _default_server_step_settings,
+    "aggregation": _default_aggregation_settings,
     "quantisation": lambda _: FIELDS["quantisation"].default,
     "scoring": lambda _: FIELDS["scoring"].default,
-    "stop": _stop,
+    "stop": _default_stop_rule_settings,
     "masking": lambda _: {"groups": 1},
 }
 """For each nested field, a function from its given settings to the defaults of the others."""
 
 
 def with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a task with a value for each field that its file leaves out and that the ledger needs."""
+    """Return a task specification with defaults filled in for the omitted fields that the ledger needs."""
     if "privacy" in given:
         given = _with_privacy_defaults(given)
     parts = {name: given[name] for name in PARTS if isinstance(given.get(name), dict)}
@@ -246,13 +246,15 @@ def with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
         spec["min_updates"] = _default_min_updates(spec)
     if "horizon_rounds" not in given:
         spec["horizon_rounds"] = _default_horizon_rounds(spec)
-    if _inner(spec, "scoring", "rule") in CUMULATIVE or "privacy" in spec:  # its creator rehearses before it joins
+    if (
+        _nested_setting(spec, "scoring", "rule") in CUMULATIVE or "privacy" in spec
+    ):  # its creator rehearses before it joins
         spec.setdefault("start", "joined")
     return spec
 
 
 def _with_privacy_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the given fields, completed with the defaults for DP-SGD tasks."""
+    """Return a task's fields with the defaults for DP-SGD tasks filled in, such as fewer rounds."""
     defaults = {name: deepcopy(field.private) for name, field in FIELDS.items() if field.private is not None}
     parts = {
         name: default | given[name]
@@ -263,8 +265,8 @@ def _with_privacy_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _default_horizon_rounds(spec: Mapping[str, Any]) -> int:
-    """Return for how many models updates are kept: for all, where they take little room."""
-    rounds, size, usual = spec["rounds"], _inner(spec, "model", "size"), int(FIELDS["horizon_rounds"].default)
+    """Return the default number of rounds for which updates are kept: all if they need under 1 GB, otherwise 20."""
+    rounds, size, usual = spec["rounds"], _nested_setting(spec, "model", "size"), int(FIELDS["horizon_rounds"].default)
     if not isinstance(rounds, int) or not isinstance(size, int) or rounds < 1:
         return usual
     left_by_one = (len(spec["trainers"]) + 3) * size  # the updates, the model, and its state of twice the size
@@ -273,13 +275,17 @@ def _default_horizon_rounds(spec: Mapping[str, Any]) -> int:
 
 def _default_min_updates(spec: Mapping[str, Any]) -> int:
     """Return the default `min_updates`: a majority, a whole masked group, and over twice the Byzantine trainers."""
-    groups, byzantine, k = _inner(spec, "masking", "groups"), _inner(spec, "aggregation", "byzantine"), spec["k"]
+    groups, byzantine, k = (
+        _nested_setting(spec, "masking", "groups"),
+        _nested_setting(spec, "aggregation", "byzantine"),
+        spec["k"],
+    )
     group = len(spec["trainers"]) // groups if isinstance(groups, int) and groups > 0 else 0
     honest = 2 * byzantine + 1 if isinstance(byzantine, int) else 0
     # A `k` below the size of a group is rejected, and the message must blame it, not this default.
     return max(k // 2 + 1, min(group, k), honest) if isinstance(k, int) else max(1, group, honest)
 
 
-def _inner(spec: Mapping[str, Any], part: str, name: str) -> Any:
-    """Return a field of a part; None where people wrote something else, which the contract will refuse."""
+def _nested_setting(spec: Mapping[str, Any], part: str, name: str) -> Any:
+    """Return `spec[part][name]`; None if it is missing, or if `spec[part]` is not a dict."""
     return spec[part].get(name) if isinstance(spec.get(part), dict) else None

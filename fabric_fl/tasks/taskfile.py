@@ -1,4 +1,4 @@
-"""Read and check a task file: a task's specification in YAML, with file names in place of text and digests."""
+"""Read and check a task file: a task's specification in YAML, which may refer to model and schema files."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ class TaskDraft:
     uninherited: Callable[[], TaskDraft] | None = field(default=None, repr=False, compare=False)
 
     def with_terms(self, terms: DataSpec) -> TaskDraft:
-        """Return the draft after its data were counted. Its model is made again, because it may follow from the totals.
+        """Return a copy with a new data specification, which has the initial counts, and the model rebuilt for it.
 
         Raises:
             FabricFLError: No such model can be made of what was counted.
@@ -102,7 +102,7 @@ class TaskDraft:
         return replace(self, spec={**spec, **described.task, "model": model}, initial=initial, request=request)
 
     def plain(self) -> TaskDraft:
-        """Return the draft without masks.
+        """Return a copy of the draft with masking (secure aggregation) turned off.
 
         Raises:
             TaskFileError: The kind of its model is always masked.
@@ -117,7 +117,7 @@ class TaskDraft:
 
 
 def read_task_file(path: Path, fetch: Fetch | None = None) -> TaskDraft:
-    """Read and check the task file at `path`; the contract judges the values.
+    """Parse a YAML task file into a `TaskDraft`. The contract checks the values later, on creation.
 
     The fields are those of the task's record on the ledger. Under `model`, `architecture` and `initial` name files,
     relative to the task file: the architecture as JSON, the initial weights as a model blob. So does `data`: the schema
@@ -147,7 +147,7 @@ def read_task(
     scoring: Mapping[str, Any] | None = None,
     fetch: Fetch | None = None,
 ) -> TaskDraft:
-    """Check the fields of a task, as `read_task_file` describes them.
+    """Check the parsed fields of a task file and return a `TaskDraft`; `read_task_file` describes the fields.
 
     Args:
         root: The fields.
@@ -160,7 +160,7 @@ def read_task(
         TaskFileError: It names the field.
     """
     fields = root.mapping(_REQUIRED, (*_OPTIONAL, *LEDGER_NAMES.values()))
-    read = partial(_read_task, fields, root, path, described, scoring, fetch)
+    read = partial(_build_draft, fields, root, path, described, scoring, fetch)
     try:
         return read(inherits=True)
     except TaskFileError:
@@ -170,7 +170,7 @@ def read_task(
     return replace(draft, defaults=draft.defaults | {"sending"})
 
 
-def _read_task(
+def _build_draft(
     fields: Mapping[str, Field],
     root: Field,
     path: Path,
@@ -180,7 +180,10 @@ def _read_task(
     *,
     inherits: bool,
 ) -> TaskDraft:
-    """Do what `read_task` describes. `inherits` says whether a task that continues another takes its settings."""
+    """Check the parsed fields of a task file, fill in defaults, build the initial model, and return a `TaskDraft`.
+
+    `inherits` says whether a task that continues an earlier one also takes over its settings.
+    """
     as_written = fields
     for name, ledger_name in LEDGER_NAMES.items():
         if name in fields and ledger_name in fields:
@@ -205,8 +208,8 @@ def _read_task(
     if not isinstance(given.get("training", {}), dict):
         raise fields["training"].error("expected settings such as {learning_rate: 0.1}")
     for name, decimals in _DECIMALS.items():
-        _write_decimals(given.get(name), fields.get(name), decimals)
-    notes = tuple(_write_millionths(given["stop"], fields["stop"])) if "stop" in fields else ()
+        _convert_to_decimal_text(given.get(name), fields.get(name), decimals)
+    notes = tuple(_convert_stop_rule_to_millionths(given["stop"], fields["stop"])) if "stop" in fields else ()
     if "start" in fields:
         given["start"] = _START[fields["start"].string("|".join(_START), " or ".join(_START))]
     if "sending" in fields and fields["sending"].string("sealed|in two steps", "sealed or in two steps") != "sealed":
@@ -232,7 +235,7 @@ def _read_task(
             from fabric_fl.tasks.inheritance import inherit_fields
 
             earlier = task
-            uninherited = partial(_read_task, as_written, root, path, None, scoring, fetch, inherits=False)
+            uninherited = partial(_build_draft, as_written, root, path, None, scoring, fetch, inherits=False)
             completed = inherit_fields(earlier, given, turned_off)
             given, taken = completed, completed.keys() - given.keys()
     usual = _MODEL if terms is None or terms.crossing is None else _LINKED_MODEL
@@ -242,7 +245,7 @@ def _read_task(
     if terms is not None:
         given["data"] = terms.to_text()
     if described is None:
-        model, initial, request, follows = _model(model_field, path, terms, trainers, private="privacy" in fields)
+        model, initial, request, follows = _read_model(model_field, path, terms, trainers, private="privacy" in fields)
     else:
         (model, initial), request, follows = described.encoded(), None, described.task
     if terms is not None and (review := kind_of(model["kind"]).review):
@@ -300,7 +303,7 @@ def _read_task(
 
 @contextmanager
 def _errors_at(place: Field) -> Iterator[None]:
-    """Report a `ModelError` from this block at a field's position in the file."""
+    """Re-raise a `ModelError` from the `with` block as an error at a field's position in the task file."""
     try:
         yield
     except ModelError as error:
@@ -319,8 +322,8 @@ def _require_q_network(place: Field, model: Mapping[str, Any], policy: Policy) -
         raise place.error(f"the model has {outputs} outputs, and the policy {len(policy.actions)} actions")
 
 
-def _write_decimals(part: Any, given: Field | None, decimals: Collection[str]) -> None:
-    """Write numbers as the ledger has them: as decimal text. Text stays as it is."""
+def _convert_to_decimal_text(part: Any, given: Field | None, decimals: Collection[str]) -> None:
+    """Convert the named numeric settings in the dict `part` to decimal strings, in place, as the ledger needs."""
     if given is None or not isinstance(part, dict):
         return
     for name, inner in given.mapping((), tuple(part)).items():
@@ -330,8 +333,11 @@ def _write_decimals(part: Any, given: Field | None, decimals: Collection[str]) -
             part[name] = str(part[name])
 
 
-def _write_millionths(part: Any, given: Field) -> Iterator[str]:
-    """Write the stop rule's numbers as the ledger has them; yield a note on each that may be meant otherwise."""
+def _convert_stop_rule_to_millionths(part: Any, given: Field) -> Iterator[str]:
+    """Convert a stop rule's `target` and `min_delta` to whole millionths, in place.
+
+    An integer already counts as millionths. Yield a warning for one from 1 to 100, which may be meant as per cent.
+    """
     if not isinstance(part, dict):
         return
     for name, inner in given.mapping((), tuple(part)).items():
@@ -351,12 +357,13 @@ def _write_millionths(part: Any, given: Field) -> Iterator[str]:
         part[name] = int(millionths)
 
 
-def _model(
+def _read_model(
     given: Field, path: Path, terms: DataSpec | None, trainers: int, *, private: bool
 ) -> tuple[dict[str, Any], bytes, ModelRequest | None, Mapping[str, Any]]:
-    """Return a task's `model`, its initial weights, how it was asked for, and what else of the task follows from it.
+    """Build the model that a task file's `model` field describes, from the files it names or from its options.
 
-    The model comes from the files that the task file names, or its kind makes it.
+    Return the `model` entry of the specification, the blob of initial weights, the `ModelRequest` (None for files), and
+    the other task fields that the model fixes.
     """
     names = [name for name, _ in given.named(r".+", "the name of a field")]
     kind = given.mapping((), tuple(names))["kind"].string(r".+", "the kind of a model") if "kind" in names else ""
@@ -385,12 +392,12 @@ def _model(
             "or install the package that adds it"
         )
     model = given.mapping(("kind", *_FILES))
-    initial = _bytes(model["initial"], path)
+    initial = _read_referenced_bytes(model["initial"], path)
     try:
         decode_model(initial)
     except BlobError as error:
         raise model["initial"].error(f"no model blob: {error.message}") from error
-    architecture = _text(model["architecture"], path)
+    architecture = _read_referenced_text(model["architecture"], path)
     if known.architecture:
         with _errors_at(model["architecture"]):
             architecture = import_object(known.architecture)(architecture)
@@ -401,24 +408,27 @@ def _model(
 
 
 def _read_schema(fields: Mapping[str, Field], path: Path) -> DataSpec | None:
-    """Return the schema of all organisations' tables, or with `link` the combined schema of a linked analysis."""
+    """Read the schema file that a task's `data` field names, or combine the parties' files of a linked analysis.
+
+    Return None if the task has no `data`.
+    """
     data = fields.get("data")
     if data is None or not data.is_list:
         for name in ("link", "numbers"):
             if name in fields:
                 raise fields[name].error("this is for `data` that lists the files of different organisations")
-        return None if data is None else read_terms(_path_of(data, path))
+        return None if data is None else read_terms(_referenced_path(data, path))
     if "link" not in fields:
         raise data.error("several files mean a linked analysis, which needs `link` to match the records of one person")
     if "numbers" in fields:
         fields["numbers"].string(TRUSTED, TRUSTED)
-    parts = [_path_of(file, path) for file in data.sequence()]
+    parts = [_referenced_path(file, path) for file in data.sequence()]
     schema, crossing = read_parts(parts, fields["link"], trusted="numbers" in fields)
     return DataSpec(schema, crossing=crossing)
 
 
 def _with_plan(place: Field, terms: DataSpec | None, model: Field) -> DataSpec:
-    """Return the terms with the plan that the file says; its model is that of the task."""
+    """Parse and check a task file's analysis `plan`, and return the data specification with that plan added."""
     if terms is None:
         raise place.error("a plan needs `data`, the schema of the columns that it asks about")
     plan = plan_of(place.without("model"))
@@ -432,20 +442,23 @@ def _with_plan(place: Field, terms: DataSpec | None, model: Field) -> DataSpec:
     return replace(terms, plan=replace(plan, model=model.json()))
 
 
-def _path_of(file: Field, task_file: Path) -> Path:
+def _referenced_path(file: Field, task_file: Path) -> Path:
+    """Return the path that a field of a task file names, taken relative to the task file's folder."""
     return task_file.parent / file.string(r".+", "the path of a file")
 
 
-def _bytes(file: Field, task_file: Path) -> bytes:
-    path = _path_of(file, task_file)
+def _read_referenced_bytes(file: Field, task_file: Path) -> bytes:
+    """Read the file that a field of a task file names."""
+    path = _referenced_path(file, task_file)
     try:
         return path.read_bytes()
     except OSError as error:
         raise file.error(f"{path} cannot be read: {error.strerror}") from error
 
 
-def _text(file: Field, task_file: Path) -> str:
+def _read_referenced_text(file: Field, task_file: Path) -> str:
+    """Read the file that a field of a task file names, as UTF-8 text without surrounding white space."""
     try:
-        return _bytes(file, task_file).decode("utf-8").strip()
+        return _read_referenced_bytes(file, task_file).decode("utf-8").strip()
     except UnicodeDecodeError as error:
         raise file.error("the file is not text in UTF-8") from error

@@ -1,4 +1,4 @@
-"""A question: what people ask, with all tasks that the ledger has for it.
+"""`Question` groups the tasks behind one user's request: initial counts, main task, survival curves and benefit.
 
     NAME-data, NAME-data-2    the initial counts, exact or rounded to multiples of three
     NAME                      the task that gives the result
@@ -29,13 +29,21 @@ _CURVES_ENDING, _BENEFIT_ENDING = "-curves", "-worth"
 class Tasks(Protocol):
     """What a question needs of a ledger: `FLLedger`, on a network or on a copy."""
 
-    def find_task(self, task: str, /) -> Task | None: ...
+    def find_task(self, task: str, /) -> Task | None:
+        """Return the task with this ID; None if there is none."""
+        ...
 
-    def task(self, task: str, /) -> Task: ...
+    def task(self, task: str, /) -> Task:
+        """Return the task with this ID, or raise `LedgerRefused`."""
+        ...
 
-    def head(self, task: str, /) -> Head: ...
+    def head(self, task: str, /) -> Head:
+        """Return a task's head record, which has its status and its newest model."""
+        ...
 
-    def withdrawal(self, task: Task, /) -> str: ...
+    def withdrawal(self, task: Task, /) -> str:
+        """Return the reason for which a task's creator has withdrawn it; "" if it is not withdrawn."""
+        ...
 
 
 class Question:
@@ -61,37 +69,37 @@ class Question:
 
     @cached_property
     def task(self) -> Task | None:
-        """The task that gives the result; None until it is created."""
+        """The question's main task, which gives its result; None until that task is created."""
         return self._ledger.find_task(self.name)
 
     @cached_property
     def counts(self) -> Task | None:
-        """The task of the initial counts; None if there is none."""
-        return self._own(*(counts_id(self.name, version) for version in _COUNTS_ENDINGS))
+        """The task that collects the organisations' initial counts before the main task; None if there is none."""
+        return self._find_own_task(*(counts_id(self.name, version) for version in _COUNTS_ENDINGS))
 
     @cached_property
     def curves(self) -> Task | None:
-        """The task of the survival curves beside the result; None if there is none."""
-        return self._own(curves_id(self.name))
+        """The follow-up task that computes survival curves; None if there is none."""
+        return self._find_own_task(curves_id(self.name))
 
     @cached_property
     def benefit(self) -> Task | None:
         """The task that compares the common model with each organisation's own; None if there is none."""
-        return self._own(benefit_id(self.name))
+        return self._find_own_task(benefit_id(self.name))
 
     @property
     def tasks(self) -> tuple[Task, ...]:
-        """All of its tasks, in the order in which they run."""
+        """All existing tasks of the question, in the order in which they run."""
         return tuple(task for task in (self.counts, self.task, self.curves, self.benefit) if task is not None)
 
     @property
     def exists(self) -> bool:
-        """Whether it has been asked."""
+        """Whether the question's main task, or the task of its initial counts, is on the ledger."""
         return self.task is not None or self.counts is not None
 
     @property
     def current(self) -> Task:
-        """The task that gives the result, or that of the initial counts until the other is created.
+        """The question's main task or, until that is created, the task that collects its initial counts.
 
         Raises:
             LedgerRefused: There is neither.
@@ -100,7 +108,7 @@ class Question:
 
     @cached_property
     def state(self) -> str:
-        """One of counting, running, finished and cancelled.
+        """The question's state: counting (before its main task exists), running, finished or cancelled.
 
         Raises:
             LedgerRefused: It has not been asked.
@@ -112,25 +120,28 @@ class Question:
 
     @cached_property
     def withdrawal(self) -> str:
-        """The reason for which its creator has withdrawn it; "" if it has not."""
+        """The reason for which the question's creator has withdrawn it; "" if it is not withdrawn."""
         own = (task for task in (self.task, self.counts) if task is not None and task.sponsor == self.current.sponsor)
         return next(filter(None, map(self._ledger.withdrawal, own)), "")
 
     @property
     def has_ended(self) -> bool:
-        """Whether it needs no more data: all of its tasks have ended, and none is still to be created."""
+        """Whether all of the question's tasks have ended, and none is still to be created."""
         if not self.exists or self.state in (COUNTING, RUNNING):
             return False
         return not any(self._ledger.head(task.id).status == RUNNING for task in (self.curves, self.benefit) if task)
 
-    def _own(self, *ids: str) -> Task | None:
-        """Return the first of these tasks that belongs here: anyone can give another task such an ID."""
+    def _find_own_task(self, *ids: str) -> Task | None:
+        """Return the first task with one of these IDs that belongs to this question; None if there is none.
+
+        The ID is not enough, because any member can create an unrelated task under it.
+        """
         tasks = map(self._ledger.find_task, ids)
         return next((task for task in tasks if task is not None and name_of(task) == self.name), None)
 
 
 def name_of(task: Task) -> str:
-    """Return the name of the question to which a task belongs."""
+    """Return the name of the question (group of related tasks) to which a task belongs: the main task's ID."""
     return question_name(task.id, task.model.kind, task.data)
 
 
@@ -146,36 +157,40 @@ def question_name(task: str, kind: str, data: str | None = None) -> str:
 
 
 def counted_task(counting: str) -> str:
-    """Return the name of the question whose initial counts have this ID."""
+    """Return the main task's ID, given the ID of the task that collects its initial counts."""
     return counting.removesuffix(next((ending for ending in _COUNTS_ENDINGS.values() if counting.endswith(ending)), ""))
 
 
 def follows_result(task: Task) -> bool:
-    """Return whether a task starts automatically after a result: that of its curves or its benefit."""
+    """Return whether a task is an automatic follow-up of a main task: its survival curves or its benefit."""
     return task.model.kind != COUNTS and name_of(task) != task.id
 
 
 def has_rounded_counts(counts: str | None) -> bool:
-    """Return whether the initial counts of the task with this ID are rounded to multiples of three."""
+    """Return whether the counting task with this ID rounds its counts to multiples of three, as its suffix shows."""
     return counts is not None and counts.endswith(_COUNTS_ENDINGS[2])
 
 
 def counts_id(task: str, version: int = 1) -> str:
-    """Return the ID for a question's initial counts. Version 1 publishes small counts as 0; version 2 rounds all."""
+    """Return the ID of the task that collects a main task's initial counts.
+
+    Version 1 publishes small counts as 0, and version 2 rounds all counts to multiples of three.
+    """
     return task + _COUNTS_ENDINGS[version]
 
 
 def curves_id(name: str) -> str:
-    """Return the ID for a question's survival curves."""
+    """Return the ID of the follow-up task that computes survival curves for the main task `name`."""
     return name + _CURVES_ENDING
 
 
 def benefit_id(name: str) -> str:
-    """Return the ID for the comparison of a question's common model with each organisation's own."""
+    """Return the ID of the follow-up task that compares a task's common model with each organisation's own."""
     return name + _BENEFIT_ENDING
 
 
 def _plans_curves(data: str | None) -> bool:
+    """Return whether a task's `data` field, as JSON text, has a plan that asks for survival curves."""
     try:
         return isinstance(json.loads(data or "{}")["plan"]["curves"], dict)
     except (ValueError, LookupError, TypeError, RecursionError):  # another member wrote this text
@@ -183,7 +198,7 @@ def _plans_curves(data: str | None) -> bool:
 
 
 def require_not_ended(ledger: Tasks, counting: Task) -> None:
-    """Reject a question that was ended or withdrawn before its task was created: it never will be.
+    """Raise if a question was ended or withdrawn during its initial counts, so its main task will never exist.
 
     Raises:
         FabricFLError: FL-TASK-ENDED.

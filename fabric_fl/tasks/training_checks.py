@@ -1,4 +1,4 @@
-"""Checks of the fields that say how a task trains, before it is created."""
+"""Check a task's optimizer, algorithm, local layers and stop metric before the task is created."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from fl_chaincode.specification import ROBUST, SCAFFOLD, SETTINGS
 
 
 def require_training(spec: Mapping[str, Any]) -> None:
-    """Reject a field `training` with which no trainer can train.
+    """Reject a task whose `training` settings are unsupported, such as FedProx with DP noise or SCAFFOLD with Adam.
 
     Raises:
         ModelError: It says why.
@@ -26,37 +26,45 @@ def require_training(spec: Mapping[str, Any]) -> None:
     require_optimizer(spec["model"]["kind"], optimizer, noise=has_noise)
     settings_of(optimizer, [item for item in training.items() if item[0] in SETTINGS])
     if algorithm is not None and has_noise:
-        raise _error(f"training with noise has no {algorithm}", "Leave out `algorithm` or `privacy`.")
-    if algorithm == SCAFFOLD and not (optimizer == "sgd" and _takes_the_mean(spec)):
-        raise _error(
+        raise _model_option_error(f"training with noise has no {algorithm}", "Leave out `algorithm` or `privacy`.")
+    if algorithm == SCAFFOLD and not (optimizer == "sgd" and _uses_weighted_mean(spec)):
+        raise _model_option_error(
             "scaffold needs plain gradient steps and their mean to compute its correction",
             "Use the optimizer sgd, the server step fedavg, and the rule none or norm-bound; or choose fedprox.",
         )
 
 
 def require_own_layers(spec: Mapping[str, Any], initial: bytes) -> None:
-    """Reject a field `own` that names no part of the model.
+    """Check a task's `own` patterns, which select the weights that each organisation keeps to itself.
+
+    They must match part of the model, which must be a network that trains without DP noise.
 
     Raises:
         ModelError: It says why.
     """
     if kind_of(spec["model"]["kind"]).adapter or "privacy" in spec:
-        raise _error("only a network that trains without noise can have its own layers", "Leave out `own`.")
+        raise _model_option_error(
+            "only a network that trains without noise can have its own layers", "Leave out `own`."
+        )
     own_names(decode_model(initial).tensors.names, spec["own"])
 
 
 def require_measured(loss: str, metric: str) -> list[str]:
-    """Reject a stop rule by a metric that belongs to another loss. Return a warning about any other unknown name.
+    """Reject an early-stopping metric that validators do not measure for this loss; warn of an unknown one.
+
+    Return the warnings, which are empty for a known metric.
 
     Raises:
         ModelError: No validator would measure it.
     """
     plain = re.sub(r"^(val|valid|validation|eval|test)_", "", metric)
     if plain != metric and is_known(loss, plain):
-        raise _error(f"no validator measures {metric}", f"Write {plain}: all metrics are of held-out records.")
+        raise _model_option_error(
+            f"no validator measures {metric}", f"Write {plain}: all metrics are of held-out records."
+        )
     is_of_a_loss = any(is_known(other, metric) for other in ("binary_crossentropy", "mean_squared_error"))
     if is_of_a_loss and (metric != "loss" if loss == "own" else not is_known(loss, metric)):
-        raise _error(
+        raise _model_option_error(
             f"no validator measures {metric} of a model with the loss {loss}", "Stop by the loss, or leave out `stop`."
         )
     if is_of_a_loss:
@@ -64,7 +72,8 @@ def require_measured(loss: str, metric: str) -> list[str]:
     return [f"no built-in trainer measures {metric}, so the task ends early unless the validators' own trainers do"]
 
 
-def _takes_the_mean(spec: Mapping[str, Any]) -> bool:
+def _uses_weighted_mean(spec: Mapping[str, Any]) -> bool:
+    """Return whether a task aggregates by plain FedAvg: the server step `fedavg` on a weighted mean of updates."""
     server, aggregation = spec["server"], spec["aggregation"]
     if not (isinstance(server, dict) and isinstance(aggregation, dict)):
         return False
@@ -72,5 +81,5 @@ def _takes_the_mean(spec: Mapping[str, Any]) -> bool:
     return server["step"] == "fedavg" and rule is not None and rule.weighted
 
 
-def _error(message: str, remedy: str) -> ModelError:
+def _model_option_error(message: str, remedy: str) -> ModelError:
     return ModelError(message, code="FL-MODEL-OPTION", remedy=remedy)

@@ -1,4 +1,4 @@
-"""A committed model of an earlier task as the initial model of a new one: `model: {from: TASK, number: N}`."""
+"""Warm start: use an earlier task's committed model as a new task's initial model (`model: {from: TASK}`)."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def fetch_model(ledger: FLLedger, reader: BlobReader, task: str, number: int | N
 
 
 def exists(task: str, fetch: Fetch | None) -> bool:
-    """Return whether a task exists, as far as fetching its initial model shows."""
+    """Return whether a task exists, by trying to fetch its initial model."""
     try:
         return fetch is not None and fetch(task, 0) is not None
     except FabricFLError:
@@ -42,12 +42,12 @@ def exists(task: str, fetch: Fetch | None) -> bool:
 
 
 def names_earlier_model(model: Field | None) -> bool:
-    """Return whether a task's field `model` has `from`."""
+    """Return whether a task file's `model` field has the key `from`, which starts from an earlier task's model."""
     return model is not None and model.is_mapping and "from" in dict(model.named(r".+", "the name of a field"))
 
 
 def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, DataSpec | None, Task]:
-    """Return the model that the field names, the terms in which it reads columns, and its task.
+    """Fetch the model that `model: {from: TASK}` names; return its description, data specification and task.
 
     Raises:
         TaskFileError: The field names no model that can be trained further.

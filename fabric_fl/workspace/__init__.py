@@ -1,1 +1,1 @@
-"""An organisation's local users, tables, drafts and approvals."""
+"""The workspace: an organisation's local store of users, data tables, draft questions, approvals and jobs."""

@@ -57,19 +57,29 @@ class OrganisationConnection(Protocol):
     """An organisation's connection to its gateway, with its blob stores and its record of spent privacy budgets."""
 
     @property
-    def msp_id(self) -> str: ...
+    def msp_id(self) -> str:
+        """The organisation's MSP ID."""
+        ...
 
     @property
-    def ledger(self) -> FLLedger: ...
+    def ledger(self) -> FLLedger:
+        """The client that queries the contract and submits transactions as this organisation."""
+        ...
 
     @property
-    def store(self) -> BlobStore: ...
+    def store(self) -> BlobStore:
+        """The organisation's own blob store, to which it publishes models and updates."""
+        ...
 
     @property
-    def reader(self) -> BlobReader: ...
+    def reader(self) -> BlobReader:
+        """The reader that fetches and verifies blobs from the organisations' stores."""
+        ...
 
     @property
-    def spending(self) -> Spending: ...
+    def spending(self) -> Spending:
+        """The organisation's record of how much of its privacy budgets is spent."""
+        ...
 
 
 @dataclass(frozen=True)
@@ -116,18 +126,19 @@ def retract(ledger: FLLedger, request_id: str) -> ActionResult[Motion]:
 
 
 def _motion_title(motion: Motion) -> str:
+    """Return a motion's kind and subject as a short title, such as "Suspend Org2MSP"."""
     return f"{motion.kind.capitalize()} " + (motion.subject if motion.kind == CANCEL else called(motion.subject))
 
 
 def issue(ledger: FLLedger, to: str, amount: int, request_id: str) -> ActionResult[Issue]:
-    """Agree to issue tokens; a majority of the consortium must agree."""
+    """Vote to issue new tokens to an organisation. They are issued once a majority of the consortium has voted."""
     record = ledger.issue(request_id, to, amount)
     state = "issued to " + called(to) if record.issued else "not issued yet"
     return ActionResult(f"{amount} tokens, agreed by " + organisations(record.votes) + ": " + state + ".", record)
 
 
 def vote_on_order(ledger: FLLedger, buyer: str, order: str, outcome: str) -> ActionResult[Order]:
-    """Vote to settle or to refund an order, and carry that out if a majority of the consortium has voted for it."""
+    """Vote to settle or to refund an order of compute, and do so if a majority of the consortium has voted for it."""
     ledger.vote_on_order(buyer, order, outcome)
     try:
         record = ledger.decide_order(buyer, order, outcome)
@@ -139,13 +150,13 @@ def vote_on_order(ledger: FLLedger, buyer: str, order: str, outcome: str) -> Act
 
 
 def order_sentence(order: Order) -> str:
-    """Return a sentence with an order's status."""
+    """Return a sentence with the status, buyer, provider and price of an order of compute."""
     status = f"Order {order.request_id} of " + called(order.buyer) + f" is {order.status}: "
     return status + f"{order.quantity} {order.service} of " + called(order.provider) + f" for {order.amount} tokens."
 
 
 def vote_on_offer(ledger: FLLedger, seller: str, offer: str, outcome: str) -> ActionResult[Offer]:
-    """Vote to settle or to cancel an offer that was taken, and carry that out if a majority has voted for it."""
+    """Vote to settle or to cancel an accepted sale of tokens, and do so if a majority has voted for it."""
     ledger.vote_on_offer(seller, offer, outcome)
     try:
         record = ledger.decide_offer(seller, offer, outcome)
@@ -267,7 +278,7 @@ def continue_task(
 
 
 def elect(ledger: FLLedger, task: str, validators: Sequence[str], q: int) -> ActionResult[Election]:
-    """Vote, as a validator of a task, for its validators from the next round on, and for their quorum `q`."""
+    """Vote, as a task's validator, on which organisations validate it from the next round on, and their quorum `q`."""
     record = ledger.elect(task, ledger.electorate(task).term, validators, q)
     present = ledger.electorate(task)
     same = sum((given.validators, given.q) == (record.validators, record.q) for given in present.votes)
@@ -279,8 +290,8 @@ def elect(ledger: FLLedger, task: str, validators: Sequence[str], q: int) -> Act
 def register(
     ledger: FLLedger, name: str, description: str = "", contact: str | None = None
 ) -> ActionResult[Participant]:
-    """Record the organisation on the ledger under the name that people know; repeating it changes nothing."""
-    _require_one_direction(name, description, contact)
+    """Register the organisation on the ledger with its display name; repeating the call changes nothing."""
+    _require_no_direction_marks(name, description, contact)
     record = ledger.register(name, description, contact)
     return ActionResult(f"{record.msp_id} takes part as {record.name}.", record)
 
@@ -289,12 +300,13 @@ def update_profile(
     ledger: FLLedger, name: str | None = None, description: str | None = None, contact: str | None = None
 ) -> ActionResult[Participant]:
     """Update the organisation's name, description or contact on the ledger; None leaves a field unchanged."""
-    _require_one_direction(name, description, contact)
+    _require_no_direction_marks(name, description, contact)
     record = ledger.update_profile(name=name, description=description, contact=contact)
     return ActionResult(f"{record.msp_id} takes part as {record.name}.", record)
 
 
-def _require_one_direction(*texts: str | None) -> None:
+def _require_no_direction_marks(*texts: str | None) -> None:
+    """Reject texts with invisible Unicode marks that change the direction of writing."""
     if any(map(is_direction_mark, "".join(filter(None, texts)))):
         raise FabricFLError(
             "the text has an invisible mark that changes the direction of writing",
@@ -310,13 +322,13 @@ def suspend(ledger: FLLedger) -> ActionResult[Participant]:
 
 
 def reinstate(ledger: FLLedger) -> ActionResult[Participant]:
-    """End a suspension that the organisation began itself."""
+    """Reactivate this organisation on the ledger, after it has suspended itself."""
     record = ledger.reinstate()
     return ActionResult(called(record.msp_id) + f" is {record.status}.", record)
 
 
 def withdraw(ledger: FLLedger, msp_id: str, private: Path | None, store: str) -> ActionResult[Participant]:
-    """End the organisation's participation for good; what it owns and has contributed stays.
+    """Withdraw the organisation from the consortium permanently. Its tokens and contributions stay on the ledger.
 
     Args:
         ledger: The ledger, accessed as the organisation.
@@ -344,7 +356,7 @@ def declare(
     *,
     in_subprocess: bool = False,
 ) -> ActionResult[Declaration]:
-    """Declare the data that the organisation trains on for a purpose: a keyed digest and its size, never the data.
+    """Declare on the ledger that a data file may be used for a purpose. Only a keyed digest and its size are sent.
 
     Args:
         connection: The connection of the organisation that owns the data.
@@ -376,7 +388,9 @@ def declare(
 def declare_approved(
     connection: OrganisationConnection, request: ApprovalRequest, private: Path | None, *, in_subprocess: bool = False
 ) -> None:
-    """Declare the table of an approval for the task's purpose. The previous declaration's last round is kept.
+    """Write the data declaration that an approval request needs to the ledger, if its task has a purpose.
+
+    The new declaration keeps the round limit (`last_round`) of the previous one.
 
     Args:
         connection: The connection of the organisation that owns the data.
@@ -409,7 +423,7 @@ def declare_approved(
 
 
 def revoke(ledger: FLLedger, purpose: str, number: int) -> ActionResult[Declaration]:
-    """Revoke a declaration for good: it is refused from now on, and the models it went into are marked."""
+    """Revoke a data declaration permanently. Tasks can no longer use it, and models trained on it get a warning."""
     record = ledger.revoke(purpose, number)
     return ActionResult(
         f"Declaration {number} for {purpose} is revoked.", record, tuple(after_revocation(ledger, record))
@@ -440,7 +454,9 @@ def set_budget(
 
 
 def forget_patient(ledger: FLLedger, private: Path, name: str) -> ActionResult[None]:
-    """Erase a patient from the stored data of earlier analyses. The reply does not repeat the name.
+    """Erase a patient from the local copies of tables that earlier analyses have left in the private folder.
+
+    The returned message does not repeat the patient's name.
 
     Args:
         ledger: The ledger, which says which tasks are running.

@@ -1,4 +1,4 @@
-"""Request an approval, and check it before joining a task. Pages, `approval` and `participant run` share this."""
+"""Request an approver's consent to sharing data for a task, and check that consent before the organisation joins."""
 
 from __future__ import annotations
 
@@ -59,16 +59,16 @@ class RunInputs:
     options: tuple[str, ...] = ()
 
     def basis(self, task: Task) -> ApprovalDigests:
-        """Return the digests of the task, the reading options and the data, which an approval covers."""
+        """Return the digests that an approval covers: of the task, the parsing options and the data."""
         return ApprovalDigests.of(task, self.data, self.holdout, self.reading)
 
     def stamps(self) -> list[tuple[int, int]]:
-        """Return values that change when the data is written or replaced."""
+        """Return the inode and change time of the data and holdout files, to detect later changes."""
         statuses = [path.stat() for path in (self.data, self.holdout) if isinstance(path, Path) and path.exists()]
         return [(status.st_ino, status.st_ctime_ns) for status in statuses]
 
     def require_unchanged(self, stamps: list[tuple[int, int]]) -> None:
-        """Reject data that has changed since `stamps`: what was read may differ from what was hashed.
+        """Raise if a data file has changed since `stamps` were taken, as what was read may not be what was hashed.
 
         Raises:
             ApprovalMissing: The data has changed.
@@ -77,7 +77,7 @@ class RunInputs:
             raise ApprovalMissing(f"{self.data} changed while it was read", remedy="Run the same command again.")
 
     def export(self) -> TableSketch | None:
-        """Return the sketch that recognises a newer export of the data; None unless it is a table in one file."""
+        """Return a sample of the table's row hashes, to recognise a newer export; None unless it is a table file."""
         is_table = self.data is not None and self.data.is_file() and not self.is_log and _is_table(self.data)
         return TableSketch.of(self.data, self.reading) if self.data is not None and is_table else None
 
@@ -98,7 +98,9 @@ class Examination:
 
 
 def examine(task: Task, inputs: RunInputs) -> Examination:
-    """Read the data, and rehearse the organisation's part in a task. Nothing is sent.
+    """Dry-run a task on local data; return a preview of what would be sent and the digests for an approval.
+
+    Nothing is sent.
 
     Raises:
         FabricFLError: The table does not fit, or was replaced while it was read.
@@ -160,7 +162,7 @@ def request_approval(
 
 
 def require_open(ledger: FLLedger, task: str) -> None:
-    """Reject a question that has expired, or whose task differs from its plan.
+    """Raise if the last day for joining a question has passed, or if its task differs from its published plan.
 
     Raises:
         PlanError: `participant run` would stop with it.
@@ -169,7 +171,7 @@ def require_open(ledger: FLLedger, task: str) -> None:
 
 
 def decline(ledger: FLLedger, task: str) -> str:
-    """Record on the ledger that this organisation declines. Return a sentence on what the others now know."""
+    """Record on the ledger that this organisation declines a task, and return a message for the user."""
     record = Question(ledger, task).current
     try:
         ledger.decline_task(record.id)
@@ -195,7 +197,7 @@ class ApprovalCheck:
         self._held: tuple[ApprovalDigests, TableSketch | None] | None = None
 
     def require(self, task: Task, load: Callable[[], object] = lambda: None) -> Decision | None:
-        """Return the approval for a task; None if the organisation needs none.
+        """Return the approval that covers a task and the local data, or raise; None if no approval is needed.
 
         Args:
             task: The task that the organisation is about to join.
@@ -221,10 +223,11 @@ class ApprovalCheck:
 
         consent = self._approvals.consent(name, is_needed=self._part.settings.approval, is_covered=is_covered)
         if not consent.allows:
-            raise self._missing(name, task, consent.decision)
+            raise self._missing_approval_error(name, task, consent.decision)
         return consent.decision if consent.answer is Answer.YES else None
 
-    def _missing(self, name: str, task: Task, latest: Decision | None) -> ApprovalMissing:
+    def _missing_approval_error(self, name: str, task: Task, latest: Decision | None) -> ApprovalMissing:
+        """Return the error that says that a task has no approval, or what has changed since it was approved."""
         asks = command_line("approval", "ask", name, *self._part.options)
         if latest is None:
             return ApprovalMissing(
@@ -250,11 +253,12 @@ def has_holdout(arrays: Path) -> bool:
 
 
 def _is_table(data: Path) -> bool:
+    """Return whether a data path is a table or a packed folder, and not a file of numpy arrays."""
     return data.is_dir() or not holds_arrays(data)
 
 
 def _joined_questions(ledger: FLLedger, me: str, question: str) -> list[str]:
-    """Return the other questions that this organisation has joined."""
+    """Return the titles of all questions that this organisation has joined, except the given one."""
     mine = {"participant": me}
     joined = {record.task for record in ledger.records(Join, mine)}
     joined |= {record.task for record in ledger.records(Masking, mine)}
@@ -263,6 +267,6 @@ def _joined_questions(ledger: FLLedger, me: str, question: str) -> list[str]:
 
 
 def _question_title(task: Task) -> str:
-    """Return a task's question; its name if it has none."""
+    """Return the question in a task's plan, in quotation marks; the task's name if it has no plan."""
     terms = terms_of(task.data)
     return name_of(task) if terms is None or terms.plan is None else f"“{terms.plan.question}”"

@@ -62,14 +62,14 @@ class ApprovalDigests:
         holdout: Path | float | None = None,
         reading: ReadingOptions | None = None,
     ) -> Self:
-        """Compute the digests for a task and the arguments of `participant run`."""
+        """Compute the digests that an approval covers, from a task, its data, its holdout and the parsing options."""
         kept = plain_digest(holdout) if isinstance(holdout, Path) else holdout
         match = {"reading": (reading or ReadingOptions()).to_json(), "holdout": kept}
-        return cls(plan_digest(task), _digest(match), "" if data is None else plain_digest(data))
+        return cls(plan_digest(task), _sha256_of_json(match), "" if data is None else plain_digest(data))
 
 
 def plan_digest(task: Task, *, is_first_formula: bool = False) -> str:
-    """Return the digest of what an approval says about a task: `ApprovalDigests.plan`.
+    """Return the digest that ties an approval to a task: of its plan for an analysis, otherwise of the whole task.
 
     Args:
         task: The task.
@@ -78,12 +78,12 @@ def plan_digest(task: Task, *, is_first_formula: bool = False) -> str:
     """
     terms = json.loads(task.data) if task.data else {}
     if "plan" not in terms or not (is_first_formula or _is_analysis(task)):
-        return _digest(task.to_json())
+        return _sha256_of_json(task.to_json())
     shared = {name: value for name, value in terms.items() if name not in ("counts", "scaling", "counted")}
     plan = {"data": shared, "trainers": list(task.trainers), "masked": task.masking is not None}
     if task.masking is not None and task.masking.groups > 1 and not is_first_formula:  # Smaller groups reveal more.
         plan["groups"] = task.masking.groups
-    return _digest(plan)
+    return _sha256_of_json(plan)
 
 
 @dataclass(frozen=True)
@@ -116,21 +116,21 @@ class Statement:
 
     @classmethod
     def from_json(cls, fields: Mapping[str, Any]) -> Self:
-        """Rebuild a statement from the JSON form of `asdict`."""
+        """Rebuild the text for an approver from the JSON object that `dataclasses.asdict` made of it."""
         texts = {name: tuple(fields[name]) for name in ("plan", "match", "stays", "leaves", "known", "earlier")}
         return cls(**{**fields, **texts, "learn": tuple((who, what) for who, what in fields["learn"])})
 
     def changes(self, before: Statement) -> tuple[str, ...]:
-        """Return what a newer export changes: how many records more or fewer, and each sentence that is new."""
+        """Return how this approval text differs from an earlier one: the change in records, and each new sentence."""
         more = (self.records or 0) - (before.records or 0)
-        known = set(before._compared())
-        changed = [text for text in self._compared() if text not in known]
+        known = set(before._comparable_sentences())
+        changed = [text for text in self._comparable_sentences() if text not in known]
         if more:
             changed.insert(0, f"{thousands(abs(more))} {'more' if more > 0 else 'fewer'} records.")
         return tuple(changed) or ("Some values, in as many records.",)
 
-    def _compared(self) -> Iterator[str]:
-        """Yield the sentences that stay the same if a newer export only has more records."""
+    def _comparable_sentences(self) -> Iterator[str]:
+        """Yield the approval text's sentences without record counts, so that two versions can be compared."""
         yield from (*self.plan, *self.match, *self.leaves, *self.known, *self.earlier)
         yield from (re.sub(r"\d+(?:\s\d{3})*", "…", text) for text in self.stays)
         yield from (f"{who}: {what}" for who, what in self.learn)
@@ -147,7 +147,7 @@ def statement(
     reading: ReadingOptions | None = None,
     earlier: Sequence[str] = (),
 ) -> Statement:
-    """Put what an organisation is asked to approve into sentences.
+    """Build the text that an approver reads: what a task computes, what is sent, and who can learn what from it.
 
     Args:
         task: The task, or that of its initial counts.
@@ -168,7 +168,7 @@ def statement(
     elif file:
         about += f" The examples in {file} are prepared."
     learnt = [
-        (who, (_pair_clause(task, member) if who == TWO else "") or clause)
+        (who, (_colluding_pair_clause(task, member) if who == TWO else "") or clause)
         for who, clause in who_learns(task, member, masked_tasks)
     ]
     across_tasks = [named(clause, names, ids=False) for who, clause in learnt if who == SEVERAL]
@@ -179,49 +179,61 @@ def statement(
     )
     warnings = () if preview is None else preview.warnings
     return Statement(
-        title=f"May {names.get(member, member)} take part in {_title(task)}",
+        title=f"May {names.get(member, member)} take part in {_quoted_question(task)}",
         about=named(about, names, ids=False),
         plan=tuple(_plan_sentences(task, names.get(task.sponsor, task.sponsor))),
         match=tuple(_mapping_sentences(reading or ReadingOptions())),
-        stays=tuple(_what_stays(task, preview)),
-        leaves=tuple(_what_is_sent(task, member, preview)),
+        stays=tuple(_sentences_on_data_kept(task, preview)),
+        leaves=tuple(_sentences_on_data_sent(task, member, preview)),
         known=tuple(_what_members_learn(task, preview)),
-        learn=tuple(_exposure(task, [(who, named(clause, names, ids=False)) for who, clause in learnt], preview)),
-        earlier=(*(joined or ["No earlier question used your records."]), *map(_sentence, across_tasks), *warnings),
+        learn=tuple(
+            _who_could_learn_what(task, [(who, named(clause, names, ids=False)) for who, clause in learnt], preview)
+        ),
+        earlier=(
+            *(joined or ["No earlier question used your records."]),
+            *map(_capitalise_and_add_full_stop, across_tasks),
+            *warnings,
+        ),
         records=None if preview is None else preview.records,
     )
 
 
-def _pair_clause(task: Task, member: str) -> str:
-    """Return which two members could together read this organisation's update; "" unless its group has three."""
+def _colluding_pair_clause(task: Task, member: str) -> str:
+    """Return a clause naming the two members who could together unmask this organisation's update.
+
+    Return "" unless its masking group has exactly three members.
+    """
     others = [other for group in task.groups if member in group for other in group if other != member]
     return all_of(others) + " together can read what you send" if len(others) == MIN_GROUP_SIZE - 1 else ""
 
 
-def _title(task: Task) -> str:
-    """Return a task's question, or else its name, quoted so that it can end the approval's title."""
+def _quoted_question(task: Task) -> str:
+    """Return the question in a task's plan, or else the task's name, in quotes and with a final question mark."""
     plan = DataSpec.from_text(task.data).plan if task.data else None
     title = name_of(task) if plan is None else plan.question
     return f"“{title}”" if title.endswith("?") else f"“{title}”?"
 
 
 def _is_analysis(task: Task) -> bool:
-    """Return whether a task is an analysis, or its initial counts: one approval covers both."""
+    """Return whether a task is a statistical analysis, or collects the initial counts for one."""
     return bool(kind_of(planned_kind(task)).results)
 
 
 def _plan_sentences(task: Task, sponsor: str) -> Iterator[str]:
-    """Yield what the organisation is asked, and how it is to be computed."""
+    """Yield sentences for an approver about a task's question, its patients, and how the result is computed."""
     terms = DataSpec.from_text(task.data) if task.data else None
     if terms is not None and terms.plan is not None:
         yield f"The question is: {terms.plan.question}"
-        yield from map(_sentence, filter(None, [correction_clause(terms.plan), horizon_clause(terms, terms.plan)]))
+        yield from map(
+            _capitalise_and_add_full_stop,
+            filter(None, [correction_clause(terms.plan), horizon_clause(terms, terms.plan)]),
+        )
         if terms.plan.population is not None:
-            yield _sentence(f"The patients are: {terms.plan.population.name}")
+            yield _capitalise_and_add_full_stop(f"The patients are: {terms.plan.population.name}")
         if terms.plan.trial:
-            yield _sentence(f"{as_words(terms.plan.about)} was randomised")
+            yield _capitalise_and_add_full_stop(f"{as_words(terms.plan.about)} was randomised")
         if terms.plan.curves:
-            yield _sentence(curves_clause(terms, terms.plan))
+            yield _capitalise_and_add_full_stop(curves_clause(terms, terms.plan))
         if terms.plan.message:
             yield f"Message from {sponsor}: {terms.plan.message}"
     if terms is not None and task.model.kind == COUNTS:
@@ -231,7 +243,8 @@ def _plan_sentences(task: Task, sponsor: str) -> Iterator[str]:
     yield from sentences(task.to_json(), readers=False)
 
 
-def _what_stays(task: Task, preview: DisclosurePreview | None) -> Iterator[str]:
+def _sentences_on_data_kept(task: Task, preview: DisclosurePreview | None) -> Iterator[str]:
+    """Yield sentences for an approver about the data that never leave the organisation."""
     if task.crossing is None:
         yield "All your records. None of them is sent."
     else:
@@ -241,7 +254,7 @@ def _what_stays(task: Task, preview: DisclosurePreview | None) -> Iterator[str]:
     if preview.unread:
         more = len(preview.unread) - _MAX_LISTED_COLUMNS
         shown = listed([*preview.unread[:_MAX_LISTED_COLUMNS], *[f"{more} more"] * (more > 0)])
-        yield _sentence(f"Columns that this question does not use: {shown}")
+        yield _capitalise_and_add_full_stop(f"Columns that this question does not use: {shown}")
     if preview.schema.group is not None:
         group = preview.schema.group.name
         yield f"The column {group}, which only keeps each person's records together."
@@ -249,9 +262,10 @@ def _what_stays(task: Task, preview: DisclosurePreview | None) -> Iterator[str]:
         yield f"{thousands(preview.held_out)} held-out records, which test the model. No model is trained on them."
 
 
-def _what_is_sent(task: Task, member: str, preview: DisclosurePreview | None) -> Iterator[str]:
+def _sentences_on_data_sent(task: Task, member: str, preview: DisclosurePreview | None) -> Iterator[str]:
+    """Yield sentences for an approver about the counts, totals, updates and metrics that the organisation sends."""
     if task.crossing is not None:
-        yield from _what_linked_sends(preview)
+        yield from _sentences_on_linked_data_sent(preview)
         return
     if preview is not None and preview.counts:
         protection = (
@@ -266,11 +280,11 @@ def _what_is_sent(task: Task, member: str, preview: DisclosurePreview | None) ->
         first = DataSpec.from_text(task.data or "").schema.columns[0].name
         yield f"Once: counts, such as how many of your records have a value in {first}."
     if task.model.kind == COUNTS and _is_analysis(task):
-        yield f"After that, in each round until the result is available: {_totals(task)}."
+        yield f"After that, in each round until the result is available: {_totals_phrase(task)}."
     elif task.model.kind == COUNTS:
         yield "Nothing else. The model that follows needs a separate approval."
     elif kind_of(task.model.kind).results:
-        yield f"In each round: {_totals(task)}."
+        yield f"In each round: {_totals_phrase(task)}."
     else:
         numbers = thousands(task.model.size // 4)
         yield f"In each round: an update of the model, about {numbers} numbers that are computed from your records."
@@ -300,7 +314,8 @@ def _what_is_sent(task: Task, member: str, preview: DisclosurePreview | None) ->
         yield f"Noise hides single records. It is paid from your privacy budget for {task.purpose}."
 
 
-def _what_linked_sends(preview: DisclosurePreview | None) -> Iterator[str]:
+def _sentences_on_linked_data_sent(preview: DisclosurePreview | None) -> Iterator[str]:
+    """Yield sentences for an approver about what a party of a linked (vertical) analysis sends."""
     if preview is not None:
         columns = listed([column.name for column in preview.schema.columns])
         yield f"The values of every record in {columns}, encrypted."
@@ -308,8 +323,8 @@ def _what_linked_sends(preview: DisclosurePreview | None) -> Iterator[str]:
     yield "Encrypted messages with which the four organisations compute the result."
 
 
-def _totals(task: Task) -> str:
-    """Return what an analysis adds up, with an example in terms of its own outcome."""
+def _totals_phrase(task: Task) -> str:
+    """Return a phrase that describes the totals that an analysis sends, with an example about its outcome column."""
     schema = DataSpec.from_text(task.data or "").schema
     is_number = isinstance(schema.column(schema.target), Number)
     example = f"the sum of {schema.target}" if is_number else f"how many have each value of {schema.target}"
@@ -317,6 +332,7 @@ def _totals(task: Task) -> str:
 
 
 def _what_members_learn(task: Task, preview: DisclosurePreview | None) -> Iterator[str]:
+    """Yield sentences for an approver about what every member of the consortium learns from a task."""
     if task.model.kind == COUNTS:
         yield "How the values of each column are spread among the records of all who take part."
     if task.crossing is not None:
@@ -335,17 +351,18 @@ def _what_members_learn(task: Task, preview: DisclosurePreview | None) -> Iterat
         yield f"That this table may be used for {task.purpose}, and how many records it has. This is declared now."
 
 
-def _exposure(
+def _who_could_learn_what(
     task: Task, learnt: Sequence[tuple[str, str]], preview: DisclosurePreview | None
 ) -> Iterator[tuple[str, str]]:
-    yield OTHERS, " ".join(_sentence(clause) for who, clause in learnt if who == SINGLE)
+    """Yield (who, what they could learn) for one member, colluding members, a patient's acquaintance and outsiders."""
+    yield OTHERS, " ".join(_capitalise_and_add_full_stop(clause) for who, clause in learnt if who == SINGLE)
     few = [] if preview is None else preview.small_groups
     small = ""
     if few:
         more = f", and {thousands(len(few) - _MAX_GROUPS)} more such groups" if len(few) > _MAX_GROUPS else ""
         small = f"Some of what you send describes few of your people: {'; '.join(map(str, few[:_MAX_GROUPS]))}{more}."
         small += " To avoid this, ask the creator for a question with fewer of these columns."
-    two = [_sentence(clause) for who, clause in learnt if who == TWO]
+    two = [_capitalise_and_add_full_stop(clause) for who, clause in learnt if who == TWO]
     two += [f"{ANY_TWO}."] * (task.crossing is not None)
     yield TOGETHER, " ".join((*two, *[small] * bool(small))) or "No more than each of them separately."
     among = "With expert knowledge, whether this person is in the data."
@@ -359,6 +376,7 @@ def _exposure(
 
 
 def _mapping_sentences(reading: ReadingOptions) -> Iterator[str]:
+    """Yield sentences that say how a table's columns, units and values are mapped to the task's schema."""
     for header, column in (
         (header, each) for header, said in reading.columns.items() for each in mapping_targets(said)
     ):
@@ -381,9 +399,9 @@ def _mapping_sentences(reading: ReadingOptions) -> Iterator[str]:
     yield from (f"{capitalised(meaning)}." for meaning in reading.meanings_of_answers.values())
 
 
-def _sentence(text: str) -> str:
+def _capitalise_and_add_full_stop(text: str) -> str:
     return capitalised(text).rstrip(".") + "."
 
 
-def _digest(value: object) -> str:
+def _sha256_of_json(value: object) -> str:
     return hashlib.sha256(json.dumps(value, sort_keys=True, ensure_ascii=False).encode()).hexdigest()

@@ -97,12 +97,12 @@ class ApprovalRequest:
 
     @property
     def digest(self) -> str:
-        """Return the page's digest, 64 hex digits, as the ledger gets it."""
+        """The HMAC-SHA256, in hex, of the text to approve and the digests it covers. Joining puts it on the ledger."""
         page = json.dumps([asdict(self.statement), asdict(self.basis)], sort_keys=True, ensure_ascii=False)
         return hmac.new(bytes.fromhex(self.secret), page.encode(), hashlib.sha256).hexdigest()
 
     def challenge(self, number: str, *, newer: bool = False) -> bytes:
-        """Return what a passkey signs to approve exactly this page.
+        """Return the WebAuthn challenge that an approver's passkey signs to approve exactly this request.
 
         Args:
             number: A random number of this approval.
@@ -112,14 +112,17 @@ class ApprovalRequest:
         return hashlib.sha256("\n".join(lines).encode()).digest()
 
     def is_about(self, task: Task) -> bool:
-        """Return whether this request is about a task, by the formula with which the request was made.
+        """Return whether this request was made for the given task, by comparing the digests of their plans.
 
-        Only requests of the first formula have no `hands`.
+        Requests from earlier versions, which have no `hands`, are compared by the digest formula of those versions.
         """
         return self.basis.plan == plan_digest(task, is_first_formula=not self.hands)
 
     def involves(self, who: Actor) -> Actor | None:
-        """Return a person who had a hand in this request and could be `who`; None if `who` is a second person."""
+        """Return a person who prepared this request and may be `who`; None if `who` is independent of it.
+
+        This enforces the two-person rule. A person who made the invitation link of `who` could be acting as `who`.
+        """
         return next((hand for hand in self.hands or (Actor(self.by),) if who.may_be(hand)), None)
 
 
@@ -148,7 +151,10 @@ class Decision:
     proof: Mapping[str, str] | None = None
 
     def covers(self, basis: ApprovalDigests, export: TableSketch | None = None) -> bool:
-        """Return whether this lets the organisation take part with a table."""
+        """Return whether this is an approval of the given plan, parsing options and table, or of an older export.
+
+        An older export of the table counts only if the approver has also approved newer ones.
+        """
         approved, earlier = self.asked.basis, self.asked.export
         is_newer = self.newer and export is not None and earlier is not None and export.continues(earlier)
         return self.what == APPROVED and basis == (replace(approved, table=basis.table) if is_newer else approved)
@@ -172,7 +178,7 @@ class Consent:
 
     @property
     def allows(self) -> bool:
-        """Whether data may be sent."""
+        """Whether the organisation may send data: an approval was given, or none is needed."""
         return self.answer in (Answer.YES, Answer.NOT_NEEDED)
 
 
@@ -195,33 +201,34 @@ class Approvals:
         contributors: Iterable[Actor] = (),
         export: TableSketch | None = None,
     ) -> ApprovalRequest:
-        """Request a decision about a page. It replaces an earlier request that is still open."""
+        """Store a request for an approver to approve a task's disclosure text; it replaces the earlier request."""
         requester, known = Actor.of(by), self.latest_request(task)
         involved = [*contributors, requester]
         if known is not None and known.basis.table == basis.table:  # asking again does not remove anyone
             involved[:0] = known.hands or (Actor(known.by),)
-        request = ApprovalRequest(task, statement, basis, requester.name, _now(), secrets.token_hex(32))
+        request = ApprovalRequest(task, statement, basis, requester.name, _utc_now_text(), secrets.token_hex(32))
         if known is not None and (known.statement, known.basis) == (statement, basis):
             request = known
         else:
             self._users.log(requester.name, f"asked for an approval of {task}")
         request = replace(request, declares=declares, hands=tuple(dict.fromkeys(involved)), export=export)
-        _write(self._folder(task) / "asked.json", asdict(request))
+        _write_private_json(self._task_folder(task) / "asked.json", asdict(request))
         return request
 
     def latest_request(self, task: str) -> ApprovalRequest | None:
-        """Return the latest request for a question; None if there is none."""
-        file = self._folder(task) / "asked.json"
-        return _request_from_json(_read(file)) if file.exists() else None
+        """Return the latest approval request for a question; None if there is none."""
+        file = self._task_folder(task) / "asked.json"
+        return _approval_request_from_json(_read_json_object(file)) if file.exists() else None
 
     def decisions(self, task: str) -> list[Decision]:
-        """Return the decisions about a question, newest first."""
+        """Return all approvals, refusals and withdrawals that approvers have made for a question, newest first."""
         return [
-            _decision_from_json(_read(file)) for file in sorted(self._folder(task).glob("[0-9]*.json"), reverse=True)
+            _decision_from_json(_read_json_object(file))
+            for file in sorted(self._task_folder(task).glob("[0-9]*.json"), reverse=True)
         ]
 
     def consent(self, task: str, *, is_needed: bool, is_covered: Callable[[Decision], bool]) -> Consent:
-        """Return whether the organisation may take part. Pages, commands and programs all ask this.
+        """Return whether approvers let the organisation join a task: yes, no, not yet, or no approval is needed.
 
         A refusal or a withdrawal always counts, and ends all earlier approvals.
 
@@ -240,28 +247,28 @@ class Approvals:
         return Consent(Answer.NOT_YET if is_needed else Answer.NOT_NEEDED, next(iter(decisions), None))
 
     def consent_to(self, request: ApprovalRequest) -> Consent:
-        """Return the answer to a request."""
+        """Return whether an approval request is approved, declined or still open, with the decision behind that."""
         return self.consent(
             request.task, is_needed=True, is_covered=lambda each: each.covers(request.basis, request.export)
         )
 
     def approval_for(self, task: str, basis: ApprovalDigests) -> Decision | None:
-        """Return the approval of exactly this plan and table, if it still counts."""
+        """Return the approval in force for exactly these digests of plan, options and table; None without one."""
         consent = self.consent(task, is_needed=True, is_covered=lambda each: each.covers(basis))
         return consent.decision if consent.allows else None
 
     def current_approval(self, task: str) -> Decision | None:
-        """Return the latest decision if it is an approval."""
+        """Return the approvers' latest decision about a task if it is an approval, otherwise None."""
         consent = self.consent(task, is_needed=True, is_covered=lambda _: True)
         return consent.decision if consent.allows else None
 
     def refusal(self, task: str) -> Decision | None:
-        """Return the latest decision if it is a refusal or a withdrawal."""
+        """Return the approvers' latest decision about a task if it is a refusal or a withdrawal, otherwise None."""
         consent = self.consent(task, is_needed=False, is_covered=lambda _: True)
         return None if consent.allows else consent.decision
 
     def require_no_refusal(self, task: str) -> None:
-        """Stop anything that is about to send data for a question which an approver has declined.
+        """Raise if an approver has declined a task or withdrawn its approval, so that no data is sent for it.
 
         Raises:
             ApprovalMissing: It names the approver and the reason.
@@ -291,7 +298,7 @@ class Approvals:
         proof: Mapping[str, str] | None = None,
         declare: Callable[[ApprovalRequest], None] | None = None,
     ) -> Decision:
-        """Approve a page.
+        """Record an approver's approval of a task's latest request, and return the decision.
 
         Args:
             task: The question.
@@ -313,11 +320,15 @@ class Approvals:
             raise ApprovalError("this signature was used before")
         if declare is not None and request.declares is not None:
             declare(request)
-        return self._decide(Decision(APPROVED, request, approver.name, how, _now(), newer=newer, proof=proof))
+        return self._store_and_log_decision(
+            Decision(APPROVED, request, approver.name, how, _utc_now_text(), newer=newer, proof=proof)
+        )
 
     def decline(self, task: str, digest: str, who: str, how: str, why: str) -> Decision:
-        """Decline a request, with the reason `why`."""
-        return self._decide(Decision(REFUSED, self.require_request(task, digest), who, how, _now(), _reason(why)))
+        """Record that an approver declines a task's latest request, with the reason `why`, and return the decision."""
+        return self._store_and_log_decision(
+            Decision(REFUSED, self.require_request(task, digest), who, how, _utc_now_text(), _checked_reason(why))
+        )
 
     def withdraw(self, task: str, who: str, how: str, why: str) -> Decision:
         """Withdraw an approval, so that nothing more is sent for this question.
@@ -328,11 +339,13 @@ class Approvals:
         given = self.current_approval(task)
         if given is None:
             raise ApprovalError(f"nothing is approved for {task}", remedy="There is nothing to withdraw.")
-        return self._decide(replace(given, what=WITHDRAWN, who=who, how=how, at=_now(), why=_reason(why), proof=None))
+        return self._store_and_log_decision(
+            replace(given, what=WITHDRAWN, who=who, how=how, at=_utc_now_text(), why=_checked_reason(why), proof=None)
+        )
 
     def approvers(self, request: ApprovalRequest) -> list[str]:
-        """Return the colleagues who could approve a request on the page."""
-        return [each.name for each in self._approvers() if request.involves(each) is None]
+        """Return the names of the approvers who have a passkey and did not help to prepare this request."""
+        return [each.name for each in self._approvers_with_passkey() if request.involves(each) is None]
 
     def objection(self, request: ApprovalRequest, who: Actor, how: str) -> ApprovalError | None:
         """Return why a person cannot approve a request; None if they can.
@@ -342,7 +355,7 @@ class Approvals:
         """
         hand, others = request.involves(who), self.approvers(request)
         hands = request.hands or (Actor(request.by),)
-        has_second = any(not any(map(each.is_same, hands)) for each in self._approvers())
+        has_second = any(not any(map(each.is_same, hands)) for each in self._approvers_with_passkey())
         if hand is None or not (has_second or how == BY_PASSKEY):
             return None
         if how == BY_PASSKEY and not any(each.id.startswith(CERTIFICATE) for each in hands):
@@ -354,26 +367,33 @@ class Approvals:
         return ApprovalError(message, remedy=f"{remedy} Or ask another administrator for a new link.")
 
     def require_approvals(self, by: Actor) -> None:
-        """Let the organisation take part only with an approval from now on."""
+        """Turn on the setting that the organisation joins a task only after an approver has approved it."""
         set_approval_required(self._workspace.profile, required=True)
-        self._ending.unlink(missing_ok=True)
+        self._optional_proposal_file.unlink(missing_ok=True)
         self._users.mark_set_up()
         self._users.notify(by, "made approvals required")
 
     def propose_ending(self, by: Actor) -> None:
-        """Make approvals optional once an approver confirms it; at once if no second person could."""
+        """Propose to make approvals optional, which an approver must then confirm.
+
+        It takes effect at once if the proposer has logged in with a certificate and the organisation has no approver.
+        """
         self._users.mark_set_up()
         if not is_approval_required(self._workspace.profile):
             return
-        if by.id.startswith(CERTIFICATE) and not self._approvers():
-            self._end(by, "made approvals optional")
+        if by.id.startswith(CERTIFICATE) and not self._approvers_with_passkey():
+            self._make_approvals_optional(by, "made approvals optional")
             return
-        _write(self._ending, asdict(by))
+        _write_private_json(self._optional_proposal_file, asdict(by))
         self._users.notify(by, "proposed to make approvals optional")
 
     def ending_proposed_by(self) -> Actor | None:
-        """Return who waits for an approver's confirmation that approvals become optional."""
-        return Actor.from_json(_read(self._ending)) if self._ending.exists() else None
+        """Return the person whose proposal to make approvals optional awaits confirmation; None if there is none."""
+        return (
+            Actor.from_json(_read_json_object(self._optional_proposal_file))
+            if self._optional_proposal_file.exists()
+            else None
+        )
 
     def decide_ending(self, by: Actor, *, confirms: bool) -> None:
         """Confirm or decline the proposal to make approvals optional.
@@ -385,28 +405,29 @@ class Approvals:
         if proposer is None:
             raise ApprovalError("no administrator has proposed to make approvals optional")
         if not confirms:
-            self._ending.unlink(missing_ok=True)
+            self._optional_proposal_file.unlink(missing_ok=True)
             self._users.notify(by, "kept approvals required")
         elif by.may_be(proposer) or proposer.may_be(by):
             remedy = f"Ask an approver who neither gave {proposer.name} a link nor got one from them."
             raise ApprovalError("making approvals optional takes a second person", remedy=remedy)
         else:
-            self._end(by, f"confirmed {proposer.name}'s proposal: approvals are optional")
+            self._make_approvals_optional(by, f"confirmed {proposer.name}'s proposal: approvals are optional")
 
-    def _end(self, by: Actor, did: str) -> None:
+    def _make_approvals_optional(self, by: Actor, did: str) -> None:
         set_approval_required(self._workspace.profile, required=False)
-        self._ending.unlink(missing_ok=True)
+        self._optional_proposal_file.unlink(missing_ok=True)
         self._users.notify(by, did)
 
     @property
-    def _ending(self) -> Path:
+    def _optional_proposal_file(self) -> Path:
+        """The file that holds an open proposal to make approvals optional."""
         return self._workspace.root / "approvals-optional.json"
 
-    def _approvers(self) -> list[Actor]:
+    def _approvers_with_passkey(self) -> list[Actor]:
         return [each.actor for each in self._users.colleagues() if each.can_approve]
 
     def require_request(self, task: str, digest: str | None = None) -> ApprovalRequest:
-        """Return the latest request for a question, and reject the digest of an earlier page.
+        """Return a task's latest approval request; raise if there is none, or if it does not have the given digest.
 
         Raises:
             ApprovalError: Nobody has asked, or the page has changed.
@@ -423,22 +444,23 @@ class Approvals:
         newest = next(iter(self.decisions(request.task)), None)
         return newest is not None and newest.asked.digest == request.digest
 
-    def _decide(self, decision: Decision) -> Decision:
+    def _store_and_log_decision(self, decision: Decision) -> Decision:
         task = decision.asked.task
         with open_private(self._workspace.approvals / ".lock") as lock:
             portability.lock(lock, wait=True)
-            _write(self._folder(task) / f"{len(self.decisions(task)) + 1:06}.json", asdict(decision))
+            _write_private_json(self._task_folder(task) / f"{len(self.decisions(task)) + 1:06}.json", asdict(decision))
         self._users.log(decision.who, f"{decision.what}: {task}, {decision.how}")
         return decision
 
-    def _folder(self, task: str) -> Path:
+    def _task_folder(self, task: str) -> Path:
+        """Return the folder with a task's approval request and decisions; reject an invalid task ID."""
         if not _TASK.fullmatch(task):
             raise ApprovalError(f"{task!r} is not a question", remedy="`fabric-fl task list` shows the tasks.")
         return self._workspace.approvals / task
 
 
 def is_approval_required(profile: Path) -> bool:
-    """Return whether an organisation takes part only with an approval, as its participant.json says."""
+    """Return whether an organisation's participant.json requires an approver's consent before it joins a task."""
     from hlf.profile import ParticipantFile
 
     return ParticipantFile.load(profile / "participant.json").approval
@@ -464,30 +486,31 @@ def set_approval_required(profile: Path, *, required: bool) -> None:
         ) from error
 
 
-def _now() -> str:
+def _utc_now_text() -> str:
     return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d %H:%M")
 
 
-def _reason(why: str) -> str:
+def _checked_reason(why: str) -> str:
+    """Return an approver's reason with single spaces and at most 500 characters; reject an empty one."""
     why = " ".join(why.split())[:_MAX_REASON_LENGTH]
     if not why:
         raise ApprovalError("a reason is missing", remedy="Give a reason. Only your organisation can read it.")
     return why
 
 
-def _write(file: Path, fields: dict[str, Any]) -> None:
+def _write_private_json(file: Path, fields: dict[str, Any]) -> None:
     file.parent.mkdir(mode=0o700, exist_ok=True)
     write_atomically(file, json.dumps(fields, indent=1, ensure_ascii=False) + "\n", mode=PRIVATE, durable=True)
 
 
-def _read(file: Path) -> dict[str, Any]:
+def _read_json_object(file: Path) -> dict[str, Any]:
     try:
         return dict(json.loads(file.read_text(encoding="utf-8")))
     except (OSError, ValueError) as error:
         raise ApprovalError(f"{file} cannot be read: {error}", remedy="Restore it from a backup.") from error
 
 
-def _request_from_json(fields: dict[str, Any]) -> ApprovalRequest:
+def _approval_request_from_json(fields: dict[str, Any]) -> ApprovalRequest:
     declares = fields.get("declares")
     if declares is not None:
         declares = PendingDeclaration(**declares | {"reading": reading_of(declares["reading"])})
@@ -498,4 +521,5 @@ def _request_from_json(fields: dict[str, Any]) -> ApprovalRequest:
 
 
 def _decision_from_json(fields: dict[str, Any]) -> Decision:
-    return Decision(**fields | {"asked": _request_from_json(fields["asked"])})
+    """Rebuild an approver's stored `Decision`, with the request that it answers, from its JSON object."""
+    return Decision(**fields | {"asked": _approval_request_from_json(fields["asked"])})

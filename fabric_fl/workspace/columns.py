@@ -1,4 +1,4 @@
-"""Draft a schema from the beginning of a table, which is never stored."""
+"""Draft a schema from the first rows of a table that a user has chosen in the browser, without storing the table."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
     """
     if len(content) >= MAX_BYTES and not is_workbook(content[:8]):
         content = content[: content.rfind(b"\n") + 1]  # without the row that was cut
-    with _in_memory(content) as table:
+    with _temporary_path_for(content) as table:
         try:
             headers = headers_of(table)
             if not target:
@@ -53,8 +53,8 @@ def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
 
 
 @contextmanager
-def _in_memory(content: bytes) -> Iterator[Path]:
-    """Give a file's content a path, on Linux without writing it anywhere."""
+def _temporary_path_for(content: bytes) -> Iterator[Path]:
+    """Yield a path from which these bytes can be read: an in-memory file on Linux, otherwise a temporary file."""
     if not hasattr(os, "memfd_create"):
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             path = Path(folder, "table")

@@ -1,4 +1,4 @@
-"""The reading options that a person has confirmed with `data match`, which later commands then need not be given."""
+"""Save, per task, the column mapping and parsing options confirmed with `data match`, for later commands to reuse."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 
 class ConfirmedMatch:
-    """How an organisation reads its table for one task, and any other table with the same headers.
+    """The column mapping and parsing options that a user confirmed for one task, for tables with the same headers.
 
     Args:
         workspace: The organisation's workspace.
@@ -31,12 +31,16 @@ class ConfirmedMatch:
 
     @property
     def _file(self) -> Path:
+        """The path of the file in which the task's confirmed column mapping is saved."""
         return self._workspace.jobs / f"{self._name}.confirmed"
 
     def save(self, table: Path, schema: Schema, reading: ReadingOptions) -> None:
-        """Store the options. Answers that are only about this table, such as its hidden rows, hold for no other."""
+        """Save a table's confirmed column mapping and parsing options, with the table's headers and digest.
+
+        Answers that concern only this file, such as those about its hidden rows, are not reused for another table.
+        """
         fields = {
-            "headers": _headers(table, reading),
+            "headers": _sorted_table_headers(table, reading),
             "digest": plain_digest(table),
             "same": reading.to_json(),
             "other": reading.for_another_table(schema).to_json(),
@@ -44,25 +48,32 @@ class ConfirmedMatch:
         write_atomically(self._file, json.dumps(fields, ensure_ascii=False), mode=PRIVATE)
 
     def forget(self) -> None:
-        """Delete the stored options."""
+        """Delete the column mapping and parsing options that were saved for the task."""
         self._file.unlink(missing_ok=True)
 
     def complete(self, table: Path, given: ReadingOptions) -> ReadingOptions:
-        """Return the given options with the confirmed ones added; unchanged if the table has other headers."""
+        """Return the `given` parsing options with the saved ones added; unchanged if the table has other headers."""
         with suppress(OSError, ValueError, KeyError, TypeError, FabricFLError):  # Reading the table names its faults.
             fields = json.loads(self._file.read_text(encoding="utf-8"))
-            other = _merged(reading_of(fields["other"]), given)
-            if _headers(table, other) == fields["headers"]:
-                return _merged(reading_of(fields["same"]), given) if plain_digest(table) == fields["digest"] else other
+            other = _merge_reading_options(reading_of(fields["other"]), given)
+            if _sorted_table_headers(table, other) == fields["headers"]:
+                return (
+                    _merge_reading_options(reading_of(fields["same"]), given)
+                    if plain_digest(table) == fields["digest"]
+                    else other
+                )
         return given
 
 
-def _headers(table: Path, reading: ReadingOptions) -> list[str]:
+def _sorted_table_headers(table: Path, reading: ReadingOptions) -> list[str]:
     return sorted(column.header for column in sample_columns(table, reading, 0))
 
 
-def _merged(confirmed: ReadingOptions, given: ReadingOptions) -> ReadingOptions:
-    """Return both options together. A column that is given another header loses what was confirmed about it."""
+def _merge_reading_options(confirmed: ReadingOptions, given: ReadingOptions) -> ReadingOptions:
+    """Merge the saved options for parsing a table with newly given ones, which take precedence.
+
+    A column that is now mapped to another header loses all that was saved about it.
+    """
     moved = {
         column_of(meaning)
         for header, said in given.columns.items()

@@ -61,7 +61,7 @@ class DisclosurePreview:
 def preview_disclosure(
     task: Task, terms: DataSpec, file: Path, holdout: float | None, reading: ReadingOptions, settings: ParticipantFile
 ) -> DisclosurePreview:
-    """Read a table as `participant run` would, and return what it would send.
+    """Read a table as `participant run` would, and return a preview of what the organisation would disclose.
 
     Args:
         task: The task, or that of its initial counts.
@@ -117,7 +117,7 @@ def preview_disclosure(
 
 
 def _rare_category_warnings(groups: Sequence[SmallGroup], schema: Schema) -> Iterator[str]:
-    """Yield in which categories the organisation has one to four people, and how to keep these numbers secret."""
+    """Yield a warning that lists the categories with only one to four people, and how to avoid revealing them."""
     if not groups:
         return
     columns = dict.fromkeys(group.properties[0][0] for group in groups if group.properties[0][0] != schema.target)
@@ -135,7 +135,7 @@ def _rare_category_warnings(groups: Sequence[SmallGroup], schema: Schema) -> Ite
 def _linked_preview(
     terms: DataSpec, crossing: LinkedLayout, table: OwnTable, file: Path, owner: str
 ) -> DisclosurePreview:
-    """Return what one party of a linked analysis would send: its own columns, and keys that identify people."""
+    """Return the disclosure preview for one party of a linked (vertical) analysis: its records and columns used."""
     part = crossing.part(owner)
     if part is None:
         remedy = "Omit the table: your computer only helps to compute the result."

@@ -72,7 +72,7 @@ class Drafts:
         self._workspace = workspace
 
     def create(self, file: str, name: str, person: Actor | str, form: QuestionForm | None = None) -> Draft:
-        """Create a draft question about a table, optionally with answers that are already known."""
+        """Create and save a draft question about a stored table, optionally with a form that is already filled in."""
         now = datetime.datetime.now(datetime.UTC)
         owner, since = Actor.of(person), f"{now:%Y-%m-%d %H:%M}"
         draft = Draft(secrets.token_hex(8), file, name, owner.name, since, form or QuestionForm(), person_id=owner.id)
@@ -88,11 +88,11 @@ class Drafts:
         """
         if len(draft_id) == 16 and draft_id.isalnum() and draft_id.isascii():  # an id, never a path
             with suppress(OSError, ValueError, TypeError, KeyError):
-                return _read(json.loads((self.folder(draft_id) / _DRAFT).read_text(encoding="utf-8")))
+                return _draft_from_json(json.loads((self.folder(draft_id) / _DRAFT).read_text(encoding="utf-8")))
         raise DraftMissing("this draft does not exist, or was deleted")
 
     def of(self, person: Actor, draft_id: str) -> Draft:
-        """Return a person's own question. Use this for every ID that comes from a request.
+        """Return the draft with this ID, only if `person` is its author. Use this for IDs from HTTP requests.
 
         Raises:
             DraftMissing: There is none with this ID, or another person writes it.
@@ -132,5 +132,5 @@ class Drafts:
         return self._workspace.drafts / draft_id
 
 
-def _read(fields: dict[str, Any]) -> Draft:
+def _draft_from_json(fields: dict[str, Any]) -> Draft:
     return Draft(**fields | {"said": QuestionForm.from_json(fields["said"]), "asked": tuple(fields["asked"])})

@@ -1,4 +1,4 @@
-"""Run an organisation's own part of a question on its own computer, before anything is sent."""
+"""Dry-run an analysis on the organisation's own table, to find errors before anything is sent."""
 
 from __future__ import annotations
 
@@ -25,13 +25,18 @@ if TYPE_CHECKING:
 
 
 def planned_kind(task: Task) -> str:
-    """Return the kind of model that a question leads to; that of initial counts if no plan names one."""
+    """Return a task's kind of model or, for a task of initial counts, the kind that its plan says will follow.
+
+    If the plan names none, or there is no plan, this is the task's own kind.
+    """
     plan = DataSpec.from_text(task.data).plan if task.data and task.model.kind == COUNTS else None
     return task.model.kind if plan is None else str(plan.model.get("kind", COUNTS))
 
 
 def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, private: Path) -> list[SelectedRecords]:
-    """Return the organisation's part in each analysis of a question, after computing its first totals.
+    """Dry-run a question's analyses on the local table, and return the records that each of them would use.
+
+    Each analysis computes its first round's totals, so that errors show now. Nothing is sent.
 
     Args:
         task: The analysis, also before it is on the ledger, or the task with its initial counts.
@@ -44,7 +49,7 @@ def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, priva
         FabricFLError: `participant run` would stop later with this error.
     """
     parts = []
-    for analysis in _analyses(task, terms, counts):
+    for analysis in _tasks_to_rehearse(task, terms, counts):
         require_planned_model(analysis)
         part = select_records(TrainingTask.from_spec(analysis), table, private)
         part.study.totals(part.records, None)
@@ -52,8 +57,8 @@ def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, priva
     return parts
 
 
-def _analyses(task: Task, terms: DataSpec, counts: Counts) -> Iterator[Task]:
-    """Yield the tasks that will read the table: the analysis, and then its survival curves."""
+def _tasks_to_rehearse(task: Task, terms: DataSpec, counts: Counts) -> Iterator[Task]:
+    """Yield the tasks that a dry run must try: a question's analysis, and then its survival curves if planned."""
     name, kind, plan = name_of(task), planned_kind(task), terms.plan
     if not kind_of(kind).results:
         return

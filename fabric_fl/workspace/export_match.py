@@ -1,4 +1,4 @@
-"""Recognise a newer export of a table by its rows, without keeping them."""
+"""Recognise that a table is a newer export of an approved one, from a small sample of row hashes."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class TableSketch:
 
     @classmethod
     def of(cls, table: Path, reading: ReadingOptions) -> Self:
-        """Return the sketch of a file.
+        """Read a table file, and return its number of rows and its smallest row hashes (a bottom-k sketch).
 
         Raises:
             TableError: It is not a table.
@@ -44,7 +44,7 @@ class TableSketch:
         return cls(rows.total(), tuple(heapq.nsmallest(_SAMPLE, hashes)))
 
     def continues(self, earlier: TableSketch) -> bool:
-        """Return whether most rows of an earlier export are here unchanged, in a table at most twice as long."""
+        """Return whether this table has most rows of an earlier export unchanged, and is at most twice as long."""
         if not self.sample or self.rows > _GROWTH * earlier.rows:
             return False
         comparable = [each for each in earlier.sample if self.rows <= _SAMPLE or each <= self.sample[-1]]

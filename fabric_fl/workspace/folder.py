@@ -21,34 +21,35 @@ class Workspace:
     @property
     def root(self) -> Path:
         """Return the workspace's top folder, for files that belong to no single question, such as the users."""
-        return self._ensure_folder(self.profile / "desk")
+        return self._ensure_private_folder(self.profile / "desk")
 
     @property
     def tables(self) -> Path:
         """Return the folder of the tables that people have added."""
-        return self._ensure_folder(self.root / "files")
+        return self._ensure_private_folder(self.root / "files")
 
     @property
     def drafts(self) -> Path:
         """Return the folder of questions that are being written."""
-        return self._ensure_folder(self.root / "drafts")
+        return self._ensure_private_folder(self.root / "drafts")
 
     @property
     def jobs(self) -> Path:
-        """Return the folder of the desired jobs, their logs, and the saved column mappings."""
-        return self._ensure_folder(self.root / "parts")
+        """Return the folder of the training jobs started from the web interface, their logs and column mappings."""
+        return self._ensure_private_folder(self.root / "parts")
 
     @property
     def approvals(self) -> Path:
-        """Return the folder of what was approved, by whom and when."""
-        return self._ensure_folder(self.root / "approvals")
+        """Return the folder of the approval requests and the approvers' decisions."""
+        return self._ensure_private_folder(self.root / "approvals")
 
     @property
     def validations(self) -> Path:
         """Return the folder of the results of validating models on the organisation's own patients."""
-        return self._ensure_folder(self.root / "checks")
+        return self._ensure_private_folder(self.root / "checks")
 
     @staticmethod
-    def _ensure_folder(folder: Path) -> Path:
+    def _ensure_private_folder(folder: Path) -> Path:
+        """Create a folder that only its owner can read, unless it exists, and return its path."""
         folder.mkdir(mode=0o700, exist_ok=True)
         return folder

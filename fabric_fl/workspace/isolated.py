@@ -47,7 +47,7 @@ def run_in_subprocess(
         TableError: As the function raises it; or it took too long or too much memory (FL-DATA-SIZE).
     """
     with _SLOTS, tempfile.TemporaryDirectory(prefix="fabric-fl-table-") as folder:
-        result, refused = _await(seconds, (max_bytes, folder, function, arguments))
+        result, refused = _run_and_wait_for_reply(seconds, (max_bytes, folder, function, arguments))
     if refused is not None:
         message, code, remedy = refused
         raise TableError(message, code=code, remedy=remedy)
@@ -56,46 +56,47 @@ def run_in_subprocess(
 
 
 def seconds_for(size: int) -> float:
-    """Return how long reading a table of this many bytes may take."""
+    """Return the time limit, in seconds, for reading a table of `size` bytes in a subprocess."""
     return MAX_SECONDS + size / _BYTES_A_SECOND
 
 
-def _await(seconds: float, work: tuple[Any, ...]) -> Any:
-    """Return what `_run` sends from a new process, and end that process."""
+def _run_and_wait_for_reply(seconds: float, work: tuple[Any, ...]) -> Any:
+    """Run a call in a new subprocess, wait up to `seconds` for its (result, error) reply, and kill the process."""
     receiver, sender = multiprocessing.Pipe(duplex=False)
-    process = _start((sender, *work))
+    process = _start_subprocess((sender, *work))
     sender.close()
     try:
         if not receiver.poll(seconds):
-            raise _too_large(f"took longer than {seconds:g} seconds")
+            raise _table_too_large_error(f"took longer than {seconds:g} seconds")
         return receiver.recv()
     except EOFError as error:
-        raise _too_large("took too much memory") from error
+        raise _table_too_large_error("took too much memory") from error
     finally:
         receiver.close()
         process.kill()
         process.join()
 
 
-def _start(arguments: tuple[Any, ...]) -> BaseProcess:
-    """Start `_run` from a server that has loaded its modules already, or else in a new Python, which takes longer."""
+def _start_subprocess(arguments: tuple[Any, ...]) -> BaseProcess:
+    """Start the subprocess that reads a table: from a preloaded fork server if possible, otherwise by spawning."""
     process: BaseProcess
     if portability.is_posix():
         server = multiprocessing.get_context("forkserver")
         server.set_forkserver_preload(_PRELOADED_MODULES)
         # The server's socket is in the temporary folder, whose path may be too long for one, or which was emptied.
         with suppress(OSError):
-            process = server.Process(target=_run, args=arguments, daemon=True)
+            process = server.Process(target=_subprocess_main, args=arguments, daemon=True)
             process.start()
             return process
-    process = multiprocessing.get_context("spawn").Process(target=_run, args=arguments, daemon=True)
+    process = multiprocessing.get_context("spawn").Process(target=_subprocess_main, args=arguments, daemon=True)
     process.start()
     return process
 
 
-def _run(
+def _subprocess_main(
     sender: Connection, max_bytes: int, folder: str, function: Callable[..., Any], arguments: tuple[Any, ...]
 ) -> None:
+    """In the subprocess, limit its memory, call the function, and send the result or the error through the pipe."""
     portability.limit_memory(max_bytes)
     tempfile.tempdir = folder  # the parent deletes it, also after killing this process
     try:
@@ -110,6 +111,6 @@ def _run(
         sender.send((None, ("this table could not be read", "FL-DATA-TABLE", remedy)))
 
 
-def _too_large(why: str) -> TableError:
+def _table_too_large_error(why: str) -> TableError:
     remedy = "Remove the columns and sheets that are not needed, and add it again."
     return TableError(f"this table could not be read: it {why}", code="FL-DATA-SIZE", remedy=remedy)

@@ -136,22 +136,22 @@ class JobStore:
             raise JobError(f"this organisation takes part in {task} already", remedy="Stop that job first.")
         clear_exit_status(self._private, task)  # The exit status belongs to an earlier job.
         if reading is not None:
-            options = self._file(task).with_suffix(".reading").absolute()
+            options = self._job_file(task).with_suffix(".reading").absolute()
             write_atomically(options, json.dumps(asdict(reading), ensure_ascii=False), mode=PRIVATE, durable=True)
             words = [*words, "--reading", str(options)]
         now = datetime.datetime.now(datetime.UTC)
         desired = DesiredJob(task, tuple(words), person, f"{now:%Y-%m-%d %H:%M}", file)
-        self._write(desired)
+        self._save_desired_job(desired)
         return desired
 
     def end(self, task: str) -> None:
-        """Remove a desired job, and stop its process. Nothing is lost: it can resume later.
+        """Remove the request that a task's job should run, and stop its process. The job can be resumed later.
 
         Raises:
             JobError: The running process was not started by the web interface. It keeps running.
         """
         desired = self.desired_job(task)
-        self._file(task).unlink(missing_ok=True)
+        self._job_file(task).unlink(missing_ok=True)
         job = running_job(self._private, task)
         if job is None:
             return
@@ -164,13 +164,13 @@ class JobStore:
             os.kill(job.process, signal.SIGTERM)
 
     def desired_job(self, task: str) -> DesiredJob | None:
-        """Return the desired job for a task; None if there is none."""
+        """Return the stored request that a training job should run for this task; None if there is none."""
         with suppress(OSError, ValueError, TypeError):
-            return DesiredJob(**json.loads(self._file(task).read_text(encoding="utf-8")))
+            return DesiredJob(**json.loads(self._job_file(task).read_text(encoding="utf-8")))
         return None
 
     def desired_jobs(self) -> list[DesiredJob]:
-        """Return all desired jobs."""
+        """Return the stored requests for all training jobs that should run, ordered by task ID."""
         names = sorted(file.stem for file in self._workspace.jobs.glob("*.json") if _TASK.fullmatch(file.stem))
         return [desired for name in names if (desired := self.desired_job(name)) is not None]
 
@@ -180,7 +180,7 @@ class JobStore:
         return any((state := self.state(task)) is not None and state.name != DONE for task in tasks)
 
     def state(self, task: str) -> JobState | None:
-        """Return the state of a task's job; None if it is neither desired nor running."""
+        """Return whether a task's job runs, awaits a restart, needs a person or is done; None if there is no job."""
         desired, job = self.desired_job(task), running_job(self._private, task)
         if job is not None:
             return JobState(RUNNING, desired, job)
@@ -191,10 +191,10 @@ class JobStore:
             return JobState(WAITING, desired)
         if not last.code:
             return JobState(DONE, desired, exit_status=last)
-        is_open = last.needs_person and not self._was_approved(task, last)
+        is_open = last.needs_person and not self._was_approved_since_exit(task, last)
         return JobState(NEEDS_PERSON if is_open else WAITING, desired, exit_status=last)
 
-    def _was_approved(self, task: str, last: ExitStatus) -> bool:
+    def _was_approved_since_exit(self, task: str, last: ExitStatus) -> bool:
         """Return whether a job stopped for lack of an approval, and one has been given since."""
         if not last.code.startswith("FL-APPROVAL-"):
             return False
@@ -203,18 +203,20 @@ class JobStore:
 
     def log_path(self, task: str) -> Path:
         """Return the path of a job's log file."""
-        return self._file(task).with_suffix(".log")
+        return self._job_file(task).with_suffix(".log")
 
     def record_process(self, desired: DesiredJob, process: int) -> None:
-        """Record the process that was started for a job, if that job is still desired."""
+        """Save the ID of the process that was started for a job, unless the job has been removed meanwhile."""
         if (now := self.desired_job(desired.task)) is not None:
-            self._write(replace(now, processes=(*now.processes[-_KEPT_PIDS:], process)))
+            self._save_desired_job(replace(now, processes=(*now.processes[-_KEPT_PIDS:], process)))
 
-    def _write(self, desired: DesiredJob) -> None:
+    def _save_desired_job(self, desired: DesiredJob) -> None:
+        """Write the request that a training job should run to its JSON file."""
         text = json.dumps(asdict(desired), ensure_ascii=False)
-        write_atomically(self._file(desired.task), text, mode=PRIVATE, durable=True)
+        write_atomically(self._job_file(desired.task), text, mode=PRIVATE, durable=True)
 
-    def _file(self, task: str) -> Path:
+    def _job_file(self, task: str) -> Path:
+        """Return the path of the JSON file that describes a task's job; reject an invalid task ID."""
         if not _TASK.fullmatch(task):
             raise JobError(f"{task!r} is not a task")
         return self._workspace.jobs / f"{task}.json"
@@ -259,7 +261,7 @@ class JobSupervisor:
         self._thread = threading.Thread(target=self._supervise, name="participations", daemon=True)
 
     def start(self, tidy: Callable[[], None] = lambda: None) -> None:
-        """Start the supervising thread, which calls `tidy` after each check."""
+        """Start the thread that periodically (re)starts jobs, and that calls the clean-up function `tidy` each time."""
         self._tidy = tidy
         self._thread.start()
 
@@ -271,11 +273,11 @@ class JobSupervisor:
             self._thread.join()
 
     def wake(self) -> None:
-        """Trigger a check now, because a desired job was just added."""
+        """Make the supervising thread check for jobs to start now, instead of at its next interval."""
         self._woken.set()
 
     def reconcile(self) -> float:
-        """Start the desired jobs that are due, and return the seconds until the next check."""
+        """Start the jobs that should run but do not, unless in backoff, and return the seconds until the next check."""
         with self._lock:
             desired_jobs = {desired.task: desired for desired in self._jobs.desired_jobs()}
             for gone in self._backoffs.keys() - desired_jobs.keys():
@@ -283,6 +285,10 @@ class JobSupervisor:
             return min([_POLL_S, *map(self._reconcile_job, desired_jobs.values())])
 
     def _reconcile_job(self, desired: DesiredJob) -> float:
+        """Start one job if it should run and its backoff is over, and return the seconds until its next check.
+
+        Once the job is done, its stored table is deleted, unless another job uses it.
+        """
         backoff = self._backoffs.setdefault(desired.task, _Backoff())
         if backoff.process is not None and backoff.process.poll() is not None:  # Polling also reaps the process.
             backoff.process = None
@@ -297,12 +303,12 @@ class JobSupervisor:
         wait = backoff.next - self._clock()
         if wait > 0 and desired.processes:  # A job without processes was just requested, and starts at once.
             return wait
-        backoff.began, backoff.process = self._clock(), self._run(desired)
+        backoff.began, backoff.process = self._clock(), self._start_job_process(desired)
         self._jobs.record_process(desired, backoff.process.pid)
         return _POLL_S
 
-    def _run(self, desired: DesiredJob) -> subprocess.Popen[bytes]:
-        """Start a job in a process that outlives this one."""
+    def _start_job_process(self, desired: DesiredJob) -> subprocess.Popen[bytes]:
+        """Start `participant run` for a job, as a detached process that writes to the job's log file."""
         log = self._jobs.log_path(desired.task)
         if log.exists() and log.stat().st_size > _LOG_BYTES:
             log.replace(log.with_suffix(".log.1"))
@@ -319,6 +325,7 @@ class JobSupervisor:
         return process
 
     def _supervise(self) -> None:
+        """Loop until `close` is called: start the jobs that should run, clean up, and sleep until the next check."""
         while not self._closed:
             self._woken.clear()
             try:

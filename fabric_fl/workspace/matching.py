@@ -1,4 +1,4 @@
-"""Preview a data manager's table for one question, including the questions about its patients."""
+"""Preview how a table's columns match a task's schema, and list what the table's owner must still clarify."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def own_schema(terms: DataSpec, msp_id: str) -> Schema:
-    """Return the columns that a question needs from one organisation."""
+    """Return the schema that one organisation's table must match: in a linked analysis, only its own columns."""
     return terms.schema if terms.crossing is None else terms.crossing.schema_of(terms.schema, msp_id)
 
 
@@ -33,7 +33,9 @@ def preview_table(
     settings: ParticipantFile,
     task: Task | None = None,
 ) -> TablePreview:
-    """Return the preview of a table for a question. Once the table fits, add the questions about its patients.
+    """Match a table's columns to a task's schema, and return the preview that a data manager confirms.
+
+    Once all columns match, the preview also lists what the user must still answer about the table's patients.
 
     Args:
         terms: The question's data specification.

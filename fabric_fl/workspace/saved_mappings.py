@@ -42,37 +42,40 @@ class ChoiceStore:
         self._workspace = workspace
 
     def of(self, task: str) -> TableChoice:
-        """Return the saved choice for a task; by default, one with only the remembered missing-value words."""
+        """Return the table and parsing options that a user chose for a task.
+
+        If none were saved, return a choice without a table that has only the remembered words for missing values.
+        """
         with suppress(OSError, ValueError, KeyError, TypeError):
-            fields = json.loads(self._file(task).read_text(encoding="utf-8"))
+            fields = json.loads(self._choice_file(task).read_text(encoding="utf-8"))
             hands = tuple(map(Actor.from_json, fields.get("hands", ())))
             return TableChoice(fields["file"], reading_of(fields["said"]), hands)
         return TableChoice(said=ReadingOptions(missing=self.missing_words))
 
     def with_tables(self) -> dict[str, TableChoice]:
-        """Return the choices that name a table, by task."""
+        """Return, by task ID, the saved choices of table and parsing options that still refer to a table."""
         tasks = (file.stem for file in self._workspace.jobs.glob("*.match"))
         return {task: choice for task in tasks if (choice := self.of(task)).file}
 
     def save(self, task: str, choice: TableChoice) -> None:
-        """Save the choice for a task, in place of an earlier one."""
-        _write(self._file(task), asdict(choice))
+        """Save the table and parsing options that a user chose for a task, replacing an earlier choice."""
+        _write_private_json(self._choice_file(task), asdict(choice))
 
     @property
     def earlier_mappings(self) -> Mapping[str, EarlierMapping]:
-        """Return each column's mapping in earlier tables."""
+        """Return, for each schema column, the header, unit and value words that it was mapped to in earlier tables."""
         with suppress(OSError, ValueError, TypeError):
             fields = json.loads((self._workspace.root / _MAPPINGS_FILE).read_text(encoding="utf-8"))
             return {name: EarlierMapping(**known) for name, known in fields.items()}
         return {}
 
     def remember(self, reading: ReadingOptions) -> None:
-        """Remember the column mappings of a table that took part, as proposals for later tables."""
+        """Save the column mappings that were used for a table, so that they can be proposed for later tables."""
         new = {
             name: EarlierMapping(
                 header,
-                _words(reading.yes, name),
-                _words(reading.no, name),
+                _words_for_column(reading.yes, name),
+                _words_for_column(reading.no, name),
                 reading.units.get(name, ""),
                 dict(reading.levels.get(name, {})),
             )
@@ -81,7 +84,9 @@ class ChoiceStore:
         }
         replaced = {column_of(name) for name in new}  # a time is either a column or counted between dates
         old = {name: known for name, known in self.earlier_mappings.items() if column_of(name) not in replaced}
-        _write(self._workspace.root / _MAPPINGS_FILE, {name: asdict(known) for name, known in (old | new).items()})
+        _write_private_json(
+            self._workspace.root / _MAPPINGS_FILE, {name: asdict(known) for name, known in (old | new).items()}
+        )
         self.remember_missing_words(reading)
 
     @property
@@ -93,18 +98,20 @@ class ChoiceStore:
 
     def remember_missing_words(self, reading: ReadingOptions) -> None:
         """Remember the missing-value words for later tables, except those with digits, which may be values there."""
-        _write(
+        _write_private_json(
             self._workspace.root / _MISSING_WORDS_FILE, [word for word in reading.missing if not re.search(r"\d", word)]
         )
 
-    def _file(self, task: str) -> Path:
+    def _choice_file(self, task: str) -> Path:
+        """Return the path of the file with the table and parsing options that were chosen for a task."""
         return self._workspace.jobs / f"{re.sub('[^a-z0-9-]', '_', task)}.match"
 
 
-def _words(given: Mapping[str, str | Sequence[str]], name: str) -> list[str]:
+def _words_for_column(given: Mapping[str, str | Sequence[str]], name: str) -> list[str]:
+    """Return the words that a mapping lists for a column, such as those that mean yes, always as a list."""
     words = given.get(name, ())
     return [words] if isinstance(words, str) else list(words)
 
 
-def _write(file: Path, fields: object) -> None:
+def _write_private_json(file: Path, fields: object) -> None:
     write_atomically(file, json.dumps(fields, ensure_ascii=False), mode=PRIVATE)

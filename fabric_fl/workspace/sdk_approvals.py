@@ -1,4 +1,4 @@
-"""Approvals for an organisation's own Python programs.
+"""Check that an approver has approved a task before a Python program joins it through the SDK.
 
 With `"approval": "needed"`, programs have always decided for themselves, and released ones must keep running. So they
 take part without an approval, but not unnoticed: they warn, and approvers read it on their home page. With
@@ -32,7 +32,9 @@ def require_no_refusal(profile: Path, question: str) -> None:
 def approval_of(
     profile: Path, task: Task, table: OwnTable | None, given: str | None, warn: Callable[[str], None]
 ) -> str | None:
-    """Return the digest with which a program joins a task, in an organisation that requires approvals.
+    """Check that a Python program may join a task, and return the approval's digest to record on the ledger.
+
+    This is for an organisation that requires approvals.
 
     Args:
         profile: The organisation's folder.
@@ -65,8 +67,11 @@ def approval_of(
 
 
 def _run_inputs(settings: ParticipantFile, table: OwnTable | None) -> RunInputs:
-    """Return a program's data and settings. An approval of data in its memory can only cover the task."""
-    data, holdout = (None, None) if table is None else map(_as_path, table.source)
+    """Return the data file, holdout and parsing options of a program's table, to compare them with an approval.
+
+    Data in memory have no file, so only the settings are returned, and an approval can cover only the task.
+    """
+    data, holdout = (None, None) if table is None else map(_str_to_path, table.source)
     if table is None or not isinstance(data, Path) or not isinstance(holdout, Path | float | None):
         return RunInputs(settings)
     reading = table.reading or ReadingOptions()
@@ -74,5 +79,6 @@ def _run_inputs(settings: ParticipantFile, table: OwnTable | None) -> RunInputs:
     return RunInputs(settings, data, holdout, reading, options=words)
 
 
-def _as_path(source: Any) -> Any:
+def _str_to_path(source: Any) -> Any:
+    """Convert a string to a `Path`, and return any other value unchanged."""
     return Path(source) if isinstance(source, str) else source

@@ -69,7 +69,7 @@ class StoredTable:
         return Actor(self.person, self.person_id)
 
     def page_error(self, error: TableError) -> TableError:
-        """Return an error about this table for a page: with the name that its owner gave it, and without options."""
+        """Reword a `TableError` for a web page: use the table's display name, and drop command-line options."""
         message = re.sub(rf"^\S*{_TABLE}(?= (?:is|has|cannot)\b)", lambda _: self.name, error.message)
         remedy = (error.remedy or "").replace(repr(_TABLE), repr(self.name))
         remedy = f"{without_options(remedy).rstrip('.') or 'Correct the table, and add it again'}."
@@ -93,7 +93,7 @@ class TableWriter:
         self._measured_at = 0
 
     def write(self, piece: bytes) -> None:
-        """Write the next bytes.
+        """Append the next chunk of an incoming table to its file, after checking the size limit and the quota.
 
         Raises:
             FileRefused: The table is too large, or the workspace or the disk is full.
@@ -139,7 +139,7 @@ class TableStore:
             FileRefused: This person is already adding another table.
         """
         owner = Actor.of(person)
-        with self._only_one(owner.id or owner.name):
+        with self._lock_transfers_of(owner.id or owner.name):
             table_id = secrets.token_hex(8)
             folder = self._workspace.tables / f"{_INCOMPLETE}{table_id}"
             folder.mkdir(mode=0o700)
@@ -175,7 +175,7 @@ class TableStore:
         raise FileRefused("this table is no longer stored", code="FL-FILE-UNKNOWN")
 
     def of(self, person: Actor, table_id: str) -> StoredTable:
-        """Return a person's own table. Use this for every ID that comes from a request.
+        """Return the stored table with this ID, only if `person` added it. Use this for IDs from HTTP requests.
 
         Raises:
             FileRefused: There is none with this ID, or another person added it.
@@ -186,7 +186,7 @@ class TableStore:
         return file
 
     def all(self) -> list[StoredTable]:
-        """Return the tables, the newest first."""
+        """Return all tables that are stored in the workspace, the newest first."""
         files = []
         for folder in self._workspace.tables.iterdir():
             with suppress(FileRefused):
@@ -194,7 +194,7 @@ class TableStore:
         return sorted(files, key=lambda file: (file.since, file.id), reverse=True)
 
     def delete(self, table_id: str) -> None:
-        """Delete a table; one that is not there (any more) is no error."""
+        """Delete a stored table, if it exists."""
         with suppress(FileRefused):
             shutil.rmtree(self.find(table_id).path.parent, ignore_errors=True)
 
@@ -239,8 +239,11 @@ class TableStore:
             )
 
     @contextmanager
-    def _only_one(self, person: str) -> Iterator[None]:
-        """Keep one person from adding two tables at once, even through two web servers of one organisation."""
+    def _lock_transfers_of(self, person: str) -> Iterator[None]:
+        """Hold a file lock while a person adds a table, and refuse a second table from them during that time.
+
+        The lock also works across two web servers of one organisation.
+        """
         lock = self._workspace.tables / f".person-{hashlib.sha256(person.encode()).hexdigest()[:16]}"
         with lock.open("w") as file:
             try:

@@ -1,4 +1,4 @@
-"""What people do with their organisation's tokens. A command and a page's button call the same function here.
+"""Token transfers, price lists, orders of compute and sales of tokens, shared by the commands and the web pages.
 
 A function that takes a `request_id` acts once, however often it is called with the same one. The others are
 repeatable too, because the contract returns an order or offer that already has the wanted state.
@@ -52,52 +52,54 @@ def publish_prices(
 def place_order(
     wallet: Wallet, provider: str, service: str, quantity: int, job: str, request_id: str, *, version: int | None = None
 ) -> ActionResult[Order]:
-    """Order compute and lock what it costs; see `Wallet.order`."""
-    return _order(wallet.order(provider, service, quantity, job, request_id, version=version))
+    """Order units of a provider's compute service, and lock the tokens that they cost."""
+    return _order_action_result(wallet.order(provider, service, quantity, job, request_id, version=version))
 
 
 def confirm_order(ledger: FLLedger, order: str) -> ActionResult[Order]:
     """Confirm that the organisation's order was carried out, which pays the provider."""
-    return _order(ledger.confirm_order(order))
+    return _order_action_result(ledger.confirm_order(order))
 
 
 def refund_order(ledger: FLLedger, buyer: str, order: str) -> ActionResult[Order]:
-    """Return an order's tokens to its buyer, as its provider."""
-    return _order(ledger.refund_order(buyer, order))
+    """Refund an order of compute as its provider: the locked tokens go back to the buyer."""
+    return _order_action_result(ledger.refund_order(buyer, order))
 
 
 def make_offer(
     wallet: Wallet, amount: int, price: int, currency: str, terms: str, request_id: str
 ) -> ActionResult[Offer]:
-    """Offer tokens for a price in the currency's minor unit, and lock them."""
-    return _offer(wallet.offer(amount, price, currency, terms, request_id))
+    """Offer tokens for sale at a price in the currency's minor unit, such as cents, and lock those tokens."""
+    return _offer_action_result(wallet.offer(amount, price, currency, terms, request_id))
 
 
 def take_offer(ledger: FLLedger, seller: str, offer: str, reference: str) -> ActionResult[Offer]:
-    """Accept an offer, and name the reference under which the money will be paid."""
-    return _offer(ledger.take_offer(seller, offer, reference))
+    """Accept another organisation's offer to sell tokens, with the reference under which the money will be paid."""
+    return _offer_action_result(ledger.take_offer(seller, offer, reference))
 
 
 def withdraw_offer(ledger: FLLedger, offer: str) -> ActionResult[Offer]:
-    """Withdraw the organisation's offer, if nobody has taken it."""
-    return _offer(ledger.withdraw_offer(offer))
+    """Withdraw the organisation's offer to sell tokens, if no buyer has accepted it."""
+    return _offer_action_result(ledger.withdraw_offer(offer))
 
 
 def confirm_offer(ledger: FLLedger, offer: str, reference: str) -> ActionResult[Offer]:
     """Confirm that the money for the organisation's offer has arrived, which gives the buyer the tokens."""
-    return _offer(ledger.confirm_offer(offer, reference))
+    return _offer_action_result(ledger.confirm_offer(offer, reference))
 
 
 def cancel_offer(ledger: FLLedger, seller: str, offer: str) -> ActionResult[Offer]:
-    """Ask to cancel an offer that was taken. It is cancelled when both buyer and seller have asked."""
+    """Ask to cancel an accepted sale of tokens. It is cancelled when both buyer and seller have asked."""
     record = ledger.cancel_offer(seller, offer)
     requesters = " Asked for by " + organisations(record.cancelled_by) + "." if record.ended_by is None else ""
     return ActionResult(offer_sentence(record) + requesters, record)
 
 
-def _order(record: Order) -> ActionResult[Order]:
+def _order_action_result(record: Order) -> ActionResult[Order]:
+    """Wrap an order of compute in an `ActionResult`, with a sentence about its status."""
     return ActionResult(order_sentence(record), record)
 
 
-def _offer(record: Offer) -> ActionResult[Offer]:
+def _offer_action_result(record: Offer) -> ActionResult[Offer]:
+    """Wrap an offer to sell tokens in an `ActionResult`, with a sentence about its status."""
     return ActionResult(offer_sentence(record), record)

@@ -46,7 +46,7 @@ _ROLES_BY_LEDGER_ROLE = {
 
 
 def role_name(role: str) -> str:
-    """Return what people call a role. Stored files have an earlier name for the analyst."""
+    """Return a role's display name: "analyst" for the stored role "asker", and any other role unchanged."""
     return "analyst" if role == ANALYST else role
 
 
@@ -74,20 +74,23 @@ class Actor:
 
     @classmethod
     def of(cls, who: Actor | str) -> Actor:
-        """Return a person who may be given by name only."""
+        """Return an `Actor` unchanged, or make one without an ID from a person's name."""
         return cls(who) if isinstance(who, str) else who
 
     @classmethod
     def from_json(cls, fields: Mapping[str, Any]) -> Actor:
-        """Read what `asdict` has written."""
+        """Rebuild an `Actor` from the JSON object that `dataclasses.asdict` made of it."""
         return cls(fields["name"], fields["id"], tuple(fields["linked_by"]))
 
     def is_same(self, other: Actor) -> bool:
-        """Return whether both are one person. Names decide only if an ID is missing."""
+        """Return whether two actors are the same person: by ID, or by name if either has no ID."""
         return self.id == other.id if self.id and other.id else self.name.casefold() == other.name.casefold()
 
     def may_be(self, other: Actor) -> bool:
-        """Return whether `other` could be acting under this name, and so does not count as a second person."""
+        """Return whether `other` is this person, or made their invitation link and so could hold their passkey.
+
+        If so, the two do not count as two people for an approval.
+        """
         return self.is_same(other) or other.id in self.linked_by
 
 
@@ -139,12 +142,12 @@ class Colleague:
 
     @property
     def actor(self) -> Actor:
-        """This colleague as the person who does something."""
+        """This colleague as an `Actor`: the identity that is recorded with tables, requests and decisions."""
         return Actor(self.name, self.id, self.linked_by)
 
 
 def expired_link_error() -> PeopleError:
-    """Return the error for a link that is no longer valid."""
+    """Return the error for an invitation link that was used or has expired."""
     return PeopleError("the link was used before, or is too old", remedy="Ask your administrator for a new one.")
 
 
@@ -166,9 +169,9 @@ class UserStore:
         Raises:
             PeopleError: people.json cannot be read.
         """
-        path = self._path
+        path = self._people_file
         try:
-            return tuple(map(_colleague, json.loads(path.read_text(encoding="utf-8"))["people"]))
+            return tuple(map(_colleague_from_json, json.loads(path.read_text(encoding="utf-8"))["people"]))
         except FileNotFoundError:
             return ()
         except (OSError, ValueError, KeyError, TypeError) as error:
@@ -178,11 +181,11 @@ class UserStore:
     @property
     def is_new(self) -> bool:
         """Whether no colleague was ever invited, and no administrator has decided about approvals."""
-        return not self._path.exists()
+        return not self._people_file.exists()
 
     def mark_set_up(self) -> None:
-        """Record that the organisation is no longer new."""
-        with self._changing():
+        """Record that the organisation's first-time set-up is done, by creating people.json if it is missing."""
+        with self._edit_colleagues():
             pass
 
     def colleague(self, id_: str) -> Colleague | None:
@@ -196,8 +199,10 @@ class UserStore:
             PeopleError: The name is empty or taken, or there is no such role.
         """
         name = checked_name(name)
-        invited, token = self._with_link(Colleague(secrets.token_hex(8), name, _checked_roles(roles)), Actor.of(by))
-        with self._changing() as people:
+        invited, token = self._with_new_invitation(
+            Colleague(secrets.token_hex(8), name, _checked_roles(roles)), Actor.of(by)
+        )
+        with self._edit_colleagues() as people:
             if name.casefold() in (other.name.casefold() for other in people.values()):
                 raise PeopleError(f"{name} has already been invited", remedy="Give a new link, or another name.")
             people[invited.id] = invited
@@ -205,36 +210,38 @@ class UserStore:
         return invited, token
 
     def invite_again(self, id_: str, by: Actor | str) -> tuple[Colleague, str]:
-        """Return a colleague and the token of a new link, after a passkey was lost or the first link expired."""
+        """Make a new invitation link for a colleague, as after a lost passkey; return the colleague and its token."""
         token = ""
 
         def linked(colleague: Colleague) -> Colleague:
             nonlocal token
-            invited, token = self._with_link(colleague, Actor.of(by))
+            invited, token = self._with_new_invitation(colleague, Actor.of(by))
             return invited
 
-        colleague = self._change(id_, linked)
+        colleague = self._update_colleague(id_, linked)
         self.notify(by, f"gave {colleague.name} a new link")
         return colleague, token
 
     def find_invited(self, token: str) -> Colleague | None:
         """Return the colleague whose invitation link has this token; None if it is unknown, used or expired."""
-        digest, now = _digest(token), time.time()
+        digest, now = _token_sha256(token), time.time()
         for colleague in self.colleagues():
             if colleague.invited and secrets.compare_digest(colleague.invited, digest) and colleague.until > now:
                 return colleague
         return None
 
     def replace_token(self, token: str) -> str:
-        """Replace a link's token by a new one, and return that; "" if the old token is not valid."""
+        """Replace an invitation link's token by a new one, and return that; "" if the old token is not valid."""
         colleague, new = self.find_invited(token), secrets.token_urlsafe(24)
         if colleague is None:
             return ""
-        self._change(colleague.id, lambda now: replace(now, invited=_digest(new)) if now == colleague else now)
+        self._update_colleague(
+            colleague.id, lambda now: replace(now, invited=_token_sha256(new)) if now == colleague else now
+        )
         return new
 
     def accept(self, token: str, passkey: Passkey) -> Colleague:
-        """Accept a passkey from the person who has the link. The link is used up, and earlier passkeys end.
+        """Register an invited colleague's passkey in place of any earlier ones, and invalidate the invitation link.
 
         Raises:
             PeopleError: The link was used, or is too old.
@@ -244,11 +251,11 @@ class UserStore:
             raise expired_link_error()
 
         def accepted(now: Colleague) -> Colleague:
-            if now.invited != _digest(token):
+            if now.invited != _token_sha256(token):
                 raise expired_link_error()
             return replace(now, invited="", until=0, passkeys=(passkey,), linked_by=now.link_makers, link_makers=())
 
-        colleague = self._change(colleague.id, accepted)
+        colleague = self._update_colleague(colleague.id, accepted)
         self.log(colleague.name, "made a passkey")
         return colleague
 
@@ -270,10 +277,10 @@ class UserStore:
                 keys.append(key)
             return replace(colleague, passkeys=tuple(keys))
 
-        self._change(id_, counted)
+        self._update_colleague(id_, counted)
 
     def set_roles(self, id_: str, roles: Iterable[str], by: Actor | str) -> None:
-        """Set what a colleague may do from now on.
+        """Replace a colleague's roles, and log the change for the approvers.
 
         Raises:
             PeopleError: Administrators cannot make themselves approvers.
@@ -288,33 +295,33 @@ class UserStore:
                 )
             return replace(now, roles=given)
 
-        colleague = self._change(id_, changed)
+        colleague = self._update_colleague(id_, changed)
         self.notify(by, f"made {colleague.name} {', '.join(map(role_name, given))}")
 
     def remove(self, id_: str, by: Actor | str) -> None:
         """Remove a colleague. Their sessions end at once, and their actions stay in the log."""
-        with self._changing() as people:
+        with self._edit_colleagues() as people:
             colleague = people.pop(id_, None)
         if colleague is not None:
             self.notify(by, f"removed {colleague.name}")
 
     def log(self, who: str, did: str, **more: str) -> None:
-        """Log who did what in the web interface, including actions that the organisation's identity signed for them."""
+        """Append an entry to the organisation's log of user actions: the time, who acted, and what they did."""
         now = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
         with open_private(self._workspace.root / "people.log") as file:
             file.write(json.dumps({"at": now, "who": who, "did": did, **more}, ensure_ascii=False) + "\n")
 
     def notify(self, who: Actor | str, did: str) -> None:
-        """Log a change in who may do what, which approvers see on their home page."""
+        """Log a change of users, roles or approval settings, so that approvers see it on their home page."""
         self.log(Actor.of(who).name, did, about="people")
 
     def notices(self) -> list[dict[str, str]]:
-        """Return the entries that `notify` logged in the last two weeks, newest first."""
+        """Return the last two weeks' log entries that approvers are shown, such as changes of roles, newest first."""
         since = (datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=_NOTICE_DAYS)).isoformat()
         return [line for line in self.log_entries(sys.maxsize) if line.get("about") == "people" and line["at"] > since]
 
     def log_entries(self, newest: int) -> list[dict[str, str]]:
-        """Return the newest lines of the log, the last one first."""
+        """Return the last `newest` entries of the log of user actions, the newest first."""
         try:
             lines = (self._workspace.root / "people.log").read_text(encoding="utf-8").splitlines()
         except FileNotFoundError:
@@ -322,35 +329,37 @@ class UserStore:
         return [json.loads(line) for line in reversed(lines[-newest:])]
 
     @property
-    def _path(self) -> Path:
+    def _people_file(self) -> Path:
+        """The path of people.json, which lists the invited colleagues."""
         return self._workspace.root / "people.json"
 
     @property
     def _approver_mark(self) -> Path:
-        """A file that exists once an approver has had a passkey, so that removing all approvers does not undo it."""
+        """The path of a marker file that records that an approver once had a passkey, even if all are removed later."""
         return self._workspace.root / "had-an-approver"
 
-    def _with_link(self, colleague: Colleague, by: Actor) -> tuple[Colleague, str]:
-        """Return a colleague with a new invitation link, and the link's token.
+    def _with_new_invitation(self, colleague: Colleague, by: Actor) -> tuple[Colleague, str]:
+        """Return a copy of a colleague with a new invitation link that records who made it, and the link's token.
 
-        Someone has to make the first links. So the holder of a certificate is not recorded until the organisation has
-        had an approver: until then, they may approve their own requests anyway.
+        An administrator with a certificate is not recorded as the maker until the organisation has had an approver.
+        Someone has to make the first links, and until then they may approve their own requests anyway.
         """
         token, until = secrets.token_urlsafe(24), int(time.time()) + INVITATION_SECONDS
         is_founding = not self._approver_mark.exists() and not any(each.can_approve for each in self.colleagues())
         is_recorded = by.id and not (is_founding and by.id.startswith(CERTIFICATE))
         makers = tuple(dict.fromkeys((by.id, *by.linked_by))) if is_recorded else ()
-        return replace(colleague, invited=_digest(token), until=until, link_makers=makers), token
+        return replace(colleague, invited=_token_sha256(token), until=until, link_makers=makers), token
 
-    def _change(self, id_: str, change: Callable[[Colleague], Colleague]) -> Colleague:
-        with self._changing() as people:
+    def _update_colleague(self, id_: str, change: Callable[[Colleague], Colleague]) -> Colleague:
+        """Apply a function to one colleague's entry under the lock, save the result, and return it."""
+        with self._edit_colleagues() as people:
             if id_ not in people:
                 raise PeopleError("no colleague has this ID")
             people[id_] = change(people[id_])
             return people[id_]
 
     @contextmanager
-    def _changing(self) -> Iterator[dict[str, Colleague]]:
+    def _edit_colleagues(self) -> Iterator[dict[str, Colleague]]:
         """Yield all colleagues by ID, under a lock. Changes are saved if the block ends without an error."""
         with open_private(self._workspace.root / "people.lock") as lock:
             portability.lock(lock, wait=True)
@@ -359,7 +368,7 @@ class UserStore:
                 self._approver_mark.touch(PRIVATE)
             yield people
             text = json.dumps({"people": [asdict(person) for person in people.values()]}, indent=1, ensure_ascii=False)
-            write_atomically(self._path, text + "\n", mode=PRIVATE, durable=True)
+            write_atomically(self._people_file, text + "\n", mode=PRIVATE, durable=True)
 
 
 def open_private(path: Path) -> IO[str]:
@@ -367,7 +376,7 @@ def open_private(path: Path) -> IO[str]:
     return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, PRIVATE), "a", encoding="utf-8")
 
 
-def _digest(token: str) -> str:
+def _token_sha256(token: str) -> str:
     return hashlib.sha256(token.encode()).hexdigest()
 
 
@@ -384,6 +393,7 @@ def checked_name(name: str) -> str:
 
 
 def _checked_roles(roles: Iterable[str]) -> tuple[str, ...]:
+    """Return the given user roles in their standard order, with `reader` added; reject an unknown role."""
     given = set(roles)
     unknown = given - set(ROLES)
     if unknown:
@@ -391,7 +401,7 @@ def _checked_roles(roles: Iterable[str]) -> tuple[str, ...]:
     return tuple(role for role in ROLES if role in given | {READER})
 
 
-def _colleague(entry: dict[str, Any]) -> Colleague:
+def _colleague_from_json(entry: dict[str, Any]) -> Colleague:
     passkeys = tuple(Passkey(**key) for key in entry["passkeys"])
     lists = {name: tuple(entry.get(name, ())) for name in ("linked_by", "link_makers")}
     return Colleague(**entry | lists | {"roles": tuple(entry["roles"]), "passkeys": passkeys})

@@ -44,17 +44,18 @@ class ValidationStore:
         self._workspace = workspace
 
     def of(self, task: str) -> StoredValidation | None:
-        """Return the latest result for a task; None if its model has not been validated here."""
+        """Return the latest result of validating a task's model on local data; None if there is none."""
         with suppress(OSError, ValueError, KeyError, TypeError):
-            fields = json.loads(self._file(task).read_text(encoding="utf-8"))
+            fields = json.loads(self._result_file(task).read_text(encoding="utf-8"))
             return StoredValidation(
                 **{**fields, "made": ValidationResult(**fields["made"]), "notes": tuple(fields["notes"])}
             )
         return None
 
     def save(self, task: str, check: StoredValidation) -> None:
-        """Save a task's result, in place of an earlier one."""
-        write_atomically(self._file(task), json.dumps(asdict(check), ensure_ascii=False), mode=PRIVATE)
+        """Save the result of validating a task's model on local data, replacing an earlier one."""
+        write_atomically(self._result_file(task), json.dumps(asdict(check), ensure_ascii=False), mode=PRIVATE)
 
-    def _file(self, task: str) -> Path:
+    def _result_file(self, task: str) -> Path:
+        """Return the path of the JSON file with the validation result for a task."""
         return self._workspace.validations / f"{re.sub('[^a-z0-9-]', '_', task)}.json"

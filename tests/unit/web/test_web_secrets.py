@@ -140,8 +140,10 @@ def test_each_table_route_obeys_its_declared_owner_and_reading_process(pages, mo
     """Called with another person's table in every field, or with one's own: none reads or deletes what it must not."""
     for name in ("sheet_layouts", "text_layouts"):
         monkeypatch.setattr(reader, name, lambda *_, **__: read_here.append(route))
-    started, wait, read_here, route = [], apart_module._await, [], ""
-    monkeypatch.setattr(apart_module, "_await", lambda *work: started.append((route, work)) or wait(*work))
+    started, wait, read_here, route = [], apart_module._run_and_wait_for_reply, [], ""
+    monkeypatch.setattr(
+        apart_module, "_run_and_wait_for_reply", lambda *work: started.append((route, work)) or wait(*work)
+    )
     doctor, carol = (Visitor(pages).come_in(name, "asker", "data manager", "approver") for name in ("Doc", "Carol"))
     private = doctor.add(TABLE.replace("diabetes", "unsent"), "private.csv")
     draft = doctor.send("/ask", file=private).headers["Location"].rpartition("/")[2]

@@ -62,12 +62,12 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
     rule = robust_rule(inputs.rule)
     updates = sorted(inputs.updates, key=lambda update: update.participant)
     refused = _incomplete_group_members(inputs, updates)
-    updates = _without(updates, refused)
+    updates = _drop_refused_updates(updates, refused)
     if rule.selection is not None:
-        refused, updates = _select(inputs, rule, rule.selection, updates)
+        refused, updates = _apply_selection_rule(inputs, rule, rule.selection, updates)
     while True:
         _require_enough_updates(inputs, updates, 1 if rule.selection is not None else rule.least, refused)
-        outcome = _sum(inputs, rule, updates, directory)
+        outcome = _sum_and_write_model(inputs, rule, updates, directory)
         if isinstance(outcome, _SumOutputs):
             break
         refused |= outcome.refused
@@ -95,30 +95,33 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
     )
 
 
-def _select(
+def _apply_selection_rule(
     inputs: RoundInputs, rule: Rule, selection: Selection, updates: Sequence[UpdateInput]
 ) -> tuple[dict[str, str], list[UpdateInput]]:
-    """Apply the rule's selection. Return the codes of invalid or excluded updates, and the remaining updates."""
+    """Apply a robust rule that excludes whole updates, such as Krum.
+
+    Return the rejection code of each invalid or excluded update, by participant, and the remaining updates.
+    """
     refused: dict[str, str] = {}
     while True:
         _require_enough_updates(inputs, updates, rule.least, refused)
         with UpdatePass(inputs, updates) as reading:
             products = selection.products(len(reading.rows))
 
-            def measure(number: int, reading: UpdatePass = reading, products: Products = products) -> None:
+            def add_inner_products(number: int, reading: UpdatePass = reading, products: Products = products) -> None:
                 products.add(reading.block_values(number))
 
-            invalid = reading.run(Step(measure))
+            invalid = reading.run(Step(add_inner_products))
         updates = reading.updates
         if not invalid:
             left_out = selection.left_out(products, inputs.f)
             refused |= {who: code for index, code in left_out.items() for who in reading.rows[index]}
-            return refused, _without(updates, refused)
+            return refused, _drop_refused_updates(updates, refused)
         refused |= invalid
-        updates = _without(updates, invalid)
+        updates = _drop_refused_updates(updates, invalid)
 
 
-def _sum(
+def _sum_and_write_model(
     inputs: RoundInputs, rule: Rule, updates: Sequence[UpdateInput], directory: Path
 ) -> _SumOutputs | _InvalidUpdates:
     """Sum the updates and write the next model and state, or return the updates that proved invalid."""
@@ -133,13 +136,13 @@ def _sum(
         divisor = rule.divisor(reading.num_examples)
         next_states: list[State] = [{}] * reading.threads
 
-        def add(number: int) -> None:
+        def add_block(number: int) -> None:
             reading.sum_block(rule, number)
 
-        def take_digest(number: int) -> None:
+        def hash_block_sum(number: int) -> None:
             digest.update(reading.block_sum(number).astype("<i8", copy=False).data)
 
-        def take_step(number: int) -> None:
+        def apply_server_optimiser(number: int) -> None:
             mean = quantisation.dequantise(reading.block_sum(number), divisor, inputs.f)
             next_states[reading.buffer_index(number)] = step.apply(
                 reading.start.state(step, *reading.blocks[number]), mean
@@ -155,14 +158,14 @@ def _sum(
                 )
 
         refused = reading.run(
-            Step(add, ordered=False),
-            Step(take_digest),
-            Step(take_step, ordered=False),
+            Step(add_block, ordered=False),
+            Step(hash_block_sum),
+            Step(apply_server_optimiser, ordered=False),
             Step(write_model),
             Step(write_state),
         )
         if refused:
-            return _InvalidUpdates(refused, _without(reading.updates, refused))
+            return _InvalidUpdates(refused, _drop_refused_updates(reading.updates, refused))
         return _SumOutputs(digest.hexdigest(), model.finish(), state.finish())
 
 
@@ -192,7 +195,7 @@ def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory
             stack.callback(output.discard)
         start_states: list[State] = [{}] * reading.threads
 
-        def prepare(number: int) -> None:
+        def load_state_and_sum_block(number: int) -> None:
             start_states[reading.buffer_index(number)] = reading.start.state(step, *reading.blocks[number])
             if rule.trim is None:
                 reading.sum_block(rule, number)
@@ -218,12 +221,12 @@ def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory
 
             return Step(write)
 
-        if reading.run(Step(prepare, ordered=False), *map(write_step, range(count))):
+        if reading.run(Step(load_state_and_sum_block, ordered=False), *map(write_step, range(count))):
             raise AggregationError("an update became invalid after it was summed", code="FL-AGGREGATE-CHANGED")
         return {row[0]: output.finish() for row, output in zip(reading.rows, outputs, strict=True)}
 
 
-def _without(updates: Sequence[UpdateInput], refused: Mapping[str, str]) -> list[UpdateInput]:
+def _drop_refused_updates(updates: Sequence[UpdateInput], refused: Mapping[str, str]) -> list[UpdateInput]:
     return [update for update in updates if update.participant not in refused]
 
 
@@ -236,6 +239,7 @@ def _incomplete_group_members(inputs: RoundInputs, updates: Sequence[UpdateInput
 def _require_enough_updates(
     inputs: RoundInputs, updates: Sequence[UpdateInput], least: int, refused: Mapping[str, str]
 ) -> None:
+    """Raise AggregationError if fewer than `least` updates, or complete masking groups, remain to be aggregated."""
     count = len(inputs.rows(updates))
     if count >= least:
         return
@@ -246,4 +250,5 @@ def _require_enough_updates(
 
 
 def _length_prefixed(text: str) -> bytes:
+    """Return the text in UTF-8, preceded by its length as 8 big-endian bytes."""
     return len(text).to_bytes(8, "big") + text.encode()

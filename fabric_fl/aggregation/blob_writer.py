@@ -28,14 +28,15 @@ class CopyFile:
         self._path = path
         self._temporary = path.with_name(f".{path.name}.part")
         with _convert_storage_errors(path):
-            self._file = _create(self._temporary)
+            self._file = _create_private_file(self._temporary)
 
     def write(self, data: bytes | memoryview) -> None:
+        """Append bytes to the temporary file that holds the copy."""
         with _convert_storage_errors(self._path):
             write_all(self._file, memoryview(data))
 
     def finish(self) -> Fingerprint:
-        """Rename the copy to its final path, and return its fingerprint."""
+        """Rename the copy to its final path, and return its fingerprint: inode, size, mtime and ctime."""
         with _convert_storage_errors(self._path):
             self._temporary.replace(self._path)
             return fingerprint(os.fstat(self._file.fileno()))
@@ -63,7 +64,7 @@ class OutputStream:
         self._hash = hashlib.sha256(prefix)
         self._hashed = len(prefix)
         with _convert_storage_errors(path):
-            self._file = _create(self._temporary)
+            self._file = _create_private_file(self._temporary)
             try:
                 write_all(self._file, memoryview(prefix))
             except OSError:
@@ -110,13 +111,14 @@ class OutputStream:
         self._temporary.unlink(missing_ok=True)
 
 
-def _create(path: Path) -> FileIO:
+def _create_private_file(path: Path) -> FileIO:
     flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | portability.NO_LINK
     return FileIO(os.open(path, flags, 0o600), "r+b")
 
 
 @contextmanager
 def _convert_storage_errors(path: Path) -> Iterator[None]:
+    """Convert an OSError in the `with` block to an AggregationError that says that `path` cannot be written."""
     try:
         yield
     except OSError as error:

@@ -100,15 +100,15 @@ class UpdatePass:
         self._open.close()
 
     def buffer_index(self, number: int) -> int:
-        """Return the index of a block's buffer. The pipeline never runs two blocks with the same index at once."""
+        """Return the index of the buffer that holds block `number`. Blocks in progress never share a buffer."""
         return number % self.threads
 
     def block_values(self, number: int) -> Int32:
-        """Return one block of every summand's quantised values, `[rows, elements]`."""
+        """Return block `number` of the quantised values of every update or masking group, `[rows, elements]`."""
         return self._q[self.buffer_index(number), :, : self.blocks[number][1]]
 
     def block_sum(self, number: int) -> Int64:
-        """Return a block of the sum, once `sum_block` has written it."""
+        """Return block `number` of the sum of all updates. It is valid once `sum_block` has computed it."""
         return self._totals[self.buffer_index(number), : self.blocks[number][1]]
 
     def sum_block(self, rule: Rule, number: int) -> None:
@@ -131,12 +131,12 @@ class UpdatePass:
         Raises:
             AggregationError: FL-AGGREGATE-UNAVAILABLE, or an error raised by a step.
         """
-        reading = [self._reader(index, stream) for index, stream in enumerate(self._streams)]
+        reading = [self._read_step(index, stream) for index, stream in enumerate(self._streams)]
         if not self.start.trusted:
             reading.append(Step(lambda number: self.start.verify(number, len(self.blocks))))
-        checking = Step(self._check, ordered=False)
+        checking = Step(self._check_block, ordered=False)
         try:
-            pipeline.run([*reading, checking, *map(self._guarded, steps)], len(self.blocks), self.threads)
+            pipeline.run([*reading, checking, *map(self._skip_once_invalid, steps)], len(self.blocks), self.threads)
         except AggregationError:
             self.start.require_verified()  # a wrong base model would explain the error, so report that instead
             raise
@@ -151,9 +151,9 @@ class UpdatePass:
                 remedy="Fetch them again, from the author's store or from another validator's.",
                 participants=missing,
             )
-        return self._refused()
+        return self._rejection_codes()
 
-    def _refused(self) -> dict[str, str]:
+    def _rejection_codes(self) -> dict[str, str]:
         """Return the code of each invalid update. In a masked round, one invalid update invalidates its group."""
         refused = {stream.update.participant: stream.refused for stream in self._streams if stream.refused is not None}
         if self._groups:
@@ -164,7 +164,8 @@ class UpdatePass:
                     refused |= dict.fromkeys(row, MASK_SUM_INVALID)
         return refused
 
-    def _reader(self, index: int, stream: UpdateStream) -> Step:
+    def _read_step(self, index: int, stream: UpdateStream) -> Step:
+        """Return the pipeline step that reads each block of one update from its file into the block's buffer."""
         views = [read[index].view(np.uint8).data for read in self._read]
         size = len(views[0])
 
@@ -175,7 +176,10 @@ class UpdatePass:
         return Step(read)
 
     def _unmask(self, number: int) -> None:
-        """Compute one block of each group's mean update. The masks cancel only if every member's update is usable."""
+        """Compute one block of each masking group's mean update, by summing its members' masked updates.
+
+        The masks cancel only if every member's update is usable.
+        """
         buffer, length, first = self.buffer_index(number), self.blocks[number][1], 0
         for index, (group, row) in enumerate(zip(self._groups, self.rows, strict=True)):
             members = slice(first, first + len(row))
@@ -185,7 +189,8 @@ class UpdatePass:
                 self._mismasked.add(index)
                 self._usable = False
 
-    def _check(self, number: int) -> None:
+    def _check_block(self, number: int) -> None:
+        """Unmask a block if the round is masked, and note whether any update is invalid or exceeds the value bound."""
         if self._groups:
             self._unmask(number)
         q = self.block_values(number)
@@ -196,7 +201,9 @@ class UpdatePass:
         if not all(stream.usable for stream in self._streams):
             self._usable = False
 
-    def _guarded(self, step: Step) -> Step:
+    def _skip_once_invalid(self, step: Step) -> Step:
+        """Wrap a pipeline step so that it does nothing once any update has proved invalid."""
+
         def work(number: int) -> None:
             if self._usable:
                 step.work(number)

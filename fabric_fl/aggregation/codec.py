@@ -51,6 +51,7 @@ class UpdateHeader:
     salt: str | None = None
 
     def metadata(self) -> dict[str, str]:
+        """Return the header's fields as the strings that a safetensors file stores under `__metadata__`."""
         return {
             "kind": "update",
             "schema": SCHEMA,
@@ -64,7 +65,7 @@ class UpdateHeader:
 
     @classmethod
     def from_metadata(cls, metadata: Mapping[str, str]) -> UpdateHeader:
-        """Parse the result of `metadata`, rejecting anything that is not in canonical form.
+        """Parse an update's header from a safetensors file's metadata, which must be in canonical form.
 
         Raises:
             BlobError: A field is missing, unexpected or malformed.
@@ -138,6 +139,7 @@ class ModelBlob:
 
     @property
     def layout(self) -> Layout:
+        """The names and shapes of the model's tensors."""
         return self.tensors.layout
 
 
@@ -159,6 +161,7 @@ class StateBlob:
 
     @property
     def layout(self) -> Layout:
+        """The names and shapes of the model's tensors, which every array of the optimiser's state shares."""
         return self.slots["w"].layout
 
 
@@ -167,11 +170,15 @@ _B = TypeVar("_B", UpdateBlob, MaskedBlob, MaskedUpdateBlob, ModelBlob, StateBlo
 
 
 def model_header(layout: Layout) -> Header:
+    """Return the canonical safetensors header of a float32 model with these tensor names and shapes."""
     return Header("F32", tuple(zip(layout.names, layout.shapes, strict=True)), {"kind": "model", "schema": SCHEMA})
 
 
 def state_header(layout: Layout, slots: tuple[str, ...]) -> Header:
-    """Return the header of a server state: slots in name order, each with the model's layout."""
+    """Return the safetensors header of a server optimiser's state.
+
+    The slots, such as weights and momentum, are in name order. Each has the model's tensor names and shapes.
+    """
     entries = (
         (f"{slot}/{name}", shape)
         for slot in sorted(slots)
@@ -186,7 +193,10 @@ def update_header(header: UpdateHeader, layout: Layout) -> Header:
 
 
 def with_any_salt(encoded: bytes) -> bytes:
-    """Return the bytes of a header with `ANY_SALT` in place of a well-formed salt, without parsing them."""
+    """Return an encoded update header with its random salt replaced by `ANY_SALT`, so that headers can be compared.
+
+    The header is not parsed, and only a well-formed salt is replaced.
+    """
     return _SALT.sub(f'"salt":"{ANY_SALT}"'.encode(), encoded, count=1)
 
 
@@ -258,32 +268,34 @@ def decode(data: bytes | memoryview) -> Blob:
 
 
 def decode_model(data: bytes | memoryview) -> ModelBlob:
-    """Read a model; see `decode`."""
-    return _expect(decode(data), ModelBlob)
+    """Decode a model's weights from safetensors bytes. Raise BlobError if they are not a canonical model."""
+    return _require_blob_type(decode(data), ModelBlob)
 
 
 def decode_state(data: bytes | memoryview) -> StateBlob:
-    """Read a state; see `decode`."""
-    return _expect(decode(data), StateBlob)
+    """Decode a server optimiser's state from safetensors bytes. Raise BlobError if they are not a canonical state."""
+    return _require_blob_type(decode(data), StateBlob)
 
 
 def decode_update(data: bytes | memoryview) -> UpdateBlob:
-    """Read an update; see `decode`."""
-    return _expect(decode(data), UpdateBlob)
+    """Decode an unmasked update from safetensors bytes. Raise BlobError if they are not a canonical update."""
+    return _require_blob_type(decode(data), UpdateBlob)
 
 
 def decode_masked(data: bytes | memoryview) -> MaskedBlob:
-    """Read a masked blob; see `decode`."""
-    return _expect(decode(data), MaskedBlob)
+    """Decode a masked int32 update of secure aggregation from safetensors bytes, or raise BlobError."""
+    return _require_blob_type(decode(data), MaskedBlob)
 
 
 def decode_masked_update(data: bytes | memoryview) -> MaskedUpdateBlob:
-    """Read a masked update; see `decode`."""
-    return _expect(decode(data), MaskedUpdateBlob)
+    """Decode the int64 secret shares of a linked analysis from safetensors bytes, or raise BlobError."""
+    return _require_blob_type(decode(data), MaskedUpdateBlob)
 
 
 def read_layout(header: Header) -> tuple[Layout, tuple[str, ...]]:
-    """Return the layout and the slot names that a header describes. Only a server state has slots.
+    """Return the tensor names and shapes that a file header describes, and the names of its optimiser slots.
+
+    Only a server optimiser's state has slots, such as weights and momentum.
 
     Raises:
         BlobError: The blob's kind is unknown or does not match its tensors.
@@ -302,9 +314,9 @@ def read_layout(header: Header) -> tuple[Layout, tuple[str, ...]]:
         elif kind == "update":
             expected = update_header(UpdateHeader.from_metadata(header.metadata), layout)
         elif kind == "masked":
-            expected = masked_header(*_masked_metadata(header), layout)
+            expected = masked_header(*_parse_masked_metadata(header), layout)
         elif kind == "masked-update":
-            expected = masked_update_header(_masked_update_metadata(header), layout)
+            expected = masked_update_header(_parse_shares_metadata(header), layout)
         else:
             raise BlobError(f"a blob of the kind {str(kind)[:40]!r} is unknown here", code=HEADER)
     if header.dtype != expected.dtype:
@@ -315,6 +327,7 @@ def read_layout(header: Header) -> tuple[Layout, tuple[str, ...]]:
 
 
 def _build_blob(header: Header, parts: dict[str, Array]) -> Blob:
+    """Wrap decoded arrays in the blob class (model, state or update) that the header's `kind` names."""
     layout, slots = read_layout(header)
     if slots:
         return StateBlob(
@@ -323,13 +336,14 @@ def _build_blob(header: Header, parts: dict[str, Array]) -> Blob:
     if header.metadata["kind"] == "model":
         return ModelBlob(Tensors(parts))
     if header.metadata["kind"] == "masked":
-        return MaskedBlob(*_masked_metadata(header), Tensors(parts))
+        return MaskedBlob(*_parse_masked_metadata(header), Tensors(parts))
     if header.metadata["kind"] == "masked-update":
-        return MaskedUpdateBlob(_masked_update_metadata(header), Tensors(parts))
+        return MaskedUpdateBlob(_parse_shares_metadata(header), Tensors(parts))
     return UpdateBlob(UpdateHeader.from_metadata(header.metadata), Tensors(parts))
 
 
-def _masked_metadata(header: Header) -> tuple[UpdateHeader, int]:
+def _parse_masked_metadata(header: Header) -> tuple[UpdateHeader, int]:
+    """Return the `UpdateHeader` in a masked update's file header, and the bits by which its values are scaled down."""
     metadata = {**header.metadata, "kind": "update"}
     shift = metadata.pop("shift", "")
     if not _SHIFT.fullmatch(shift):
@@ -337,11 +351,12 @@ def _masked_metadata(header: Header) -> tuple[UpdateHeader, int]:
     return UpdateHeader.from_metadata(metadata), int(shift)
 
 
-def _masked_update_metadata(header: Header) -> UpdateHeader:
+def _parse_shares_metadata(header: Header) -> UpdateHeader:
+    """Return the `UpdateHeader` in the header of a file of secret shares."""
     return UpdateHeader.from_metadata({**header.metadata, "kind": "update"})
 
 
-def _expect(blob: Blob, kind: type[_B]) -> _B:
+def _require_blob_type(blob: Blob, kind: type[_B]) -> _B:
     if not isinstance(blob, kind):
         raise BlobError(f"a {type(blob).__name__}, where a {kind.__name__} is needed", code=HEADER)
     return blob

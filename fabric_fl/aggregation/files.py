@@ -27,6 +27,7 @@ Fingerprint = tuple[int, int, int, int]
 
 
 def fingerprint(status: os.stat_result) -> Fingerprint:
+    """Return a file's inode, size, mtime and ctime, which show whether it has changed since it was hashed."""
     return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
 
 
@@ -87,12 +88,12 @@ def read_verified(file: BlobFile) -> memoryview:
 
 
 def read_model(path: Path, digest: str, size: int, verified: Fingerprint | None = None) -> ModelBlob:
-    """Read a model's weights; see `BlobFile`, `read_verified` and `codec.decode`."""
+    """Read a model's weights from a file, after checking the file's size and SHA-256 digest."""
     return decode_model(read_verified(BlobFile(path, digest, size, verified)))
 
 
 def read_state(path: Path, digest: str, size: int) -> StateBlob:
-    """Read a server state; see `read_verified` and `codec.decode`."""
+    """Read a server optimiser's state from a file, after checking the file's size and SHA-256 digest."""
     return decode_state(read_verified(BlobFile(path, digest, size)))
 
 
@@ -103,7 +104,7 @@ def write(blob: Blob, path: Path) -> BlobFile:
     try:
         with FileIO(descriptor, "wb") as file, ThreadPoolExecutor(1) as disk:
             syncs: list[Future[None]] = []
-            for piece in _hash_chunks(blob):
+            for piece in _cache_sized_chunks(blob):
                 write_all(file, piece)
                 hasher.update(piece)
                 size += len(piece)
@@ -138,7 +139,8 @@ def write_all(file: FileIO, view: memoryview) -> None:
         done += file.write(view[done:])
 
 
-def _hash_chunks(blob: Blob) -> Iterator[memoryview]:
+def _cache_sized_chunks(blob: Blob) -> Iterator[memoryview]:
+    """Yield a blob's encoded bytes in chunks small enough to stay in the CPU cache while they are hashed."""
     for chunk in chunks(blob):
         view = memoryview(chunk)
         for start in range(0, len(view), _HASH_CHUNK):

@@ -19,8 +19,8 @@ def require_subnormals() -> None:
     Raises:
         AggregationError: Subnormal numbers are flushed to zero.
     """
-    smallest, half_smallest_normal = _float64(1), _float64(1 << 51)
-    smallest_normal, one_and_a_half = _float64(1 << 52), _float64(3 << 51)
+    smallest, half_smallest_normal = _float64_array_from_bits(1), _float64_array_from_bits(1 << 51)
+    smallest_normal, one_and_a_half = _float64_array_from_bits(1 << 52), _float64_array_from_bits(3 << 51)
     exact = (
         (smallest_normal * 0.5, half_smallest_normal),
         (one_and_a_half - smallest_normal, half_smallest_normal),
@@ -37,5 +37,5 @@ def require_subnormals() -> None:
         )
 
 
-def _float64(bits: int) -> np.ndarray[tuple[int], np.dtype[np.float64]]:
+def _float64_array_from_bits(bits: int) -> np.ndarray[tuple[int], np.dtype[np.float64]]:
     return np.full(_LENGTH, bits, np.uint64).view(np.float64)

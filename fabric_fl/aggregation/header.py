@@ -45,14 +45,16 @@ class Header:
 
     @property
     def data_size(self) -> int:
+        """The size of all tensors' data in bytes, without the header."""
         return ITEM_SIZE[self.dtype] * sum(prod(shape) for _, shape in self.entries)
 
     @property
     def file_size(self) -> int:
+        """The size of the whole file in bytes: length prefix, header and tensor data."""
         return len(self.encode()) + self.data_size
 
     def encode(self) -> bytes:
-        """Return the length prefix and the header, padded."""
+        """Return the start of a safetensors file: an 8-byte length, then the JSON header padded to a multiple of 8."""
         before, after = _tensor_entries_json(self.dtype, self.entries)
         metadata = f'"__metadata__":{_CANONICAL.encode(dict(self.metadata))}'
         text = f"{{{','.join(filter(None, (before, metadata, after)))}}}".encode()
@@ -97,7 +99,7 @@ def decode_header(text: bytes) -> Header:
     Raises:
         BlobError: The header is not JSON, is not canonical, or has an unsupported dtype, shape or metadata.
     """
-    fields = _parse(text)
+    fields = _parse_header_json(text)
     metadata = fields.pop("__metadata__", None)
     if not isinstance(metadata, dict) or not all(
         isinstance(value, str) and _VALUE.fullmatch(key) and _VALUE.fullmatch(value) for key, value in metadata.items()
@@ -122,7 +124,7 @@ def decode_header(text: bytes) -> Header:
     return header
 
 
-def _parse(text: bytes) -> dict[str, Any]:
+def _parse_header_json(text: bytes) -> dict[str, Any]:
     try:
         fields = json.loads(
             text.decode("ascii"),

@@ -33,11 +33,12 @@ class Products:
         self._exact = np.zeros(shape, object)
 
     def add(self, q: Int32) -> None:
-        """Add the products of the next block of all updates, `[updates, elements]`."""
+        """Add one block of all updates' quantised values, `[updates, elements]`, to the running inner products."""
         for start in range(0, q.shape[1], SLICE):
-            self._add(q[:, start : start + SLICE])
+            self._add_slice(q[:, start : start + SLICE])
 
-    def _add(self, q: Int32) -> None:
+    def _add_slice(self, q: Int32) -> None:
+        """Accumulate the exact inner products of at most `SLICE` columns, by splitting values into 16-bit halves."""
         high = (q >> 16).astype(np.float64)
         low = (q & 0xFFFF).astype(np.float64)
         if self._pairs:
@@ -51,6 +52,7 @@ class Products:
             self._flush()
 
     def _flush(self) -> None:
+        """Move the pending int64 partial sums into the arbitrary-precision totals, before they can overflow."""
         high, mixed, low = self._pending.astype(object)
         self._exact += (high << 32) + (mixed << 16) + low
         self._pending[:] = 0

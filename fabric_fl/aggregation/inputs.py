@@ -79,11 +79,11 @@ class RoundInputs:
         return UpdateHeader(self.task, self.round, update.participant, self.base, update.num_examples, self.f, salt)
 
     def pieces_layout(self, participant: str) -> Layout:
-        """Return the layout of a participant's secret shares."""
+        """Return the names and shapes of the secret shares that a participant sends in a linked analysis."""
         return layout_of(self.pieces[participant])
 
     def file_header(self, update: UpdateInput, layout: Layout) -> Header | None:
-        """Return the header that this update's file must have, or None if the round does not allow its weight."""
+        """Return the header that this update's file must have; None if its number of examples is not allowed."""
         admitted = 1 <= update.num_examples <= self.max_examples
         return header_of(self.header(update), layout, self.bound, self.groups) if admitted else None
 
@@ -95,7 +95,7 @@ class RoundInputs:
 def summands(
     updates: Sequence[UpdateInput], groups: Sequence[Mapping[str, int]] = ()
 ) -> tuple[tuple[UpdateInput, ...], ...]:
-    """Return one tuple per summand: a single update, or the updates of a complete group in a masked round."""
+    """Group updates into the terms of a round's sum: one tuple per update, or per complete masking group."""
     if not groups:
         return tuple((update,) for update in updates)
     by_participant = {update.participant: update for update in updates}

@@ -27,7 +27,7 @@ def millionths(value: float) -> int:
 
 
 def encode_metrics(values: Mapping[str, float]) -> dict[str, int]:
-    """Encode metrics as a validator reveals them: in millionths, plus significant digits for tiny or huge values.
+    """Encode metrics for the ledger as integer millionths, with an extra entry of digits for tiny or huge values.
 
     Digits are added from a tenth of the cap, so that all validators have them if the median is capped.
     """
@@ -42,7 +42,7 @@ def encode_metrics(values: Mapping[str, float]) -> dict[str, int]:
 
 
 def decode_metrics(metrics: Mapping[str, int]) -> dict[str, float]:
-    """Decode metrics to floats, including the number of examples if it is among them."""
+    """Convert metrics from the ledger's integer millionths to floats, including `num_examples` if it is present."""
     return {
         name: (metric_digits.value_of(metrics, name) or 0) / metric_digits.ONE
         for name in sorted(metrics)
@@ -51,7 +51,7 @@ def decode_metrics(metrics: Mapping[str, int]) -> dict[str, float]:
 
 
 def metric_values(metrics: Mapping[str, int]) -> dict[str, float]:
-    """Decode the metrics of a validator's opening or a round's settlement to floats, without the number of examples.
+    """Convert metrics from the ledger's integer millionths to floats, and omit `num_examples`.
 
     A metric that was not finite is 1e6 or -1e6, as `is_capped` detects.
     """

@@ -91,56 +91,60 @@ class _Run:
         self._error: BaseException | None = None
 
     def work(self, threads: int) -> None:
+        """Process all blocks in this thread and `threads` - 1 new ones, wait for them, and raise any step's error."""
         self._helpers = threads - 1
         for _ in range(threads - 1):
             # threading.Thread.start would wait for the new thread to run; this thread starts the first block instead.
-            _thread.start_new_thread(self._help, ())
-        self._blocks()
+            _thread.start_new_thread(self._run_helper_thread, ())
+        self._process_blocks()
         with self._lock:
             while self._helpers:
-                self._wait()
+                self._wait_for_progress()
         if self._error is not None:
             raise self._error
 
-    def _help(self) -> None:
-        self._blocks()
+    def _run_helper_thread(self) -> None:
+        """Process blocks in an additional thread, then signal that this thread has finished."""
+        self._process_blocks()
         with self._lock:
             self._helpers -= 1
-            self._wake_waiters()
+            self._wake_waiting_threads()
 
-    def _blocks(self) -> None:
+    def _process_blocks(self) -> None:
         """Take blocks through all steps until there are none left."""
         try:
             for number in self._numbers:
                 for index, step in enumerate(self._steps):
                     if step.ordered:
-                        self._enter(index, number)
+                        self._wait_for_turn(index, number)
                     if self._error is not None:
                         return
                     step.work(number)
                     if step.ordered:
-                        self._leave(index)
+                        self._end_turn(index)
         except BaseException as error:  # noqa: BLE001 - re-raised in the calling thread
             with self._lock:
                 self._error = self._error or error
-                self._wake_waiters()
+                self._wake_waiting_threads()
 
-    def _enter(self, index: int, number: int) -> None:
-        """Wait until the previous block has left the step, or a step has raised."""
+    def _wait_for_turn(self, index: int, number: int) -> None:
+        """Wait until the previous block has passed this pipeline step, or any step has raised an exception."""
         with self._lock:
             while self._done[index] < number and self._error is None:
-                self._wait()
+                self._wait_for_progress()
 
-    def _leave(self, index: int) -> None:
+    def _end_turn(self, index: int) -> None:
+        """Record that a block has passed an ordered pipeline step, so that the next block may enter it."""
         with self._lock:
             self._done[index] += 1
-            self._wake_waiters()
+            self._wake_waiting_threads()
 
-    def _wait(self) -> None:
+    def _wait_for_progress(self) -> None:
+        """Block until another thread reports progress or an error. The caller must hold the lock."""
         self._waiting += 1
         self._changed.wait()
         self._waiting -= 1
 
-    def _wake_waiters(self) -> None:
+    def _wake_waiting_threads(self) -> None:
         if self._waiting:
             self._changed.notify_all()

@@ -122,7 +122,7 @@ class _BlockQuantiser:
         self._limit, self._scale = limit, np.float64(scale)
 
     def block(self, name: str, block: Array, q: Int32) -> int:
-        """Write the rounded values; return how many were clipped."""
+        """Clip, scale and round one block of values into the int32 array `q`; return how many were clipped."""
         low, high = float(np.minimum.reduce(block)), float(np.maximum.reduce(block))  # NaN, if there is one
         clipped = 0
         if -self._limit <= low and high <= self._limit:
@@ -153,7 +153,7 @@ def check_capacity(num_examples: int, bound: int) -> None:
 
 
 def max_magnitude(q: Int32) -> int:
-    """Return the largest magnitude, from minimum and maximum, because the absolute value of -2^31 is not an int32."""
+    """Return the largest absolute value in an int32 array, also for -2^31, where `abs` would overflow."""
     if q.size == 0:
         return 0
     return max(int(np.maximum.reduce(q, axis=None)), -int(np.minimum.reduce(q, axis=None)))

@@ -48,9 +48,11 @@ class NormBound:
     norm: Fraction
 
     def products(self, count: int) -> Products:
+        """Return an accumulator for the squared L2 norms of `count` updates."""
         return Products(count, pairs=False)
 
     def left_out(self, products: Products, f: int) -> dict[int, str]:
+        """Return the rejection code of each update whose L2 norm exceeds the bound, by the update's index."""
         limit = (self.norm * 2**f) ** 2
         return {index: NORM_EXCEEDED for index, square in enumerate(products.squares()) if square > limit}
 
@@ -84,9 +86,11 @@ class Krum:
     multi: bool
 
     def products(self, count: int) -> Products:
+        """Return an accumulator for the pairwise inner products of `count` updates, which give their distances."""
         return Products(count, pairs=True)
 
     def left_out(self, products: Products, f: int) -> dict[int, str]:
+        """Return the rejection code of each update that Krum or Multi-Krum does not select, by the update's index."""
         distances = products.distances()
         neighbours = len(distances) - self.byzantine - 1
         scores = []
@@ -104,6 +108,7 @@ class Trim:
     byzantine: int | None
 
     def each_side(self, count: int) -> int:
+        """Return how many of `count` values the trimmed mean or median drops at each end."""
         most = (count - 1) // 2
         return most if self.byzantine is None else min(self.byzantine, most)
 
@@ -116,7 +121,10 @@ class Trim:
 
 
 def _sort_columns(q: Int32) -> None:
-    """Sort in place. With few rows, swapping whole rows (odd-even transposition sort) is ten times as fast."""
+    """Sort each column of a matrix in place.
+
+    With few rows, swapping whole rows (odd-even transposition sort) is ten times as fast as numpy's sort.
+    """
     if len(q) > _MAX_ROWS_TO_SWAP:
         q.sort(axis=0)
         return
@@ -163,7 +171,9 @@ class Rule:
 
 
 def rule_without_selection(spec: Mapping[str, str | int]) -> Mapping[str, str | int]:
-    """Return the specification of the rule without its selection, for summing updates that were already selected.
+    """Return an aggregation rule's specification without the part that excludes whole updates, such as Krum.
+
+    It is used to sum updates that were already selected.
 
     Raises:
         AggregationError: As `robust_rule`.
@@ -177,7 +187,7 @@ def rule_without_selection(spec: Mapping[str, str | int]) -> Mapping[str, str | 
 
 
 def robust_rule(spec: Mapping[str, str | int]) -> Rule:
-    """Build the rule that a task names, e.g. `{"rule": "krum", "byzantine": 1}`.
+    """Build the aggregation rule from a task's specification, e.g. `{"rule": "krum", "byzantine": 1}`.
 
     Raises:
         AggregationError: The rule, or a parameter of it, is unknown here.

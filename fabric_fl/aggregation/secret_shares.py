@@ -53,7 +53,7 @@ def aggregate_shares(inputs: RoundInputs, directory: Path) -> AggregationResult:
             code="FL-AGGREGATE-EMPTY",
             refused=others | refused,
         )
-    totals = _totals({name: next(iter(copies.values())) for name, copies in copies_by_name.items()})
+    totals = _sum_shares({name: next(iter(copies.values())) for name, copies in copies_by_name.items()})
     digits = np.ascontiguousarray(totals.astype("<u8")).view(np.uint8)
     model = write(ModelBlob(Tensors.in_order([("sums", digits.astype(np.float32))])), directory / "model.safetensors")
     weights = Tensors.in_order([("sums", digits.astype(np.float64))])
@@ -93,8 +93,11 @@ def _read_shares(inputs: RoundInputs, update: UpdateInput, refused: dict[str, st
     return {name.partition(":")[2]: np.asarray(array).view(np.uint64) for name, array in blob.tensors.items()}
 
 
-def _totals(pieces: Mapping[str, UInt64]) -> UInt64:
-    """Concatenate the summed totals in name order, followed by the arrays whose names list no authors, unchanged."""
+def _sum_shares(pieces: Mapping[str, UInt64]) -> UInt64:
+    """Add up the secret shares of each total modulo 2^64, and return all totals as one array, in name order.
+
+    A share is named `total.authors`. Arrays whose names have no such suffix are not shares, and are appended unchanged.
+    """
     sums: dict[str, UInt64] = {}
     unshared = []
     for name in sorted(pieces):

@@ -41,7 +41,7 @@ class ServerStep(Protocol):
     slots: ClassVar[tuple[str, ...]]
 
     def init(self, weights: Float64) -> State:
-        """Make the state before the first round from the initial weights."""
+        """Return the server optimiser's state before the first round, given the initial weights."""
 
     def apply(self, state: State, d: Float64) -> State:
         """Return the state after one step along the mean update `d`. The caller must check for overflow."""
@@ -55,9 +55,11 @@ class FedAvg:
     slots: ClassVar[tuple[str, ...]] = ("w",)
 
     def init(self, weights: Float64) -> State:
+        """Return the optimiser's initial state, which holds only the weights."""
         return {"w": weights}
 
     def apply(self, state: State, d: Float64) -> State:
+        """Return the state after subtracting the mean update `d`, times the learning rate, from the weights."""
         with np.errstate(all="ignore"):
             step = d if self.learning_rate == 1.0 else self.learning_rate * d
             return {"w": state["w"] - step}
@@ -72,9 +74,11 @@ class FedAvgM:
     slots: ClassVar[tuple[str, ...]] = ("m", "w")
 
     def init(self, weights: Float64) -> State:
+        """Return the optimiser's initial state: the weights and zero momentum."""
         return {"m": np.zeros_like(weights), "w": weights}
 
     def apply(self, state: State, d: Float64) -> State:
+        """Return the weights and momentum after one step of SGD with momentum along the mean update `d`."""
         with np.errstate(all="ignore"):
             m = self.momentum * state["m"]
             m += d
@@ -94,12 +98,14 @@ class FedAdagrad:
     slots: ClassVar[tuple[str, ...]] = ("v", "w")
 
     def init(self, weights: Float64) -> State:
+        """Return the optimiser's initial state: the weights and the starting value of the sum of squared updates."""
         return {"v": np.full_like(weights, self.initial_preconditioner_value), "w": weights}
 
     def apply(self, state: State, d: Float64) -> State:
+        """Return the optimiser's state after one Adagrad step along the mean update `d`."""
         with np.errstate(all="ignore"):
             v = state["v"] + d * d
-            return {"v": v, "w": _descend(state["w"], d, v, self.learning_rate, self.epsilon)}
+            return {"v": v, "w": _adaptive_step(state["w"], d, v, self.learning_rate, self.epsilon)}
 
 
 @dataclass(frozen=True)
@@ -114,14 +120,16 @@ class FedAdam:
     slots: ClassVar[tuple[str, ...]] = ("m", "v", "w")
 
     def init(self, weights: Float64) -> State:
+        """Return the optimiser's initial state: the weights, a zero first moment and the initial second moment."""
         v = np.full_like(weights, self.initial_preconditioner_value)
         return {"m": np.zeros_like(weights), "v": v, "w": weights}
 
     def apply(self, state: State, d: Float64) -> State:
+        """Return the optimiser's state after one Adam step along the mean update `d`, without bias correction."""
         with np.errstate(all="ignore"):
-            m = _moving_average(self.beta_1, state["m"], d)
-            v = _moving_average(self.beta_2, state["v"], d * d)
-            return {"m": m, "v": v, "w": _descend(state["w"], m, v, self.learning_rate, self.epsilon)}
+            m = _exponential_moving_average(self.beta_1, state["m"], d)
+            v = _exponential_moving_average(self.beta_2, state["v"], d * d)
+            return {"m": m, "v": v, "w": _adaptive_step(state["w"], m, v, self.learning_rate, self.epsilon)}
 
 
 @dataclass(frozen=True)
@@ -129,23 +137,25 @@ class FedYogi(FedAdam):
     """As FedAdam, but v <- v - (1 - b2) * d^2 * sign(v - d^2), so the size of v's change depends only on d^2."""
 
     def apply(self, state: State, d: Float64) -> State:
+        """Return the optimiser's state after one Yogi step along the mean update `d`, without bias correction."""
         with np.errstate(all="ignore"):
-            m = _moving_average(self.beta_1, state["m"], d)
+            m = _exponential_moving_average(self.beta_1, state["m"], d)
             square = d * d
             sign = np.sign(state["v"] - square)
             square *= 1.0 - self.beta_2
             square *= sign  # exact: 1, 0 or -1
             v = state["v"] - square
-            return {"m": m, "v": v, "w": _descend(state["w"], m, v, self.learning_rate, self.epsilon)}
+            return {"m": m, "v": v, "w": _adaptive_step(state["w"], m, v, self.learning_rate, self.epsilon)}
 
 
-def _moving_average(beta: float, before: Float64, now: Float64) -> Float64:
+def _exponential_moving_average(beta: float, before: Float64, now: Float64) -> Float64:
     average = beta * before
     average += (1.0 - beta) * now
     return average
 
 
-def _descend(w: Float64, direction: Float64, v: Float64, learning_rate: float, epsilon: float) -> Float64:
+def _adaptive_step(w: Float64, direction: Float64, v: Float64, learning_rate: float, epsilon: float) -> Float64:
+    """Return the new weights, w - learning_rate * direction / (sqrt(v) + epsilon)."""
     divisor = np.sqrt(v)
     divisor += epsilon
     step = learning_rate * direction

@@ -49,12 +49,13 @@ class UpdateStream:
         self._file: FileIO | None = None
         self._copy: CopyFile | None = None
         try:
-            self._open(layout)
+            self._open_and_check_header(layout)
         except BaseException:
             self.close()
             raise
 
-    def _open(self, layout: Layout) -> None:
+    def _open_and_check_header(self, layout: Layout) -> None:
+        """Open the update's file, and mark the update as missing or rejected if its size or header is wrong."""
         update, inputs = self.update, self._inputs
         # Apart from the salt, only one header and size are valid, so an untrusted header is compared, never parsed.
         expected = inputs.file_header(update, layout)
@@ -77,12 +78,13 @@ class UpdateStream:
         if update.copy is not None:
             self._copy = CopyFile(update.copy)
         actual_header = self._file.read(len(header))
-        self._take(actual_header)
+        self._hash_and_copy(actual_header)
         if with_any_salt(actual_header) != header:
             self.refused = HEADER
 
     @property
     def usable(self) -> bool:
+        """Whether the update has so far been neither rejected as invalid nor found missing."""
         return self.refused is None and not self.missing
 
     def read(self, block: memoryview) -> None:
@@ -90,11 +92,11 @@ class UpdateStream:
         if self._file is None:
             return
         if read_into(self._file, block):
-            self._take(block)
+            self._hash_and_copy(block)
         else:
             self.missing = True
 
-    def _take(self, data: bytes | memoryview) -> None:
+    def _hash_and_copy(self, data: bytes | memoryview) -> None:
         if not self._trusted:
             self._hash.update(data)
         if self._copy is not None:
@@ -145,7 +147,7 @@ class StartStream:
     def __init__(self, inputs: RoundInputs) -> None:
         self._blob = inputs.state if inputs.state is not None else inputs.model
         self._hash, self._hashed = hashlib.sha256(), 0
-        self._file = _open(self._blob)
+        self._file = _open_or_raise_unavailable(self._blob)
         self.trusted = self._blob.verified == fingerprint(os.fstat(self._file.fileno()))
         try:
             self._read_header("model" if inputs.state is None else "state")
@@ -157,6 +159,7 @@ class StartStream:
             raise
 
     def _read_header(self, kind: str) -> None:
+        """Parse the header of the starting model or optimiser state, and check the file's size and kind."""
         length = header_length(self._file.read(8), self._blob.size)
         header, self.layout, self.slots = _parse_header_and_layout(self._file.read(length))
         self._dtype = DTYPES[header.dtype]
@@ -184,14 +187,15 @@ class StartStream:
             return
         self.verify(0, 1)
         if self._hash.hexdigest() != self._blob.digest:
-            raise _unavailable(self._blob, "it has a different digest")
+            raise _blob_unavailable_error(self._blob, "it has a different digest")
 
     def state(self, step: ServerStep, offset: int, count: int) -> State:
-        """Return a block of the state before the step, as float64."""
-        slots = self._read(offset, count)
+        """Return a block of the server optimiser's state at the start of the round, as float64."""
+        slots = self._read_block(offset, count)
         return slots if self.slots else step.init(slots["w"])
 
-    def _read(self, start: int, count: int) -> dict[str, Float64]:
+    def _read_block(self, start: int, count: int) -> dict[str, Float64]:
+        """Read `count` elements from offset `start` of each optimiser slot, such as the weights, as float64."""
         blocks = {}
         for index, slot in enumerate(self.slots or ("w",)):
             block = np.empty(count, self._dtype)
@@ -202,6 +206,7 @@ class StartStream:
         return blocks
 
     def close(self) -> None:
+        """Close the file of the starting model or optimiser state."""
         self._file.close()
 
 
@@ -211,15 +216,16 @@ def _parse_header_and_layout(text: bytes) -> tuple[Header, Layout, tuple[str, ..
     return header, *read_layout(header)
 
 
-def _open(blob: BlobFile) -> FileIO:
+def _open_or_raise_unavailable(blob: BlobFile) -> FileIO:
+    """Open a blob's file; raise AggregationError if it cannot be opened or has the wrong size."""
     try:
         return open_blob(blob.path, blob.size)
     except OSError as error:
-        raise _unavailable(blob, error.strerror or "it cannot be opened") from error
+        raise _blob_unavailable_error(blob, error.strerror or "it cannot be opened") from error
     except BlobError as error:
-        raise _unavailable(blob, "it has a different size") from error
+        raise _blob_unavailable_error(blob, "it has a different size") from error
 
 
-def _unavailable(blob: BlobFile, why: str) -> AggregationError:
+def _blob_unavailable_error(blob: BlobFile, why: str) -> AggregationError:
     message = f"{blob.path} is not the blob {blob.digest[:16]}…: {why}"
     return AggregationError(message, code="FL-AGGREGATE-UNAVAILABLE", remedy="Fetch the blob again.")

@@ -27,11 +27,12 @@ _UNNAMEABLE = re.compile(r"[^A-Za-z0-9_.>/-]")
 def numbered(names: Iterable[str]) -> tuple[str, ...]:
     """Prefix each name with its position, so that sorted order is model order: `000:dense/kernel`."""
     plain = [_UNNAMEABLE.sub("_", name.removesuffix(":0"))[:200] or "_" for name in names]
-    width = _width(len(plain))
+    width = _index_digits(len(plain))
     return tuple(f"{index:0{width}d}:{name}" for index, name in enumerate(plain))
 
 
-def _width(count: int) -> int:
+def _index_digits(count: int) -> int:
+    """Return the number of digits, at least three, in the position prefix of the names of `count` tensors."""
     return max(3, len(str(count - 1)))
 
 
@@ -45,7 +46,7 @@ class Layout:
     def __post_init__(self) -> None:
         if not 1 <= len(self.names) <= MAX_TENSORS or len(self.names) != len(self.shapes):
             raise BlobError(f"a model has 1 to {MAX_TENSORS} tensors, not {len(self.names)}", code="FL-BLOB-NAMES")
-        width = _width(len(self.names))
+        width = _index_digits(len(self.names))
         for index, name in enumerate(self.names):
             match = _NAME.fullmatch(name)
             if match is None or match[1] != f"{index:0{width}d}":
@@ -64,7 +65,7 @@ class Layout:
         return sum(prod(shape) for shape in self.shapes)
 
     def split(self, flat: Array) -> Tensors:
-        """Cut `[size]` elements into this layout's tensors, without copying."""
+        """Cut a flat array into tensors with this layout's names and shapes, without copying."""
         parts, start = {}, 0
         for name, shape in zip(self.names, self.shapes, strict=True):
             stop = start + prod(shape)
@@ -134,6 +135,7 @@ class Tensors(Mapping[str, Array]):
 
     @property
     def size(self) -> int:
+        """The number of elements of all tensors together."""
         return self.layout.size
 
     @property

@@ -48,11 +48,12 @@ class Adder:
         if max_sum < INT32_LIMIT:
             np.copyto(total, np.einsum("i,ij->j", np.array(weights, np.int32), q))  # multiplies and adds in one pass
         elif max_sum < FLOAT64_EXACT_LIMIT:
-            self._add_exactly(q, weights, total, shifted=max_sum < _SHIFT_LIMIT)
+            self._add_in_float64(q, weights, total, shifted=max_sum < _SHIFT_LIMIT)
         else:
             np.einsum("i,ij->j", np.array(weights, np.int64), q, out=total)
 
-    def _add_exactly(self, q: Int32, weights: Sequence[int], total: Int64, *, shifted: bool) -> None:
+    def _add_in_float64(self, q: Int32, weights: Sequence[int], total: Int64, *, shifted: bool) -> None:
+        """Write the weighted sum of the rows of `q` into `total`, using float64, which is exact below 2^53."""
         count, length = self._count, self._length
         factors = np.array((*weights, 1) if shifted else weights, np.float64)
         rows = self._values[: len(factors)]

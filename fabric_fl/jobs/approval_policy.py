@@ -1,4 +1,7 @@
-"""Approval checks for a job: whether the organisation's approvers allow it. The core's only access to approvals."""
+"""Check whether an organisation's approvers allow a job to run, loading the approval code only if it is needed.
+
+The core packages reach approvals only through this module.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +47,7 @@ class ApprovalPolicy:
             ApprovalMissing: It names the approver and the reason.
         """
         if self.profile is not None and (self.profile / APPROVALS_FOLDER / question).exists():
-            _load("require_no_refusal")(self.profile, question)
+            _import_approval_function("require_no_refusal")(self.profile, question)
 
     def digest_for(self, task: Task, table: Any, given: str | None, notify: Callable[[str], None]) -> str | None:
         """Return the digest of the approval with which a trainer joins a task; None without one.
@@ -60,11 +63,11 @@ class ApprovalPolicy:
         """
         if self.profile is None or not self.is_required:
             return given
-        digest: str | None = _load("approval_of")(self.profile, task, table, given, notify)
+        digest: str | None = _import_approval_function("approval_of")(self.profile, task, table, given, notify)
         return digest
 
 
-def _load(function: str) -> Any:
+def _import_approval_function(function: str) -> Any:
     try:
         return import_object(f"fabric_fl.workspace.sdk_approvals:{function}")
     except ImportError as error:

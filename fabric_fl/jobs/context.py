@@ -61,6 +61,7 @@ class RunOptions:
 
     @property
     def is_stopped(self) -> bool:
+        """Whether the caller has set the `stop` event to end the job."""
         return self.stop is not None and self.stop.is_set()
 
 
@@ -125,7 +126,7 @@ class OrganisationContext:
             self.table.belongs_to(self.private, self.rules)
 
     def trainer_in(self, task: Task) -> Trainer:
-        """Return the trainer that a task's kind of model needs, with the organisation's data."""
+        """Return the trainer to use in a task: the organisation's, or one for the task's kind of model on its data."""
         require_kind(task.model.kind, task.model.architecture)
         return trainer_in(task.model.kind, self.trainer, self.private)
 
@@ -140,7 +141,7 @@ class OrganisationContext:
         return CommittedModel(context.task, number, context.models.record(number).digest, context.models.read(number))
 
     def with_own_layers(self, model: CommittedModel) -> CommittedModel:
-        """Return a model with this organisation's own layers, if its task has any."""
+        """Return a shared model with this organisation's personalised layers inserted, if its task has any."""
         return replace(model, weights=with_own_layers(model.task, model.weights, self.private))
 
     def shares_store(self) -> bool:
@@ -165,6 +166,7 @@ class OrganisationContext:
         self.notify(f"{why}: its part in {name_of(task)} has ended{how}")
 
     def _has_left_on_ledger(self) -> bool:
+        """Return whether the ledger shows that this organisation has left the network; False if it cannot be read."""
         with contextlib.suppress(GatewayError, LedgerRefused):
             return self.msp_id in who_left(self.ledger)
         return False
@@ -196,18 +198,22 @@ class JobContext:
 
     @property
     def msp_id(self) -> str:
+        """The MSP ID of the organisation that runs the job."""
         return self.organisation.msp_id
 
     @property
     def private(self) -> Path:
+        """The path of the organisation's private folder."""
         return self.organisation.private
 
     @property
     def store(self) -> BlobStore:
+        """The blob store in which the organisation publishes updates and models."""
         return self.organisation.store
 
     @property
     def reader(self) -> BlobReader:
+        """The reader that fetches and verifies blobs from all organisations' stores."""
         return self.organisation.reader
 
     @property
@@ -225,7 +231,7 @@ class JobContext:
         self.organisation.notify(sentence)
 
     def done(self, step: str, round_number: int) -> None:
-        """Report that a step is complete and durable, and stop if an approver has declined meanwhile."""
+        """Log a completed step of a round and call `on_step`; then raise if an approver has declined the task."""
         logger.info("%s: %s round %d: %s", self.msp_id, self.task.id, round_number, step)
         self.organisation.on_step(step, self.task.id, round_number)
         self.organisation.approvals.require_no_refusal(name_of(self.task))

@@ -53,7 +53,7 @@ class Wakeups:
             self._counts.clear()
 
     def predicted_status(self, last: TaskStatus, organisation: str) -> TaskStatus | None:
-        """Return the task's new status if the events prove that all have submitted; None if the ledger must be read.
+        """Return the task's new status if events show that all trainers have submitted, and otherwise None.
 
         Each trainer submits once, so the submissions are complete when there are as many as selected trainers. If a
         lost stream has dropped events, the count is too low and the caller reads the ledger.
@@ -71,7 +71,9 @@ class Wakeups:
         return last.with_all_submitted(organisation)
 
     def wait(self, seconds: float, awaited: Mapping[str, int], defer_s: float = 0.0) -> None:
-        """Wait until a function was called as often as `awaited` says, or once if it is not named there.
+        """Block until events show enough calls of one of the task's contract functions, or until the timeout.
+
+        A function must be called as often as `awaited` says, or once if it is not named there.
 
         Args:
             seconds: The timeout.
@@ -88,6 +90,7 @@ class Wakeups:
                 self._happened.wait_for(lambda: not self._counts.keys() <= awaited.keys(), defer_s)
 
     def _listen(self) -> None:
+        """Count the task's chaincode events and wake the job's loop, reconnecting until the listener is closed."""
         while not self._closed.is_set():
             try:
                 with self._ledger.events(self._task) as events:

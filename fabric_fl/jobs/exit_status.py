@@ -49,9 +49,9 @@ def recording_exit_status(private: Path, task: str) -> Iterator[None]:
     try:
         yield
     except FabricFLError as error:
-        _write(file, error.code, error.message, error.remedy)
+        _write_exit_status(file, error.code, error.message, error.remedy)
         raise
-    _write(file)
+    _write_exit_status(file)
 
 
 def read_exit_status(private: Path, task: str) -> ExitStatus | None:
@@ -66,7 +66,7 @@ def clear_exit_status(private: Path, task: str) -> None:
     (private / task / _FILE).unlink(missing_ok=True)
 
 
-def _write(file: Path, code: str = "", message: str = "", remedy: str = "") -> None:
+def _write_exit_status(file: Path, code: str = "", message: str = "", remedy: str = "") -> None:
     now = datetime.datetime.now(datetime.UTC)
     status = ExitStatus(code, message, remedy, f"{now:%Y-%m-%d %H:%M}")
     with suppress(OSError):  # a failed write must not hide the job's own error

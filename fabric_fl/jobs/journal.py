@@ -121,6 +121,7 @@ class MaskingEntry:
 
     @cached_property
     def key(self) -> MaskingKey:
+        """The organisation's X25519 key pair for secure aggregation in the task."""
         return MaskingKey(bytes.fromhex(self.private))
 
     def __repr__(self) -> str:
@@ -154,28 +155,33 @@ class Journal:
 
     def folder(self, round_number: int) -> Path:
         """Return the folder of one round, created when it is missing."""
-        path = self._path(round_number)
+        path = self._round_folder_path(round_number)
         make_folder(path)
         return path
 
-    def _path(self, round_number: int) -> Path:
+    def _round_folder_path(self, round_number: int) -> Path:
         return self._folder / f"{round_number:08d}"
 
     def computed(self, rounds: Iterable[int]) -> list[int]:
         """Return those of `rounds` for which the journal holds a locally computed model or server state."""
-        return [number for number in rounds if any((self._path(number) / name).exists() for name in (MODEL, STATE))]
+        return [
+            number
+            for number in rounds
+            if any((self._round_folder_path(number) / name).exists() for name in (MODEL, STATE))
+        ]
 
     def forget_computed(self, round_number: int) -> None:
         """Remove the model and the state that this organisation computed in a round that is not going to commit."""
         for name in (MODEL, STATE):
-            (self._path(round_number) / name).unlink(missing_ok=True)
+            (self._round_folder_path(round_number) / name).unlink(missing_ok=True)
 
     def update_path(self, round_number: int) -> Path:
+        """Return the path of this organisation's update file for a round, creating the round's folder."""
         return self.folder(round_number) / "update.safetensors"
 
     def update(self, round_number: int) -> UpdateEntry | None:
-        """Return the round's update, or None when none was completed."""
-        fields = _read(self._path(round_number) / "update.json")
+        """Return the digest, size and nonce recorded for this organisation's update in a round, or None."""
+        fields = _read_json_object(self._round_folder_path(round_number) / "update.json")
         return None if fields is None else UpdateEntry(**fields)
 
     def record_update(
@@ -192,7 +198,7 @@ class Journal:
         fields = asdict(entry)
         if not opened:
             del fields["opened"]
-        _write(path.with_name("update.json"), fields)
+        _write_json_object(path.with_name("update.json"), fields)
         return entry
 
     @contextmanager
@@ -203,8 +209,8 @@ class Journal:
             yield
 
     def masking(self) -> MaskingEntry | None:
-        """Return the key with which this organisation masks; None if it has not joined from this folder."""
-        fields = _read(self._folder / _MASKING)
+        """Return this organisation's key, weight and group for secure aggregation; None if this folder has none."""
+        fields = _read_json_object(self._folder / _MASKING)
         if fields is None:
             return None
         members = {name: Member(**member) for name, member in fields.pop("members").items()}
@@ -212,7 +218,7 @@ class Journal:
 
     def record_masking(self, entry: MaskingEntry) -> None:
         """Store the masking key and weight durably, in a file that only its owner can read."""
-        _write(self._folder / _MASKING, asdict(entry))
+        _write_json_object(self._folder / _MASKING, asdict(entry))
 
     def keep_masked(self, round_number: int) -> None:
         """Keep a copy of a masked update that moves to the store, so that a repeated round needs no new training."""
@@ -231,9 +237,9 @@ class Journal:
         return path if path.exists() else path.with_name(_PUBLISHED)
 
     def forget_masked(self, base: str | None = None) -> None:
-        """Remove the published masked updates, except those for the model that follows from `base`."""
+        """Delete the kept copies of published masked updates, except those trained from the model digest `base`."""
         for path in self._folder.glob(f"*/{_PUBLISHED}"):
-            fields = _read(path.with_name("update.json"))
+            fields = _read_json_object(path.with_name("update.json"))
             if base is None or fields is None or fields["base"] != base:
                 with writing(path):
                     path.unlink(missing_ok=True)
@@ -245,22 +251,22 @@ class Journal:
             (self._folder / _MASKING).unlink(missing_ok=True)
 
     def scores(self, round_number: int, attempt: int) -> ScoreEntry | None:
-        """Return the scores that were committed to in this attempt, or None."""
-        fields = _read(self._path(round_number) / f"scores-{attempt}.json")
+        """Return the scores and nonce that this validator recorded in one attempt of a round, or None."""
+        fields = _read_json_object(self._round_folder_path(round_number) / f"scores-{attempt}.json")
         return None if fields is None else ScoreEntry(**fields)
 
     def record_scores(self, round_number: int, attempt: int, entry: ScoreEntry) -> None:
         """Record scores and their nonce; they are on the disk when this returns."""
         fields = {name: value for name, value in asdict(entry).items() if value is not None}
-        _write(self.folder(round_number) / f"scores-{attempt}.json", fields)
+        _write_json_object(self.folder(round_number) / f"scores-{attempt}.json", fields)
 
     def retention_progress(self) -> dict[str, Any] | None:
-        """Return the stored progress of deleting rounds past the horizon, or None."""
-        return _read(self._folder / _HORIZON)
+        """Return the stored progress of deleting old rounds' files; None if none is stored."""
+        return _read_json_object(self._folder / _HORIZON)
 
     def record_retention_progress(self, fields: dict[str, Any]) -> None:
-        """Record how far the rounds past the horizon are deleted."""
-        _write(self._folder / _HORIZON, fields)
+        """Store how far the deletion of old rounds' files has got, so that a restarted job can resume it."""
+        _write_json_object(self._folder / _HORIZON, fields)
 
     def forget_rounds(self, last: int, but: Collection[int]) -> None:
         """Delete the folders of rounds up to and including `last`, except those in `but`."""
@@ -270,7 +276,7 @@ class Journal:
                     shutil.rmtree(folder)
 
     def forget_blob(self, round_number: int) -> None:
-        """Remove the round's blob, which is by now in the organisation's store, and keep the record."""
+        """Delete a round's update file from the journal, but keep the record of its digest and nonce."""
         self.update_path(round_number).unlink(missing_ok=True)
 
     alone = locked  # Released programs use this name.
@@ -280,7 +286,8 @@ class Journal:
     record_passed = record_retention_progress  # Released programs use this name.
 
 
-def _read(path: Path) -> dict[str, Any] | None:
+def _read_json_object(path: Path) -> dict[str, Any] | None:
+    """Return the JSON object in a journal file; None if the file is missing. Raise JournalError if it is damaged."""
     try:
         text = path.read_text()
     except FileNotFoundError:
@@ -301,7 +308,7 @@ def _read(path: Path) -> dict[str, Any] | None:
     return fields
 
 
-def _write(path: Path, fields: dict[str, Any]) -> None:
+def _write_json_object(path: Path, fields: dict[str, Any]) -> None:
     """Write a JSON file atomically and durably."""
     with writing(path):
         write_atomically(path, json.dumps(fields, sort_keys=True), mode=PRIVATE, durable=True)

@@ -88,7 +88,7 @@ def job_lock(private: Path, task: str, waits: Callable[[str], None] | None = Non
     with writing(folder / _LOCK):
         lock = (folder / _LOCK).open("w")
     with lock:
-        _acquire(lock, folder, task, waits)
+        _acquire_job_lock(lock, folder, task, waits)
         now = datetime.datetime.now(datetime.UTC)
         job = LockOwner(os.getpid(), socket.gethostname(), f"{now:%Y-%m-%d %H:%M}")
         with writing(folder / _RECORD):
@@ -103,7 +103,7 @@ def job_lock(private: Path, task: str, waits: Callable[[str], None] | None = Non
 
 def running_job(private: Path, task: str) -> LockOwner | None:
     """Return the process that holds the task's job lock in this private folder; None if the lock is free."""
-    return _read(private / task) if is_job_running(private, task) else None
+    return _read_lock_owner(private / task) if is_job_running(private, task) else None
 
 
 def is_job_running(private: Path, task: str) -> bool | None:
@@ -123,7 +123,11 @@ def is_job_running(private: Path, task: str) -> bool | None:
     return False
 
 
-def _acquire(file: IO[str], folder: Path, task: str, waits: Callable[[str], None] | None) -> None:
+def _acquire_job_lock(file: IO[str], folder: Path, task: str, waits: Callable[[str], None] | None) -> None:
+    """Lock the job's lock file. If another job holds it, raise JobRunningError, or call `waits` and wait for it.
+
+    If the file system has no locks, log a warning and continue without one.
+    """
     deadline = time.monotonic() + _ENDING_S
     while True:
         try:
@@ -137,7 +141,7 @@ def _acquire(file: IO[str], folder: Path, task: str, waits: Callable[[str], None
             return
         else:
             return
-        other = f"another job takes part in {task} for this organisation: {_read(folder)}"
+        other = f"another job takes part in {task} for this organisation: {_read_lock_owner(folder)}"
         if waits is None:
             raise JobRunningError(other)
         waits(other)
@@ -145,7 +149,8 @@ def _acquire(file: IO[str], folder: Path, task: str, waits: Callable[[str], None
         return
 
 
-def _read(folder: Path) -> LockOwner:
+def _read_lock_owner(folder: Path) -> LockOwner:
+    """Return the process that last took a task's job lock, or a placeholder if its record cannot be read."""
     with suppress(OSError, ValueError, TypeError):
         return LockOwner(**json.loads((folder / _RECORD).read_text(encoding="utf-8")))
     return LockOwner(0, "an unknown machine", "an unknown time")

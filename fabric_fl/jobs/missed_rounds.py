@@ -18,12 +18,12 @@ class MissedRounds:
         self._watched: set[int] = set()
 
     def note_store_outage(self) -> None:
-        """Watch the present round, in which a blob store was unavailable."""
+        """Note that a blob store was unavailable in the current round, to report later if that round was missed."""
         if self._last_round is not None:
             self._watched.add(self._last_round)
 
     def observe(self, status: TaskStatus) -> None:
-        """Report each watched round that was missed, once its payments are known or the task has ended."""
+        """Notify the user of each round missed because of an outage, once its payments are known or the task ends."""
         number, ended = status.round.number, self._context.outage_ended()
         if ended != self._outage_ended:
             self._watched.update(range(self._last_round or number, number + 1))
@@ -31,12 +31,12 @@ class MissedRounds:
         for watched in sorted(self._watched):
             is_settled = watched not in status.head.unsettled
             if status.finished or (watched < number and is_settled):
-                if notice := self._loss(watched, is_settled=is_settled):
+                if notice := self._missed_round_notice(watched, is_settled=is_settled):
                     self._context.notify(notice)
                 self._watched.remove(watched)
 
-    def _loss(self, number: int, *, is_settled: bool) -> str:
-        """Return a message about what the organisation has lost in a round; "" if it lost nothing."""
+    def _missed_round_notice(self, number: int, *, is_settled: bool) -> str:
+        """Return a message that a round lacks this organisation's update or validation; "" if nothing was missed."""
         context, me = self._context, self._context.msp_id
         round_ = context.ledger.round(context.task.id, number)
         if round_.status != COMMITTED:

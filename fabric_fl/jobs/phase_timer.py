@@ -22,7 +22,7 @@ class PhaseTimer:
         self._since: dict[tuple[object, ...], float] = {}
 
     def has_timed_out(self, *phase: object) -> bool:
-        """Return whether the phase has timed out. Its timer starts at the first call that names the phase."""
+        """Return whether a phase of a round has lasted too long. Its timer starts when it is first asked about."""
         return self.elapsed(*phase) >= self._seconds
 
     def elapsed(self, *phase: object) -> float:

@@ -41,7 +41,7 @@ def require_ready(context: JobContext) -> None:
 
         require_plan(member.ledger, task)
         require_counted(member.ledger, task)
-        _require_fitting(member, task)
+        _require_table_fits_task(member, task)
 
 
 def _require_role(member: OrganisationContext, task: Task) -> None:
@@ -80,8 +80,8 @@ def _require_noise(member: OrganisationContext, task: Task) -> None:
         )
 
 
-def _require_fitting(member: OrganisationContext, task: Task) -> None:
-    """Reject a table that does not fit the task now, instead of when this organisation's turn comes."""
+def _require_table_fits_task(member: OrganisationContext, task: Task) -> None:
+    """Raise an error before the job starts if the organisation's table does not fit the task's data schema."""
     table = member.table
     if table is None or task.data is None or task.crossing is not None or task.model.kind == BENEFIT:
         return  # a benefit task sends stored totals, and reads no table
@@ -97,6 +97,7 @@ def _require_fitting(member: OrganisationContext, task: Task) -> None:
 
 
 def _warn_undeclared(member: OrganisationContext, purpose: str) -> None:
+    """Log a warning if the organisation has no valid declaration that its data may be used for this purpose."""
     declared = [
         declaration for declaration in member.ledger.declarations(member.msp_id) if declaration.purpose == purpose
     ]

@@ -60,7 +60,7 @@ class SpentFile:
 
     @classmethod
     def of(cls, profile: ConnectionProfile) -> SpentFile:
-        """Return the file that participant.json names, or one in the user's state folder.
+        """Return the file that records spent privacy budgets: the one in participant.json, or a default one.
 
         The default name is derived from the issuer of the organisation's certificate, so a new network gets a new file
         and a restored network keeps its old one.
@@ -73,7 +73,7 @@ class SpentFile:
         return cls(_state_folder() / "fabric-fl" / "spent" / name, settings.private, named=False)
 
     def lost(self) -> frozenset[str]:
-        """Return the purposes whose spending was once recorded but is now missing from the file."""
+        """Return the purposes whose spent privacy budget was once recorded but is now missing from the file."""
         try:
             begun = (self.private / _PURPOSES_FILE).read_text(encoding="ascii").split()
         except FileNotFoundError:
@@ -81,13 +81,13 @@ class SpentFile:
         return frozenset(begun) - self.read().keys()
 
     def read(self) -> dict[str, Spent]:
-        """Return the spent amounts by purpose; an empty dictionary if there is no file.
+        """Return the spent privacy budget of each purpose; an empty dictionary if there is no file.
 
         Raises:
             SpentError: It cannot be read.
         """
         try:
-            return _parse_record(json.loads(self.path.read_text(encoding="utf-8")))
+            return _parse_spent_file(json.loads(self.path.read_text(encoding="utf-8")))
         except FileNotFoundError:
             return {}
         except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
@@ -97,7 +97,7 @@ class SpentFile:
             ) from error
 
     def keep(self, spent: dict[str, Spent]) -> None:
-        """Record spent amounts durably. A recorded amount never decreases.
+        """Record the spent privacy budget of each purpose durably. A recorded amount never decreases.
 
         Raises:
             SpentError: The file that participant.json names cannot be written.
@@ -117,10 +117,10 @@ class SpentFile:
                 raise SpentError(problem, remedy=remedy) from error
             logger.warning("only the ledger knows what is spent of privacy budgets. %s. %s", problem, remedy)
             return
-        self._remember(kept)
+        self._record_purposes(kept)
 
-    def _remember(self, purposes: Iterable[str]) -> None:
-        """List the recorded purposes in the private folder, so that a loss of the file is noticed."""
+    def _record_purposes(self, purposes: Iterable[str]) -> None:
+        """List in the private folder the purposes with a recorded privacy budget, so that a lost file is noticed."""
         text, begun = "\n".join(sorted(purposes)), self.private / _PURPOSES_FILE
         if text and not self._is_ephemeral() and not (begun.exists() and begun.read_text(encoding="ascii") == text):
             make_folder(self.private)
@@ -163,7 +163,7 @@ class Spending:
         self._notify = notify
 
     def unknown(self) -> tuple[Budget, ...]:
-        """Return the budgets with spending that only the ledger records, because the local file is missing."""
+        """Return the privacy budgets whose spending only the ledger records, because the local file is missing."""
         if self._file is None or self._file.path.exists():
             return ()
         budgets = self._ledger.budgets(self._msp_id)
@@ -171,7 +171,9 @@ class Spending:
         return tuple(budget for budget in budgets if budget.purpose in lost or any(budget.spent))
 
     def restore_ledger(self) -> None:
-        """Report spending that a restored ledger has lost. Call it before spending more.
+        """Raise the ledger's spent privacy budgets to the locally recorded amounts, if it shows less.
+
+        That happens after the ledger was restored from a backup. Call this before spending more.
 
         Raises:
             SpentError: The local file is lost, and the user has not yet stated what was spent.
@@ -185,11 +187,11 @@ class Spending:
         for budget in budgets:
             forgotten = any(own > known for own, known in zip(kept.get(budget.purpose, ()), budget.spent, strict=False))
             if forgotten:
-                self._recall(budget, kept[budget.purpose])
+                self._correct_ledger_spending(budget, kept[budget.purpose])
         self._file.keep({budget.purpose: budget.spent for budget in budgets})
 
     def save(self) -> None:
-        """Copy the ledger's spent amounts to the local file. Call it before the charged update is sent."""
+        """Copy the ledger's spent privacy budgets to the local file. Call it before a noisy update is sent."""
         if self._file is not None:
             self._file.keep({budget.purpose: budget.spent for budget in self._ledger.budgets(self._msp_id)})
 
@@ -202,7 +204,8 @@ class Spending:
             self._file.keep({budget.purpose: budget.spent})
         return budget
 
-    def _recall(self, budget: Budget, kept: Spent) -> None:
+    def _correct_ledger_spending(self, budget: Budget, kept: Spent) -> None:
+        """Report the locally recorded spending of a privacy budget to the ledger, and notify the user."""
         known = self._ledger.recall_spent(budget.purpose, kept)
         self._notify(
             f"The ledger had too low an amount for what {self._msp_id} has spent for {budget.purpose}, as happens "
@@ -211,6 +214,7 @@ class Spending:
         )
 
     def _lost_file_error(self, budgets: Sequence[Budget]) -> SpentError:
+        """Return the error that asks the user to restore the file of spent privacy budgets, or to state the amounts."""
         assert self._file is not None
         on_ledger = ", ".join(f"{spent_of(budget)} of {budget.epsilon} for {budget.purpose}" for budget in budgets)
         answers = " and ".join(
@@ -229,13 +233,15 @@ def _elementwise_max(known: Spent | None, new: Spent) -> Spent:
     return new if known is None else tuple(map(max, known, new))
 
 
-def _parse_record(record: Any) -> dict[str, Spent]:
+def _parse_spent_file(record: Any) -> dict[str, Spent]:
+    """Return the spent privacy budget of each purpose from the file's JSON, after checking its schema version."""
     if record["schema"] != _SCHEMA:
         raise ValueError(f"version {record['schema']} is not known")
     return {purpose: _parse_divergences(spent) for purpose, spent in record["spent"].items()}
 
 
 def _parse_divergences(spent: Sequence[int]) -> Spent:
+    """Return a spent privacy budget as a tuple, checking that it has a non-negative integer for each Rényi order."""
     if len(spent) != len(privacy_accountant.ORDERS) or not all(type(part) is int and part >= 0 for part in spent):
         raise ValueError("it holds other numbers")
     return tuple(spent)

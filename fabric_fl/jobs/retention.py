@@ -1,4 +1,4 @@
-"""Retention: delete the blobs and journals of rounds that are past a task's horizon (`keep: horizon`).
+"""Delete the updates, models and journals of old rounds that a task no longer needs (`keep: horizon`).
 
 The horizon is the number of recent models for which all organisations keep the updates and base models. An organisation
 may delete older ones from its own store, together with the journals of their rounds. It keeps the initial, the newest
@@ -78,7 +78,7 @@ class Retention:
         self._warned = -math.inf
 
     def act(self, status: TaskStatus, *, waits: bool = True, completely: bool = False) -> None:
-        """Delete the rounds that recent commits have moved past the horizon.
+        """Delete the files of rounds that are older than the task's horizon, the number of recent models to keep.
 
         A deletion that the store rejects is logged once a day. It is retried at the next call, as is a deletion that
         could not reach the store.
@@ -88,7 +88,7 @@ class Retention:
             waits: Whether the job is idle. A busy job lets twice as many rounds accumulate first.
             completely: Whether to delete the whole backlog now, instead of a limited number of rounds.
         """
-        self._remember(status)
+        self._cache_update_digests(status)
         moment = (status.head.j, len(status.head.unsettled))
         if status.head.j <= self._context.task.horizon_rounds or moment == self._done:
             return
@@ -97,11 +97,11 @@ class Retention:
             if gathered < (batch_size if waits else 2 * batch_size):
                 return
         self._publisher.sync()
-        expired, more = self._load(status), False
+        expired, more = self._load_progress(status), False
         try:
-            more = self._advance(status, expired)
+            more = self._delete_next_rounds(status, expired)
             while more and completely:
-                more = self._advance(status, expired)
+                more = self._delete_next_rounds(status, expired)
         except (BlobRefusedError, LedgerFormatError) as error:  # A newer version's task may need these blobs.
             if time.monotonic() - self._warned >= _DAY_S:
                 self._warned = time.monotonic()
@@ -119,7 +119,7 @@ class Retention:
         self._done = None if more else moment
         self._reveals = {number: reveals for number, reveals in self._reveals.items() if number > expired.rounds}
 
-    def _remember(self, status: TaskStatus) -> None:
+    def _cache_update_digests(self, status: TaskStatus) -> None:
         """Cache the digests of a round's updates once all submitted updates are revealed."""
         opened = status.sealed and status.reveals.keys() >= set(status.submitted)
         if opened and len(self._reveals) * len(status.reveals) < _MAX_CACHED_DIGESTS:
@@ -130,20 +130,21 @@ class Retention:
         files = len(status.round.selected) + 3  # the state is twice as large as the model
         return max(1, min(_ROUNDS_PER_BATCH, _BATCH_BYTES // (files * self._context.task.model.size)))
 
-    def _load(self, status: TaskStatus) -> ExpiredRounds:
+    def _load_progress(self, status: TaskStatus) -> ExpiredRounds:
+        """Return how far old rounds have been deleted, starting afresh if the ledger was restored from a backup."""
         if self._expired is None:
             self._expired = ExpiredRounds(**(self._context.journal.retention_progress() or {}))
         if self._expired.rounds >= status.round.number:  # the ledger was restored from a backup
             self._expired = ExpiredRounds()
         return self._expired
 
-    def _advance(self, status: TaskStatus, expired: ExpiredRounds) -> bool:
-        """Delete the next rounds that are past the horizon; return whether more remain."""
+    def _delete_next_rounds(self, status: TaskStatus, expired: ExpiredRounds) -> bool:
+        """Delete the files of the next rounds that are older than the retention horizon; return whether more remain."""
         context, newest = self._context, status.head.j
-        needed = self._needed(status)
+        needed = self._needed_digests(status)
         for number in sorted(set(map(int, expired.unsettled)) - set(status.head.unsettled)):
             self._track_best(number, expired)
-        self._sweep(needed, expired)
+        self._delete_unneeded_blobs(needed, expired)
         first = expired.rounds + 1
         j = context.ledger.round(context.task.id, first).j if first < status.round.number else newest
         for number in range(first, status.round.number):
@@ -155,33 +156,36 @@ class Retention:
             committed = model.round == number  # otherwise the round was aborted, and a later one made this model
             if committed:
                 before = context.models.record(j - 1)
-                left = [*filter(None, (before.digest, before.state)), *self._updates(number, model.included)]
+                left = [*filter(None, (before.digest, before.state)), *self._update_digests(number, model.included)]
                 expired.unsettled[str(number)] = model.digest
                 j += 1
             else:
-                left = [*self._updates(number, context.ledger.round(context.task.id, number).included or ())]
+                left = [*self._update_digests(number, context.ledger.round(context.task.id, number).included or ())]
             expired.left += [digest for digest in dict.fromkeys(left) if digest not in expired.left]
             expired.rounds = number
             if committed and number not in status.head.unsettled:
                 self._track_best(number, expired)
-            self._sweep(needed, expired)
+            self._delete_unneeded_blobs(needed, expired)
         return False
 
-    def _updates(self, number: int, included: Iterable[str]) -> Iterator[str]:
+    def _update_digests(self, number: int, included: Iterable[str]) -> Iterator[str]:
         """Yield the digests of a round's updates that belong to this task."""
         context = self._context
         reveals: Mapping[str, Reveal | Revealed | None] | None = self._reveals.get(number)
         if reveals is None:
             reveals = {update.participant: reveal for update, reveal in context.ledger.updates(context.task.id, number)}
         for participant, reveal in reveals.items():
-            if reveal is not None and (participant in included or self._is_ours(reveal)):
+            if reveal is not None and (participant in included or self._belongs_to_task(reveal)):
                 yield reveal.digest
             elif reveal is None and participant == context.msp_id:
                 entry = context.journal.update(number)  # stored, but never revealed on the ledger
                 yield from () if entry is None else (entry.digest,)
 
-    def _is_ours(self, reveal: Reveal | Revealed) -> bool:
-        """Return whether a blob belongs to this task: an update that was not included can name any digest."""
+    def _belongs_to_task(self, reveal: Reveal | Revealed) -> bool:
+        """Return whether an update's blob is stored here and may be deleted as one of this task's.
+
+        An update that was not included in a model can name any digest, even that of another task's blob.
+        """
         path = self._context.reader.held(reveal.digest, reveal.size)
         if path is None:
             return False
@@ -193,7 +197,7 @@ class Retention:
         return header.metadata.get("task") == self._context.task.id
 
     def _track_best(self, number: int, expired: ExpiredRounds) -> None:
-        """Remember the model of a settled round if it is the best so far."""
+        """Remember a settled round's model if it has the lowest loss so far, so that it is not deleted."""
         digest = expired.unsettled.pop(str(number))
         try:
             settlement = Settlement.from_json(
@@ -205,24 +209,24 @@ class Retention:
         if loss is not None and (not expired.best or loss * 1e6 < expired.loss):
             expired.best, expired.loss = digest, loss * 1e6
 
-    def _sweep(self, needed: frozenset[str], expired: ExpiredRounds) -> None:
+    def _delete_unneeded_blobs(self, needed: frozenset[str], expired: ExpiredRounds) -> None:
         """Delete the expired blobs that are no longer needed."""
         for digest in tuple(expired.left):
             if digest not in (expired.best, *expired.unsettled.values()) and digest not in needed:
                 self._context.store.delete(digest)
                 expired.left.remove(digest)
 
-    def _needed(self, status: TaskStatus) -> frozenset[str]:
-        """Return the digests of all models and states that a task still needs and that could be one of this task's."""
+    def _needed_digests(self, status: TaskStatus) -> frozenset[str]:
+        """Return the digests of models and optimiser states to keep, for all tasks with this task's model size."""
         context = self._context
-        digests = set(_kept(context.models, status.task, status.head))
+        digests = set(_retained_digests(context.models, status.task, status.head))
         for task in context.ledger.tasks():
             if task.id == context.task.id or task.model.size != context.task.model.size:
                 continue
             if task.id not in self._ended:
                 head = context.ledger.head(task.id)
                 models = self._others.setdefault(task.id, CommittedModels(context.ledger, context.reader, task))
-                kept = frozenset(_kept(models, task, head))
+                kept = frozenset(_retained_digests(models, task, head))
                 if head.status == RUNNING:
                     digests |= kept
                     continue
@@ -232,8 +236,8 @@ class Retention:
         return frozenset(digests)
 
 
-def _kept(models: CommittedModels, task: Task, head: Head) -> Iterator[str]:
-    """Yield the digests of the models, and their states, that a task keeps within its horizon, and of its best one."""
+def _retained_digests(models: CommittedModels, task: Task, head: Head) -> Iterator[str]:
+    """Yield the digests of a task's initial, best and recent models, and of their optimiser states."""
     for j in {0, head.best_j or 0, *range(max(0, head.j - task.horizon_rounds), head.j + 1)}:
         record = models.record(j)
         yield from filter(None, (record.digest, record.state))

@@ -54,7 +54,7 @@ class StoreOutage:
             time.sleep(_LOOK_S)
 
     def end(self) -> None:
-        """Reset the time limits after a successful step."""
+        """Reset the timers that limit the wait for blob stores, after a step of the job has succeeded."""
         self._missing.reset()
         self._away.reset()
         self._reported = ""
@@ -78,7 +78,7 @@ class LedgerOutage:
         self._is_waiting = False
 
     def raise_unless_transient(self, error: GatewayError) -> None:
-        """Return if waiting can help; otherwise raise the error."""
+        """Raise a gateway error unless waiting for the ledger can help. Notify the user when the wait begins."""
         # Every repetition after a CommitError would add another invalid transaction to the ledger.
         is_unexplained = is_doubtful(error) and not isinstance(error, CommitError)
         can_end = is_outage(error) or (is_unexplained and not self._unexplained.has_timed_out())
@@ -103,7 +103,7 @@ class LedgerOutage:
             time.sleep(_LOOK_S)
 
     def end(self) -> None:
-        """Note that a step has succeeded."""
+        """Reset the outage timer after a successful step, and notify a waiting user that the ledger is back."""
         self._unexplained.reset()
         if self._is_waiting:
             self._is_waiting = False

@@ -63,12 +63,13 @@ class Job:
     def run(self) -> CommittedModel:
         """Take part until the task has ended or the job is stopped, and return the newest model."""
         if self._context.task.sending is None or self._member.follow is None:
-            return self._run()
+            return self._run_main_loop()
         with self._member.follow() as ledger:
             self._context.ledger = ledger  # The roles write through it, so that it knows what the copy must have.
-            return self._run()
+            return self._run_main_loop()
 
-    def _run(self) -> CommittedModel:
+    def _run_main_loop(self) -> CommittedModel:
+        """Read the task's status, let each role act and wait for events until the job ends; return the newest model."""
         member, task, ledger = self._member, self._context.task, self._context.ledger
         refusals, dismissal = _Refusals(member.ledger, member.msp_id), member.dismissal()
         status: TaskStatus | None = None
@@ -90,7 +91,7 @@ class Job:
                     has_acted, has_ended = self._act(status)
                     awaited = self._trainer.awaited or awaited
                     if has_ended:
-                        self._end(status)
+                        self._finish_task(status)
                         break
                     self._unknown_stores.observe(self._validator.lacking, status.round.j)
                     pause = _SOON_S if has_acted else min(POLL_S, self._validator.turn_in_s)
@@ -110,12 +111,12 @@ class Job:
                 # Also after a refusal: an organisation that is suspended first gets nothing else from its own peer.
                 if status is not None and dismissal.has_left(status):
                     return self._leave(status)
-                self._report(status)
+                self._call_status_callback(status)
                 wakeups.wait(pause, awaited, self._validator.defer_s)
-        self._report(status)
+        self._call_status_callback(status)
         self._trainer.require_result()
         return self._store_outage.call_with_retry(
-            partial(self._published, member.ledger.latest_model(task.id).j), self._options.stop
+            partial(self._publish_and_read_model, member.ledger.latest_model(task.id).j), self._options.stop
         )
 
     def _act(self, status: TaskStatus) -> tuple[bool, bool]:
@@ -130,18 +131,20 @@ class Job:
             self._retention.act(status, waits=waits, completely=has_ended)
         return has_acted, has_ended
 
-    def _report(self, status: TaskStatus | None) -> None:
+    def _call_status_callback(self, status: TaskStatus | None) -> None:
         if status is not None and self._options.on_status is not None and not self._options.is_stopped:
             self._options.on_status(status)
 
-    def _end(self, status: TaskStatus) -> None:
+    def _finish_task(self, status: TaskStatus) -> None:
+        """Delete the task's masking key, and notify the user if it was cancelled or stopped for lack of a metric."""
         self._context.journal.forget_masking()  # nothing is masked for this task any more
         if status.state == CANCELLED:
-            self._member.notify(_cancelled(status))
+            self._member.notify(_cancellation_notice(status))
         elif unmeasured := stopped_unmeasured(status.task, status.head):
             self._member.notify(unmeasured)
 
-    def _published(self, number: int) -> CommittedModel:
+    def _publish_and_read_model(self, number: int) -> CommittedModel:
+        """Put the locally computed models up to `number` into the blob store, and return model `number`."""
         self._publisher.publish(number)  # committed just before all jobs were stopped, it is in no store yet
         self._publisher.sync()
         return self._member.model(self._context.task.id, number)
@@ -167,8 +170,8 @@ class Job:
         return model
 
 
-def _cancelled(status: TaskStatus) -> str:
-    """Return what a program that continues with the newest model should know."""
+def _cancellation_notice(status: TaskStatus) -> str:
+    """Return the message that a task was cancelled, with how many of its models had been committed."""
     models = status.head.j
     newest = f"the newest is model {models}" if models else "there is only the initial one, which has learnt nothing"
     return f"{name_of(status.task)} was cancelled after {models} of {status.task.rounds} models: {newest}"
@@ -183,7 +186,10 @@ class _Refusals:
         self._has_warned = False
 
     def count(self, refusal: LedgerRefused) -> None:
-        """Raise a refusal that has come too often in a row, unless the organisation is suspended."""
+        """Count a rejected transaction, and raise its error if the same one has occurred too often in a row.
+
+        Rejections because the organisation is suspended do not count.
+        """
         if refusal.code == "FL-PARTICIPANT-INACTIVE" and self._is_suspended():
             return
         text = str(refusal)
@@ -194,9 +200,11 @@ class _Refusals:
             raise refusal
 
     def clear(self) -> None:
+        """Reset the count of consecutive rejected transactions."""
         self._last, self._times = "", 0
 
     def _is_suspended(self) -> bool:
+        """Return whether the ledger shows the organisation as suspended, and log a warning the first time."""
         participant = self._ledger.participant(self._msp_id)
         if participant.status == SUSPENDED and not self._has_warned:
             logger.warning("%s is suspended by the %s: waiting", self._msp_id, participant.suspended_by)

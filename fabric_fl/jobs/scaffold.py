@@ -77,13 +77,13 @@ class Scaffold:
             )
 
     def correction(self, j: int, model: ModelBlob) -> Tensors:
-        """Return h for training the j-th model, with the names of `model`."""
+        """Return the correction to subtract from each gradient while training model `j`, with the model's layout."""
         stored, zeros = self._load(before=j), [np.zeros_like(array) for array in model.tensors.arrays()]
-        self._started = _State(0, zeros, zeros, 0.0) if stored is None else self._advanced(stored)
+        self._started = _State(0, zeros, zeros, 0.0) if stored is None else self._state_after_round(stored)
         return Tensors(dict(zip(model.tensors.names, self._started.correction, strict=True)))
 
     def remember(self, j: int, result: TrainResult, sent: Tensors, unit: float) -> None:
-        """Store what the next correction needs, after `correction` and the training for the j-th model.
+        """Store the update sent for model `j` and the correction used, from which the next correction is computed.
 
         Args:
             j: The number of the model.
@@ -93,19 +93,19 @@ class Scaffold:
         """
         assert self._started is not None
         update = result.delta.arrays() if self._is_first_rule else [np.multiply(q, unit) for q in sent.arrays()]
-        length = self._length(j, result.num_examples)
+        length = self._steps_times_learning_rate(j, result.num_examples)
         self._save(_State(j, self._started.correction, update, length, self._started.weight))
 
     def catch_up(self, newest: int) -> None:
-        """Add the last round of training to h now: by the next turn, its models may have been deleted."""
+        """Add the last trained round to the stored gradient correction now, before that round's models are deleted."""
         if self._is_first_rule or newest == self._caught_up:
             return
         if self._stored.numbers()[-1:] <= [newest] and (stored := self._load()) is not None and stored.length:
-            self._save(self._advanced(stored))
+            self._save(self._state_after_round(stored))
         self._caught_up = newest
 
-    def _advanced(self, state: _State) -> _State:
-        """Return the state after the round that it was stored for."""
+    def _state_after_round(self, state: _State) -> _State:
+        """Return the state with its gradient correction updated by this organisation's update minus the mean update."""
         record = self._context.models.record(state.number)
         mean = self._mean_update(record) if state.length and self._context.msp_id in record.included else None
         if mean is None:
@@ -114,14 +114,14 @@ class Scaffold:
         if self._is_first_rule:
             return _State(state.number, [h + (s - d) / np.float32(state.length) for h, s, d in parts], mean, 0.0)
         weight, most_examples = self._weight_in(record)
-        length = self._length(state.number, most_examples)
+        length = self._steps_times_learning_rate(state.number, most_examples)
         # With `max_examples`, the ledger can name fewer examples than were trained on. Too small a divisor diverges.
         largest = max(state.weight, weight * max(1.0, state.length / length))
         kept, step = state.weight / largest, weight / (largest * length)
         return _State(state.number, [kept * h + step * (s - d) for h, s, d in parts], mean, 0.0, largest)
 
-    def _length(self, j: int, examples: int) -> float:
-        """Return the steps that so many examples take for the j-th model, times its learning rate."""
+    def _steps_times_learning_rate(self, j: int, examples: int) -> float:
+        """Return the number of local steps that `examples` examples take for model `j`, times the learning rate."""
         task = self._context.training.for_round(j)
         return task.epochs * math.ceil(examples / task.batch_size) * float(task.learning_rate)
 
@@ -165,11 +165,13 @@ class Scaffold:
         return [np.subtract(first, last) / rate for first, last in zip(before, after, strict=True)]
 
     def _load(self, before: int | None = None) -> _State | None:
+        """Read the newest stored SCAFFOLD state, of a model earlier than `before` if given; None if there is none."""
         if (stored := self._stored.newest(before)) is None:
             return None
         *arrays, numbers = stored[1].arrays()
         return _State(stored[0], arrays[: len(arrays) // 2], arrays[len(arrays) // 2 :], *map(float, numbers))
 
     def _save(self, state: _State) -> None:
+        """Write the gradient correction, last update and their scale factors to the private folder."""
         arrays = [*state.correction, *state.update, np.array([state.length, state.weight])]
         self._stored.save(state.number, Tensors.in_order(("part", array.astype(np.float32)) for array in arrays))

@@ -38,23 +38,25 @@ class NamedStores(Mapping[str, BlobStore]):
         self._lock = threading.Lock()
 
     def __getitem__(self, msp_id: str) -> BlobStore:
-        return self._now()[msp_id]
+        return self._current_stores()[msp_id]
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._now())
+        return iter(self._current_stores())
 
     def __len__(self) -> int:
-        return len(self._now())
+        return len(self._current_stores())
 
-    def _now(self) -> Mapping[str, BlobStore]:
+    def _current_stores(self) -> Mapping[str, BlobStore]:
+        """Return the other organisations' blob stores, reloading participant.json first if it has changed."""
         with self._lock:
             state = _file_signature(self._settings.file)
             if self._settings.file is not None and state != self._seen:
                 self._seen = state
-                self._read(self._settings.file)
+                self._reload_stores(self._settings.file)
             return self._stores
 
-    def _read(self, file: Path) -> None:
+    def _reload_stores(self, file: Path) -> None:
+        """Reload participant.json and open new or changed blob stores. Keep the old ones if the file is invalid."""
         before = self._settings
         try:
             now = ParticipantFile.load(file)
@@ -86,13 +88,13 @@ def own_store(settings: ParticipantFile) -> BlobStore:
 
 
 def store_of(settings: ParticipantFile, msp_id: str) -> BlobStore:
-    """Return the store of one organisation that the file names.
+    """Return an organisation's blob store, at the location that participant.json gives for it.
 
     Raises:
         StoreDriverError: The store's driver package is not installed.
     """
     require_driver(settings.place_of(msp_id))
-    return _store(settings, msp_id)
+    return _open_blob_store(settings, msp_id)
 
 
 def other_stores(settings: ParticipantFile, known: Mapping[str, BlobStore] | None = None) -> dict[str, BlobStore]:
@@ -110,11 +112,11 @@ def other_stores(settings: ParticipantFile, known: Mapping[str, BlobStore] | Non
             require_driver(url)
         except StoreDriverError as error:
             _log.warning("nothing can be read from %s: %s. %s", msp_id, error.message, error.remedy)
-        stores[msp_id] = _store(settings, msp_id)
+        stores[msp_id] = _open_blob_store(settings, msp_id)
     return stores
 
 
-def _store(settings: ParticipantFile, msp_id: str) -> BlobStore:
+def _open_blob_store(settings: ParticipantFile, msp_id: str) -> BlobStore:
     url = settings.place_of(msp_id)
     if "://" not in url:
         return BlobStore(url)

@@ -13,7 +13,7 @@ from fl_chaincode.records import RUNNING, Head
 
 def forget_ended_copies(ledger: FLLedger, private: Path) -> None:
     """Delete the table copies of analyses that are no longer running, except the newest copy."""
-    DifferencingGuard(private).forget_copies(partial(_is_running, ledger))
+    DifferencingGuard(private).forget_copies(partial(_is_task_running, ledger))
 
 
 def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...]:
@@ -27,10 +27,10 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...
     Raises:
         DataError: A running analysis includes the patient.
     """
-    return DifferencingGuard(private).forget_patient(fingerprint(name), partial(_is_running, ledger))
+    return DifferencingGuard(private).forget_patient(fingerprint(name), partial(_is_task_running, ledger))
 
 
-def _is_running(ledger: FLLedger, task: str) -> bool:
+def _is_task_running(ledger: FLLedger, task: str) -> bool:
     try:
         return bool(Head.from_json(ledger.record(Head.key_of(task))).status == RUNNING)
     except LedgerRefused:  # a task of another ledger

@@ -65,7 +65,7 @@ class Announcer:
         if self._has_stopped(status):
             return
         awaited = (Wait("reveal", unpublished),) if unpublished else waits(status)
-        now = tuple(wait for wait in map(self._of_others, awaited) if wait.organisations)
+        now = tuple(wait for wait in map(self._without_own_organisation, awaited) if wait.organisations)
         if hopeless:  # nobody will attest this round
             now = tuple(wait for wait in now if wait.what != "result")
         if now != self._now:
@@ -89,12 +89,14 @@ class Announcer:
         return self._stop is not None
 
     def _report_refusals(self, status: TaskStatus, refused: Iterable[Refusal]) -> None:
+        """Notify the user of each rejected update that has not been reported yet."""
         for refusal in refused:
             if refusal not in self._refusals:
                 self._refusals.add(refusal)
                 self._notify(with_names(f"{name_of(status.task)}, " + str(refusal), self._ledger))
 
-    def _of_others(self, wait: Wait) -> Wait:
+    def _without_own_organisation(self, wait: Wait) -> Wait:
+        """Remove this organisation from the list of those that a task waits for, unless the task is at a standstill."""
         if isinstance(wait, Standstill):  # this job cannot end it, so it concerns this organisation too
             return wait
         return Wait(

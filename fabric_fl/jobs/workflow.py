@@ -1,4 +1,4 @@
-"""Run the tasks of a question in order: its initial counts, the task itself, and those that follow it."""
+"""Run in order the ledger tasks of one analysis or training: record counts, the main task, and follow-up tasks."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _LOOK_S = 0.1
 def run(
     member: OrganisationContext, task: str, options: RunOptions, then: Callable[[Task], None] | None = None
 ) -> CommittedModel:
-    """Take part in a task, after its initial counts and before the tasks that follow it. Return its newest model.
+    """Take part in a task, including the record counts before it and any follow-up tasks. Return its newest model.
 
     `then` is called with the task when it has ended, in the process that sends the organisation's transactions.
     """
@@ -52,7 +52,7 @@ def run(
 
 
 def run_initial_counts(member: OrganisationContext, task: str, options: RunOptions) -> str | None:
-    """Take part in the initial counts of a task that does not exist yet, and wait until it does.
+    """Take part in the record counts that precede a task's creation, and wait until the task has been created.
 
     Returns:
         The ID of the initial counts if the job was stopped there; None if it can continue.
@@ -65,7 +65,9 @@ def run_initial_counts(member: OrganisationContext, task: str, options: RunOptio
 
 
 def count_in_one_rank(member: OrganisationContext, task: str, counts: Task, options: RunOptions) -> bool:
-    """Do what `run_initial_counts` does, in one of the organisation's processes. Return whether the task exists then.
+    """Take part in a task's initial record counts from one process of a distributed job.
+
+    Return whether the task exists afterwards.
 
     A rank can be another process of the same organisation, or a separate organisation. So every rank tries, rank 0
     first, and one that finds its organisation's job running waits.
@@ -96,7 +98,7 @@ def await_settlement(member: OrganisationContext, task: Task, stop: threading.Ev
 
 
 def await_task(member: OrganisationContext, task: str, counts: Task, stop: threading.Event | None) -> bool:
-    """Wait for the task that follows its initial counts. Return False if the job is stopped or the member leaves."""
+    """Wait until a task is created after its initial record counts; False if the job stops or the member leaves."""
     waiting, dismissal = stop or threading.Event(), member.dismissal()
     find = partial(member.outage.call_with_retry, partial(member.ledger.find_task, task), stop)
     create = partial(member.outage.call_with_retry, partial(member.create_if_counted, task), stop)
@@ -117,6 +119,8 @@ def await_task(member: OrganisationContext, task: str, counts: Task, stop: threa
 
 
 def _run_as_only_job(member: OrganisationContext, task: str, options: RunOptions) -> CommittedModel:
+    """Take part in a task and its follow-up tasks while holding the job lock, and return the task's newest model."""
+
     def take_part() -> CommittedModel:
         forget_ended_keys(member.ledger, member.private)
         forget_ended_copies(member.ledger, member.private)
@@ -134,7 +138,7 @@ def _run_as_only_job(member: OrganisationContext, task: str, options: RunOptions
 
 
 def _follow_up(member: OrganisationContext, task: Task, options: RunOptions) -> None:
-    """Take part in the further tasks of a task's plan."""
+    """Take part in the follow-up tasks that an analysis plan requires after this task, if there are any."""
     follow_up = kind_of(task.model.kind).follow_up
     if not follow_up or member.msp_id not in (*task.trainers, *task.validators) or options.is_stopped:
         return

@@ -95,7 +95,7 @@ def score_gains(
     rows = inputs.rows([update for update in inputs.updates if update.participant in result.included])
     has_one_group = bool(inputs.groups) and len(rows) < 2
     bound = inputs.bound if inputs.groups else None
-    known, origins = _with_aborted(rows, earlier, aborted)
+    known, origins = _add_aborted_updates(rows, earlier, aborted)
     # Only reading goes on beside the trainer: the limit on linear algebra's threads would change its last bits.
     with ThreadPoolExecutor(1) as reader:
         reading = reader.submit(held.updates, [] if has_one_group else [*rows, *known], base.layout.size, bound)
@@ -117,7 +117,10 @@ def score_gains(
 def gains(
     updates: Updates, count: int, f: int, base: ModelBlob, loss: Loss, gradient: Gradient | None = None
 ) -> list[float] | None:
-    """Return the scores of the rule `standing`, in units of the loss. `Movements` describes the arguments."""
+    """Return each update's estimated reduction of the held-out loss, not counting what repeats earlier updates.
+
+    These are the scores of the rule `standing`; None if any is not finite. `Movements` describes the arguments.
+    """
     measured = Movements(updates, count, f, base, model_is_known=False).scores(loss, gradient)
     return None if measured is None else measured[1]
 
@@ -152,7 +155,7 @@ class Movements:
         products = np.pad(updates.products(), (0, 1))
         if model_is_known:
             with np.errstate(all="ignore"):
-                along = self._along(self._weights)
+                along = self._inner_products_with(self._weights)
             if np.isfinite(along).all():  # weights near the largest float32 overflow
                 products[-1] = products[:, -1] = along
         movements = clipped_movements(products, count) * 2.0**-f
@@ -165,7 +168,9 @@ class Movements:
         self._middle = 0.5 * self._whole.sum(axis=0)
 
     def scores(self, loss: Loss, gradient: Gradient | None = None) -> Measured | None:
-        """Return how much each update helped and how much of that was new; None if these are not finite.
+        """Return each update's reduction of the held-out loss, and the part that earlier updates do not explain.
+
+        Return None if any value is not finite.
 
         Args:
             loss: The loss of a model on the held-out records.
@@ -173,7 +178,9 @@ class Movements:
         """
 
         def gained(movement: Float64) -> float:
-            return loss(self._moved(self._middle - 0.5 * movement)) - loss(self._moved(self._middle + 0.5 * movement))
+            return loss(self._moved_model(self._middle - 0.5 * movement)) - loss(
+                self._moved_model(self._middle + 0.5 * movement)
+            )
 
         with np.errstate(all="ignore"):  # what is not finite is found below
             if gradient is not None:
@@ -183,33 +190,38 @@ class Movements:
             )
 
     def halfway(self) -> ModelBlob:
-        """Return the model at which the gradient is measured."""
-        return self._moved(self._middle)
+        """Return the base model moved by half the mean clipped update, where the loss's gradient is measured."""
+        return self._moved_model(self._middle)
 
     def scores_by_slope(self, gradient: Array) -> Measured | None:
-        """Return the scores from the gradient at `halfway`, `[weights]`."""
-        slopes = self._along(gradient)
+        """Return each update's total and new reduction of the loss, estimated from the flat gradient at `halfway()`."""
+        slopes = self._inner_products_with(gradient)
         return finite_scores(-(self._whole @ slopes), -(self._new @ slopes))
 
-    def _along(self, direction: Array) -> Float64:
+    def _inner_products_with(self, direction: Array) -> Float64:
+        """Return the inner product of a vector with each update, and last with the model's weights (0 if unused)."""
         flat = direction.astype(np.float32, copy=False)
         of_model = np.einsum("i,i", self._weights, flat, dtype=np.float64) if self._model_is_known else 0.0
         return np.append(self._updates.along(flat), of_model)
 
-    def _moved(self, movement: Float64) -> ModelBlob:
+    def _moved_model(self, movement: Float64) -> ModelBlob:
+        """Return the base model plus a linear combination of the updates and, by the last coefficient, of itself."""
         scaled = self._weights * np.float32(1 + movement[-1]) if movement[-1] else self._weights
         return ModelBlob(self._layout.split(scaled + self._updates.combined(movement[:-1])))
 
 
 def finite_scores(helped: Float64, new: Float64) -> Measured | None:
-    """Return both scores, of which `new` is at most `helped`; None if any is not finite."""
+    """Return the updates' total and new loss reductions as lists, new capped at total; None if any is not finite."""
     return (helped.tolist(), np.minimum(helped, new).tolist()) if np.isfinite([helped, new]).all() else None
 
 
-def _with_aborted(
+def _add_aborted_updates(
     rows: Sequence[Row], earlier: Sequence[Row], aborted: Sequence[Sequence[UpdateInput]]
 ) -> tuple[list[Row], list[Origin]]:
-    """Return the earlier updates followed by each member's first one of the aborted runs, and each row's origin."""
+    """Return the updates that members could have read before this round, and an `Origin` for each current update.
+
+    The former are the last committed round's updates, followed by each member's first update in the aborted runs.
+    """
     known = list(earlier)
     first: dict[str, Origin] = {}
     for run in aborted:
@@ -222,14 +234,18 @@ def _with_aborted(
 
 
 def clipped_movements(products: Float64, count: int) -> Float64:
-    """Return every update's d as multiples of the updates, `[updates, updates]`; `count` are of this round."""
+    """Return a diagonal matrix of the factors that turn each update into its share of the change in weights.
+
+    A factor clips the update to `CLIP_MULTIPLE` times the median norm of this round's `count` updates, divides it by
+    `count` and reverses its sign. `products` holds the updates' inner products, `[updates, updates]`.
+    """
     lengths = np.sqrt(products.diagonal())
     longest = CLIP_MULTIPLE * np.median(lengths[:count])
     return -np.diag(np.minimum(1.0, np.divide(longest, lengths, out=np.ones(len(lengths)), where=lengths > 0)) / count)
 
 
 def without_known(movements: Float64, products: Float64, known: Sequence[int]) -> Float64:
-    """Return movements without their projections on the span of the updates at the indices `known`."""
+    """Return linear combinations of updates, minus their projections on the span of the updates indexed by `known`."""
     among_known = products[np.ix_(known, known)]
     lengths = np.sqrt(among_known.diagonal())
     scale = np.divide(1.0, lengths, out=np.zeros(len(lengths)), where=lengths > 0)

@@ -84,16 +84,16 @@ def score_round(
         BlobError: A model's file is missing or has changed.
     """
     without = worker.leave_one_out_models(inputs, result.included, directory)
-    whole = evaluate(_read(result.model))
+    whole = evaluate(_read_model_file(result.model))
     everybody = frozenset(result.included)
 
     def loss(coalition: frozenset[str]) -> float:
         if coalition == everybody:
             return whole["loss"]
         if not coalition:
-            return evaluate(_read(inputs.model))["loss"]
+            return evaluate(_read_model_file(inputs.model))["loss"]
         (left_out,) = everybody - coalition
-        return evaluate(_read(without[left_out]))["loss"]
+        return evaluate(_read_model_file(without[left_out]))["loss"]
 
     try:
         scores = leave_one_out(result.included, lambda coalition: scale * loss(coalition))
@@ -103,5 +103,5 @@ def score_round(
     return Scores(scores, encode_metrics(whole))
 
 
-def _read(file: BlobFile) -> ModelBlob:
+def _read_model_file(file: BlobFile) -> ModelBlob:
     return read_model(file.path, file.digest, file.size)

@@ -21,7 +21,7 @@ _DIGITS = 3
 
 
 def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str | None = None) -> dict[str, int]:
-    """Return the metrics as they are committed to and published.
+    """Return a validator's metrics rounded for publication, so that they reveal less about its held-out records.
 
     Proportions become multiples of 0.2, 0.1, 0.05, 0.02, 0.01 and so on: the smallest of these that is no finer than
     1/(2√n). Multiples of 1/(2√n) itself would reveal n. Other metrics keep three significant digits.

@@ -98,8 +98,11 @@ def shapley_round(
         for row in inputs.rows([update for update in inputs.updates if update.participant in included])
     }
     require_few_players(len(rows))
-    layout = _read(inputs.model).layout
-    zeros = {name: tuple(_zero(inputs, update, layout, directory) for update in row) for name, row in rows.items()}
+    layout = _read_model_file(inputs.model).layout
+    zeros = {
+        name: tuple(_write_zero_update(inputs, update, layout, directory) for update in row)
+        for name, row in rows.items()
+    }
     combined = replace(
         inputs, rule=rule_without_selection(inputs.rule)
     )  # a zero must not change which updates are chosen
@@ -107,13 +110,13 @@ def shapley_round(
     def worth(coalition: frozenset[str]) -> int:
         chosen = (row if name in coalition else zeros[name] for name, row in rows.items())
         made = aggregate(replace(combined, updates=tuple(update for row in chosen for update in row)), directory)
-        value = loss(_read(made.model))
+        value = loss(_read_model_file(made.model))
         return -(round(value * 1e6) if math.isfinite(value) else millionths(value))
 
     return shapley(list(rows), worth)
 
 
-def _zero(inputs: RoundInputs, update: UpdateInput, layout: Layout, directory: Path) -> UpdateInput:
+def _write_zero_update(inputs: RoundInputs, update: UpdateInput, layout: Layout, directory: Path) -> UpdateInput:
     """Write an all-zero update with the same participant and weight, and return it."""
     header = inputs.file_header(update, layout)
     assert header is not None  # the round has admitted it
@@ -126,5 +129,5 @@ def _zero(inputs: RoundInputs, update: UpdateInput, layout: Layout, directory: P
     return UpdateInput(update.participant, path, digest, header.file_size, update.num_examples)
 
 
-def _read(file: BlobFile) -> ModelBlob:
+def _read_model_file(file: BlobFile) -> ModelBlob:
     return read_model(file.path, file.digest, file.size, file.verified)

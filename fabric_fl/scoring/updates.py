@@ -46,19 +46,19 @@ class Updates:
 
     @classmethod
     def of(cls, matrix: Float32) -> Updates:
-        """Return the updates that are the rows of a matrix in memory."""
+        """Return an `Updates` object for an in-memory matrix that has one update per row."""
         return cls([(start, matrix[:, start : start + BLOCK]) for start in range(0, matrix.shape[1], BLOCK)])
 
     def products(self) -> Float64:
         """Return the inner product of each update with each other, `[updates, updates]`."""
         with _single_threaded_blas():
-            return _total(q @ q.T for _, q in self._blocks)
+            return _sum_arrays_in_float64(q @ q.T for _, q in self._blocks)
 
     def along(self, direction: npt.NDArray[np.generic]) -> Float64:
         """Return the inner product of each update with one direction, `[updates]`."""
         flat = direction.astype(np.float32, copy=False)
         with _single_threaded_blas():
-            return _total(q @ flat[start : start + q.shape[1]] for start, q in self._blocks)
+            return _sum_arrays_in_float64(q @ flat[start : start + q.shape[1]] for start, q in self._blocks)
 
     def combined(self, coefficients: Float64) -> Float32:
         """Return the sum of the updates, each multiplied by its factor, `[elements]`."""
@@ -82,7 +82,7 @@ class Held:
         self._model: tuple[str, ModelBlob] | None = None
 
     def model(self, file: BlobFile) -> ModelBlob:
-        """Read a model, unless it is the one that is kept."""
+        """Return the model in a file, from the cache if it is the cached one."""
         if self._model is not None and self._model[0] == file.digest:
             return self._model[1]
         return read_model(file.path, file.digest, file.size, file.verified)
@@ -129,7 +129,7 @@ def _single_threaded_blas() -> Iterator[None]:
         yield
 
 
-def _total(parts: Iterator[Float32]) -> Float64:
+def _sum_arrays_in_float64(parts: Iterator[Float32]) -> Float64:
     """Add blocks up in float64."""
     return np.asarray(sum(part.astype(np.float64) for part in parts), np.float64)
 
@@ -152,33 +152,36 @@ class _FileBlocks(Collection[Block]):
 
     def __iter__(self) -> Iterator[Block]:
         with ExitStack() as stack:
-            files = [[stack.enter_context(closing(self._open(update))) for update in row] for row in self._rows]
+            files = [
+                [stack.enter_context(closing(self._open_at_values(update))) for update in row] for row in self._rows
+            ]
             for start in range(0, self._size, BLOCK):
                 q = np.empty((len(files), min(BLOCK, self._size - start)), np.int32)
                 for index, members in enumerate(files):
-                    self._next(index, members, q[index])
+                    self._read_next_values(index, members, q[index])
                 yield start, q.astype(np.float32)
 
     def read(self, index: int, values: Float32) -> None:
-        """Read the whole of one row."""
+        """Read all values of the update, or masking group's mean update, at `index` into `values`."""
         with ExitStack() as stack:
-            members = [stack.enter_context(closing(self._open(update))) for update in self._rows[index]]
+            members = [stack.enter_context(closing(self._open_at_values(update))) for update in self._rows[index]]
             q = np.empty(min(_PIECE, self._size), np.int32)
             for start in range(0, self._size, _PIECE):
                 part = q[: self._size - start]
-                self._next(index, members, part)
+                self._read_next_values(index, members, part)
                 values[start : start + _PIECE] = part
 
-    def _next(self, index: int, members: Sequence[FileIO], q: npt.NDArray[np.int32]) -> None:
-        """Fill a block with the next values of a row."""
+    def _read_next_values(self, index: int, members: Sequence[FileIO], q: npt.NDArray[np.int32]) -> None:
+        """Read the next values of one update into `q`; for a masking group, the mean of its members' updates."""
         if self._groups is None:
-            _read(members, q[np.newaxis])
+            _read_one_row_per_file(members, q[np.newaxis])
         else:
             masked = np.empty((len(members), len(q)), np.int32)
-            _read(members, masked)
+            _read_one_row_per_file(members, masked)
             self._groups[index].mean(masked, q)
 
-    def _open(self, update: UpdateInput) -> FileIO:
+    def _open_at_values(self, update: UpdateInput) -> FileIO:
+        """Open an update's file, positioned at its first value."""
         if update.path is None:
             raise BlobError(f"the update of {update.participant} is not here", code="FL-BLOB-UNREADABLE")
         file = open_blob(update.path, update.size)
@@ -186,7 +189,8 @@ class _FileBlocks(Collection[Block]):
         return file
 
 
-def _read(files: Sequence[FileIO], rows: npt.NDArray[np.int32]) -> None:
+def _read_one_row_per_file(files: Sequence[FileIO], rows: npt.NDArray[np.int32]) -> None:
+    """Fill each row of a matrix with the next values of the matching update file; raise BlobError if one is short."""
     for file, row in zip(files, rows, strict=True):
         if not read_into(file, row.view(np.uint8).data):
             raise BlobError("an update ends too early", code="FL-BLOB-SIZE")

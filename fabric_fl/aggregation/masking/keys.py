@@ -29,10 +29,12 @@ class MaskingKey:
 
     @classmethod
     def generate(cls) -> MaskingKey:
+        """Return a new random X25519 key pair."""
         return cls(X25519PrivateKey.generate().private_bytes_raw())
 
     @property
     def private(self) -> bytes:
+        """The raw X25519 private key, 32 bytes."""
         return self._key.private_bytes_raw()
 
     @property
@@ -60,11 +62,12 @@ class MaskingKey:
         context = [purpose, task, number]
         suffix = [opened] if opened else []
         return {
-            other: self._secret(canonical.encode([*context, *sorted((me, other)), *suffix]), other, public)
+            other: self._derive_pair_secret(canonical.encode([*context, *sorted((me, other)), *suffix]), other, public)
             for other, public in others.items()
         }
 
-    def _secret(self, info: bytes, other: str, public: str) -> bytes:
+    def _derive_pair_secret(self, info: bytes, other: str, public: str) -> bytes:
+        """Derive a 32-byte secret shared with another member, by X25519 and HKDF with the context `info`."""
         if public not in self._shared:
             try:
                 self._shared[public] = self._key.exchange(X25519PublicKey.from_public_bytes(bytes.fromhex(public)))

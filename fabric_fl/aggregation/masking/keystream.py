@@ -43,7 +43,7 @@ class PairMask:
 
     @classmethod
     def of(cls, me: str, secrets: Mapping[str, bytes]) -> Self:
-        """Return a member's mask.
+        """Return a member's mask for secure aggregation, built from the secrets that it shares with the others.
 
         Args:
             me: The member's MSP id. In each pair, the id that sorts later adds and the other subtracts.
@@ -70,8 +70,8 @@ class PairMask:
 
     def apply_to_blocks(self, values: Int32, starts: Iterable[int]) -> None:
         """Add the mask to the blocks at the offsets in `starts`, an iterator that several threads may share."""
-        ciphers: list[tuple[CipherContext, np.ufunc]] = [(_cipher(secret), np.add) for secret in self.added]
-        ciphers += [(_cipher(secret), np.subtract) for secret in self.subtracted]
+        ciphers: list[tuple[CipherContext, np.ufunc]] = [(_aes_ctr_encryptor(secret), np.add) for secret in self.added]
+        ciphers += [(_aes_ctr_encryptor(secret), np.subtract) for secret in self.subtracted]
         stream = np.empty(min(values.size, BLOCK), np.uint32)
         for start in starts:
             part = values[start : start + BLOCK].view(np.uint32)
@@ -85,11 +85,11 @@ class PairMask:
 
 
 def pair_mask(me: str, secrets: Mapping[str, bytes], size: int) -> UInt32:
-    """Return a member's mask as an array of `size` elements; see `PairMask.of`."""
+    """Return the sum of a member's pairwise masks for secure aggregation, as a uint32 array of `size` elements."""
     mask = np.zeros(size, np.int32)
     PairMask.of(me, secrets).apply(mask)
     return mask.view(np.uint32)
 
 
-def _cipher(secret: bytes) -> CipherContext:
+def _aes_ctr_encryptor(secret: bytes) -> CipherContext:
     return Cipher(AES(secret), CTR(bytes(16))).encryptor()

@@ -14,7 +14,7 @@ _SUM_BITS = 30
 
 
 def scale_shift(num_examples: int, bound: int) -> int:
-    """Return the number of bits by which a group with `num_examples` scales its updates down, so that the sum fits."""
+    """Return the bits by which a masking group scales its updates down, so that their weighted sum fits int32."""
     return max(0, (num_examples * bound).bit_length() - _SUM_BITS)
 
 

@@ -38,29 +38,32 @@ class UpdateWeighting:
 
     @property
     def shift(self) -> int:
+        """The bits by which the update is scaled down, so that its masking group's weighted sum fits int32."""
         return scale_shift(self.group, self.bound)
 
     def weigh(self, delta: Tensors) -> Tensors:
-        """Return x = rint(clip(delta) * num_examples * 2^(f - shift)), int32.
+        """Return the update clipped, weighted by its number of examples and quantised to int32, but not masked.
+
+        The result is x = rint(clip(delta) * num_examples * 2^(f - shift)).
 
         Raises:
             NotFiniteError: A value is NaN or infinite.
         """
-        x = self._fixed_point(delta)
+        x = self._weight_and_quantise(delta)
         selection = robust_rule(self.rule).selection
         return self._clip_norm(x, selection) if isinstance(selection, NormBound) else x
 
     def mask(self, delta: Tensors, mask: PairMask) -> Tensors:
-        """Return x + mask modulo 2^32, int32. See `weigh`.
+        """Return the weighted, quantised update plus the secure aggregation mask, modulo 2^32, as int32.
 
         Raises:
             NotFiniteError: A value is NaN or infinite.
         """
         if isinstance(robust_rule(self.rule).selection, NormBound):  # norm clipping needs all of x before masking
             return _apply_mask(self.weigh(delta), mask)
-        return self._fixed_point(delta, mask.apply_to_blocks)
+        return self._weight_and_quantise(delta, mask.apply_to_blocks)
 
-    def _fixed_point(self, delta: Tensors, finish: Finish | None = None) -> Tensors:
+    def _weight_and_quantise(self, delta: Tensors, finish: Finish | None = None) -> Tensors:
         scale = self.num_examples * 2.0 ** (self.f - self.shift)
         return quantisation.fixed_point(delta, self.bound * 2.0**-self.f, scale, pipeline.cores(), finish)
 
@@ -72,6 +75,7 @@ class UpdateWeighting:
 
 
 def _apply_mask(x: Tensors, mask: PairMask) -> Tensors:
+    """Return a copy of the quantised tensors with the secure aggregation mask added, modulo 2^32."""
     values = x.flat().astype(np.int32, copy=False)
     mask.apply(values)
     return x.layout.split(values)

@@ -56,11 +56,11 @@ class AggregationWorker:
 
     @property
     def pid(self) -> int | None:
-        """The child's process id while there is one."""
+        """The ID of the worker process; None if it has not been started or was stopped."""
         return None if self._process is None else self._process.pid
 
     def start(self) -> None:
-        """Start the child now, instead of with the first call.
+        """Start the worker process now, instead of with the first request.
 
         Raises:
             WorkerError: The child could not be started.
@@ -68,63 +68,64 @@ class AggregationWorker:
         """
         with self._lock:
             if self._process is None:
-                self._start()
+                self._start_process()
 
     def aggregate(self, inputs: RoundInputs, directory: Path) -> AggregationResult:
-        """Sum a round; see `fabric_fl.aggregation.aggregate`.
+        """Aggregate a round's updates in the worker process, and write the next model and state into `directory`.
 
         Raises:
             AggregationError: As `fabric_fl.aggregation.aggregate`.
             WorkerError: The child died twice.
         """
-        return messages.result_from_json(self._call("aggregate", inputs, directory))
+        return messages.result_from_json(self._request_with_retry("aggregate", inputs, directory))
 
     def leave_one_out_models(
         self, inputs: RoundInputs, included: Sequence[str], directory: Path
     ) -> dict[str, BlobFile]:
-        """Write each model without one participant; see `fabric_fl.aggregation.leave_one_out_models`.
+        """In the worker process, write for each included participant the model aggregated without its update.
 
         Raises:
             AggregationError: As `fabric_fl.aggregation.leave_one_out_models`.
             WorkerError: The child died twice.
         """
-        files = self._call("leave_one_out", inputs, directory, included=list(included))
+        files = self._request_with_retry("leave_one_out", inputs, directory, included=list(included))
         return {participant: messages.file_from_json(file) for participant, file in files.items()}
 
     def close(self) -> None:
-        """End the child."""
+        """Stop the worker process."""
         with self._lock:
-            self._stop()
+            self._stop_process()
 
-    def _call(self, call: str, inputs: RoundInputs, directory: Path, **more: Any) -> messages.Json:
+    def _request_with_retry(self, call: str, inputs: RoundInputs, directory: Path, **more: Any) -> messages.Json:
+        """Send a request to the worker process and return its result. If the process dies, retry once in a new one."""
         request = {"call": call, "inputs": messages.inputs_to_json(inputs), "directory": str(directory), **more}
         line = json.dumps(request) + "\n"
         with self._lock:
-            answer = self._ask(line)
+            answer = self._request_once(line)
             if answer is None:
-                answer = self._ask(line)
+                answer = self._request_once(line)
         if answer is None:
             raise WorkerError("the aggregation worker ended twice while it worked on one round")
         return _result_or_raise(answer)
 
-    def _ask(self, line: str) -> messages.Json | None:
-        """Send a request and return the response. If the child has died, clean it up and return None."""
+    def _request_once(self, line: str) -> messages.Json | None:
+        """Send a request to the worker process and return the response; None, after cleaning up, if it has died."""
         if self._process is None:
-            self._start()
+            self._start_process()
         try:
-            self._write(line)
-            answer = self._read()
+            self._write_request(line)
+            answer = self._read_response()
         except OSError:
             answer = None
         except BaseException:
             # Interrupted part-way: kill the child, so that its response is not mistaken for the next request's.
-            self._stop(kill=True)
+            self._stop_process(kill=True)
             raise
         if answer is None:
-            self._stop(kill=True)
+            self._stop_process(kill=True)
         return answer
 
-    def _start(self) -> None:
+    def _start_process(self) -> None:
         try:
             # -P keeps the current directory off the import path.
             self._process = subprocess.Popen(
@@ -136,26 +137,27 @@ class AggregationWorker:
             )
         except OSError as error:
             raise WorkerError(f"the aggregation worker cannot be started: {error.strerror}") from error
-        greeting = self._read()
+        greeting = self._read_response()
         if greeting is None or "ready" not in greeting:
-            self._stop(kill=True)
+            self._stop_process(kill=True)
             if greeting is None:
                 raise WorkerError("the aggregation worker ended while it started")
             _result_or_raise(greeting)
 
-    def _write(self, line: str) -> None:
+    def _write_request(self, line: str) -> None:
         assert self._process is not None
         assert self._process.stdin is not None
         self._process.stdin.write(line)
         self._process.stdin.flush()
 
-    def _read(self) -> messages.Json | None:
+    def _read_response(self) -> messages.Json | None:
+        """Read one line of JSON from the worker process; None if its output has ended."""
         assert self._process is not None
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
         return json.loads(line) if line.endswith("\n") else None
 
-    def _stop(self, *, kill: bool = False) -> None:
+    def _stop_process(self, *, kill: bool = False) -> None:
         process, self._process = self._process, None
         if process is None:
             return
@@ -174,6 +176,7 @@ class AggregationWorker:
 
 
 def _result_or_raise(answer: messages.Json) -> messages.Json:
+    """Return the result in a response of the worker process, or raise the error that the response holds."""
     if "error" in answer:
         raise messages.error_from_json(answer["error"])
     result: messages.Json = answer["result"]

@@ -26,7 +26,7 @@ from hlf.osutil import portability
 
 
 def serve(requests: TextIO, answers: TextIO) -> None:
-    """Answer every request until there are no more.
+    """Answer aggregation requests, one line of JSON each, until the input stream ends.
 
     The outputs are synced in the background while other validators aggregate and attest, so that a later sync is fast.
     """
@@ -36,17 +36,17 @@ def serve(requests: TextIO, answers: TextIO) -> None:
         answers.write(json.dumps(answer) + "\n")
         answers.flush()
         if files:
-            threading.Thread(target=_sync, args=(files,), daemon=True).start()
+            threading.Thread(target=_fsync_and_close_files, args=(files,), daemon=True).start()
 
 
-def _sync(files: Sequence[FileIO]) -> None:
+def _fsync_and_close_files(files: Sequence[FileIO]) -> None:
     for file in files:
         with file, suppress(OSError):  # the blob store syncs the file again and reports any error
             os.fsync(file.fileno())
 
 
 def _handle_request(line: str) -> tuple[messages.Json, list[Path]]:
-    """Run one request. Return the response, and the output files to sync in the background."""
+    """Run one aggregation request. Return the JSON response, and the output files to sync in the background."""
     try:
         request = json.loads(line)
         inputs, directory = messages.inputs_from_json(request["inputs"]), Path(request["directory"])
@@ -62,6 +62,7 @@ def _handle_request(line: str) -> tuple[messages.Json, list[Path]]:
 
 
 def main() -> None:
+    """Run the aggregation worker: check its floating-point arithmetic, report readiness, and serve standard input."""
     # Ctrl-C reaches the whole process group. The worker ignores it and exits when standard input closes.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     # All updates of a round are open at once, and their number can reach the default limit on open files.

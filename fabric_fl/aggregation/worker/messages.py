@@ -18,7 +18,8 @@ _ERRORS: dict[str, type[FabricFLError]] = {kind.__name__: kind for kind in (Aggr
 
 
 def inputs_to_json(inputs: RoundInputs) -> Json:
-    return {**_shallow_asdict(inputs), **_files_to_json(inputs.model, inputs.state)} | {
+    """Serialise the inputs of a round's aggregation, to send them to the worker process."""
+    return {**_shallow_asdict(inputs), **_model_and_state_to_json(inputs.model, inputs.state)} | {
         "server": dict(inputs.server),
         "rule": dict(inputs.rule),
         "updates": [_paths_to_strings(asdict(update)) for update in inputs.updates],
@@ -28,13 +29,14 @@ def inputs_to_json(inputs: RoundInputs) -> Json:
 
 
 def inputs_from_json(value: Json) -> RoundInputs:
+    """Rebuild the `RoundInputs` that were sent to the worker process as JSON."""
     updates = tuple(
         UpdateInput(
             **{
                 **update,
                 "path": None if update["path"] is None else Path(update["path"]),
                 "copy": None if update["copy"] is None else Path(update["copy"]),
-                "verified": _fingerprint(update),
+                "verified": _file_fingerprint_from_json(update),
             }
         )
         for update in value["updates"]
@@ -45,20 +47,28 @@ def inputs_from_json(value: Json) -> RoundInputs:
 
 
 def result_to_json(result: AggregationResult) -> Json:
-    return {**_shallow_asdict(result), "refused": dict(result.refused), **_files_to_json(result.model, result.state)}
+    """Serialise an `AggregationResult`, to return it from the worker process."""
+    return {
+        **_shallow_asdict(result),
+        "refused": dict(result.refused),
+        **_model_and_state_to_json(result.model, result.state),
+    }
 
 
 def result_from_json(value: Json) -> AggregationResult:
+    """Rebuild the `AggregationResult` that the worker process returned as JSON."""
     model, state = file_from_json(value["model"]), file_from_json(value["state"])
     return AggregationResult(**{**value, "included": tuple(value["included"]), "model": model, "state": state})
 
 
 def file_to_json(file: BlobFile) -> Json:
+    """Serialise a blob file's path, digest, size and fingerprint."""
     return _paths_to_strings(asdict(file))
 
 
 def file_from_json(value: Json) -> BlobFile:
-    return BlobFile(Path(value["path"]), value["digest"], value["size"], _fingerprint(value))
+    """Rebuild a `BlobFile` from its serialised path, digest, size and fingerprint."""
+    return BlobFile(Path(value["path"]), value["digest"], value["size"], _file_fingerprint_from_json(value))
 
 
 def error_to_json(error: FabricFLError) -> Json:
@@ -81,7 +91,7 @@ def error_from_json(value: Mapping[str, Any]) -> FabricFLError:
     return kind(value["message"], code=value["code"], remedy=value["remedy"])
 
 
-def _fingerprint(value: Json) -> Fingerprint | None:
+def _file_fingerprint_from_json(value: Json) -> Fingerprint | None:
     if value["verified"] is None:
         return None
     inode, size, modified, changed = value["verified"]
@@ -92,7 +102,7 @@ def _shallow_asdict(value: RoundInputs | AggregationResult) -> Json:
     return {field.name: getattr(value, field.name) for field in fields(value)}
 
 
-def _files_to_json(model: BlobFile, state: BlobFile | None) -> Json:
+def _model_and_state_to_json(model: BlobFile, state: BlobFile | None) -> Json:
     return {"model": file_to_json(model), "state": None if state is None else file_to_json(state)}
 
 

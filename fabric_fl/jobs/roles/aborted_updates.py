@@ -13,7 +13,7 @@ from fl_chaincode.records import Round
 
 
 def aborted_updates(context: JobContext, round_: Round) -> list[list[UpdateInput]]:
-    """Return the updates that can be fetched of each earlier run for this round's model, the oldest run first.
+    """Fetch the updates of the aborted rounds that tried to produce this round's model: one list each, oldest first.
 
     A masked round has none, because no single update of it can be read.
     """
@@ -21,10 +21,13 @@ def aborted_updates(context: JobContext, round_: Round) -> list[list[UpdateInput
         return []
     numbers = range(context.models.record(round_.j - 1).round + 1, round_.number)
     runs = (context.ledger.round(context.task.id, number) for number in numbers)
-    return [list(_fetch(context, run)) for run in runs if run.set]  # files are handed over only once a run is sealed
+    return [
+        list(_fetch_round_updates(context, run)) for run in runs if run.set
+    ]  # files are handed over only once a run is sealed
 
 
-def _fetch(context: JobContext, run: Round) -> Iterator[UpdateInput]:
+def _fetch_round_updates(context: JobContext, run: Round) -> Iterator[UpdateInput]:
+    """Yield a round's revealed updates that can be fetched and have the expected size and header."""
     layout = context.models.layout(run.j - 1)
     for _, reveal in context.ledger.updates(context.task.id, run.number):
         if reveal is None:

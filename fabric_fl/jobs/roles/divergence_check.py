@@ -34,13 +34,13 @@ class DivergenceCheck:
         self._judged: dict[int, bool] = {}
 
     def has_diverged(self, round_: Round, base: BlobFile, model: BlobFile) -> bool:
-        """Return whether the model's loss is more than the task's `worst` times the base's."""
+        """Return whether a new model's held-out loss exceeds the previous model's by more than the factor `worst`."""
         worst = self._context.task.worst
         if worst is None:
             return False
         if round_.number not in self._judged:
             try:
-                before, after = self._loss(base), self._loss(model)
+                before, after = self._holdout_loss(base), self._holdout_loss(model)
             except DataError as error:
                 if error.code != "FL-DATA-HOLDOUT":  # without held-out records, no model can be judged
                     raise
@@ -55,10 +55,11 @@ class DivergenceCheck:
             if self._judged[round_.number]:
                 text = "%s does not attest round %d: its loss is %.6g, that of the model before %.6g"
                 logger.warning(text, self._context.msp_id, round_.number, after, before)
-                self._ask_for_the_end(round_.number)
+                self._cancel_after_repeated_divergence(round_.number)
         return self._judged[round_.number]
 
-    def _loss(self, file: BlobFile) -> float:
+    def _holdout_loss(self, file: BlobFile) -> float:
+        """Return a model's loss on this organisation's held-out records; infinity if it is NaN."""
         if file.digest in self._losses:
             return self._losses[file.digest]
         context = self._context
@@ -66,7 +67,8 @@ class DivergenceCheck:
         loss = evaluate_and_validate(context.trainer, context.training, model)["loss"]
         return math.inf if math.isnan(loss) else loss
 
-    def _ask_for_the_end(self, number: int) -> None:
+    def _cancel_after_repeated_divergence(self, number: int) -> None:
+        """Ask the ledger to cancel the task if the last `_MAX_DIVERGED_ROUNDS` rounds have all diverged."""
         if not all(self._judged.get(earlier) for earlier in range(number - _MAX_DIVERGED_ROUNDS + 1, number + 1)):
             return
         try:

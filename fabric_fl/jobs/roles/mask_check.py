@@ -35,7 +35,9 @@ class RehearsalResult:
 def rehearse_masks(
     ledger: FLLedger, journal: Journal, task_id: str, me: str, wait: Callable[[str], bool]
 ) -> RehearsalResult:
-    """Take part in the newest rehearsal of a task that lacks this organisation, or in a new one.
+    """Test secure aggregation with the group's other members by masking zeros, and return who masked incorrectly.
+
+    This joins the newest rehearsal if it still lacks this organisation, and otherwise starts a new one.
 
     Args:
         ledger: The ledger client that signs as this organisation.
@@ -60,7 +62,7 @@ def rehearse_masks(
     records = {record.participant: record for record in ledger.records(Masking, {"task": task_id})}
     number = _rehearsal_number(ledger, task_id, group, me)
     secrets = _pair_secrets(entry, records, task_id, number, me, group)
-    masked = _masked(me, secrets)
+    masked = _masked_zeros_hex(me, secrets)
     ledger.rehearse(task_id, number, masked)
     parts = _await_records(ledger, task_id, number, group, lambda _: True, wait)
     total = sum(np.frombuffer(bytes.fromhex(part.masked), "<u4").astype(np.uint64) for part in parts.values())
@@ -73,10 +75,13 @@ def rehearse_masks(
 
 
 def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
-    """Yield each member whose masks contradict its secrets, or whose secrets most partners lack, with the reason."""
+    """Yield (member, reason) for each member that made a test of secure aggregation fail.
+
+    Either its masks do not follow from its published pairwise secrets, or most partners derived different secrets.
+    """
     for member, part in parts.items():
         secrets = {other: bytes.fromhex(secret) for other, secret in (part.secrets or {}).items()}
-        if part.masked != _masked(member, secrets):
+        if part.masked != _masked_zeros_hex(member, secrets):
             yield member, "its masks do not follow from its secrets: its program masks incorrectly"
     for member, part in parts.items():
         mismatched = [
@@ -92,7 +97,7 @@ def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
 
 
 def _rehearsal_number(ledger: FLLedger, task: str, group: tuple[str, ...], me: str) -> int:
-    """Return the number of the newest rehearsal, if it waits for this organisation, or of the next one."""
+    """Return the number of the masking test to join: the newest if this organisation is missing, else the next."""
     published = [
         (record.number, record.participant)
         for record in ledger.records(Rehearsal, {"task": task})
@@ -105,11 +110,13 @@ def _rehearsal_number(ledger: FLLedger, task: str, group: tuple[str, ...], me: s
 def _pair_secrets(
     entry: MaskingEntry, records: Mapping[str, Masking], task: str, number: int, me: str, group: tuple[str, ...]
 ) -> dict[str, bytes]:
+    """Derive the secret that this organisation shares with each other group member for one masking test."""
     others = {member: records[member].public for member in group if member != me}
     return entry.key.secrets(REHEARSAL, task, number, me, others)
 
 
-def _masked(member: str, secrets: dict[str, bytes]) -> str:
+def _masked_zeros_hex(member: str, secrets: dict[str, bytes]) -> str:
+    """Return, in hex, the vector of zeros that a member with these pairwise secrets publishes after masking it."""
     return pair_mask(member, secrets, ELEMENTS).astype("<u4").tobytes().hex()
 
 
@@ -121,6 +128,7 @@ def _await_records(
     complete: Callable[[Rehearsal], bool],
     wait: Callable[[str], bool],
 ) -> dict[str, Rehearsal]:
+    """Poll the ledger until each group member's record of a masking test is complete, and return the records."""
     while True:
         parts = {part.participant: part for part in ledger.records(Rehearsal, {"task": task, "number": number})}
         missing = [member for member in group if member not in parts or not complete(parts[member])]

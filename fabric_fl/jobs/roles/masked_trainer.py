@@ -76,14 +76,14 @@ class MaskedRole:
         """Join the task with a new masking key, which is stored durably before the transaction is sent."""
         context = self._context
         require_reference_masks()
-        self._require_accepted()
+        self._require_no_exposure_by_membership()
         with context.journal.locked():
             entry = context.journal.masking()
             if entry is None:
                 key = MaskingKey.generate()
-                entry = MaskingEntry(key.private.hex(), self._weight(status.round))
+                entry = MaskingEntry(key.private.hex(), self._aggregation_weight(status.round))
                 context.journal.record_masking(entry)
-        self._join(entry, self._table())
+        self._send_join_transaction(entry, self._table_version())
         context.done("joined", status.round.number)
 
     def join_again(self, status: TaskStatus) -> bool:
@@ -92,17 +92,18 @@ class MaskedRole:
             return False
         self._compared = status.renewal.last
         context = self._context
-        entry, joined = context.journal.masking(), self._records().get(context.msp_id)
+        entry, joined = context.journal.masking(), self._join_records().get(context.msp_id)
         if entry is None or joined is None or joined.public != entry.key.public:
             return False
-        number = self._table()
+        number = self._table_version()
         if number == joined.number:
             return False
-        self._join(entry, number)
+        self._send_join_transaction(entry, number)
         context.done("joined", status.round.number)
         return True
 
-    def _join(self, entry: MaskingEntry, table: int) -> None:
+    def _send_join_transaction(self, entry: MaskingEntry, table: int) -> None:
+        """Join the masked task on the ledger with this organisation's public key, weight and table version."""
         ledger, task, approval = self._context.ledger, self._context.task, self._context.approval
         try:
             ledger.join_masked(task.id, entry.key.public, entry.num_examples, table, approval)
@@ -112,7 +113,7 @@ class MaskedRole:
             # An older contract has no argument for the table's version.
             ledger.join_masked(task.id, entry.key.public, entry.num_examples, approval=approval)
 
-    def _table(self) -> int:
+    def _table_version(self) -> int:
         """Return the version number of this organisation's table; 1 for a trainer without a table."""
         context = self._context
         number = abilities(context.trainer).table_number
@@ -121,9 +122,9 @@ class MaskedRole:
         own = context.ledger.records(Masking, {"participant": context.msp_id})
         return int(number(context.training, {record.task: record.number for record in own}))
 
-    def _require_table(self, joined: Masking) -> None:
-        """Reject sending totals if the table is now older than the version with which this organisation joined."""
-        if joined.number > 1 and self._table() < joined.number:
+    def _require_table_not_older(self, joined: Masking) -> None:
+        """Raise DataError if the organisation's table is an older version than the one with which it joined."""
+        if joined.number > 1 and self._table_version() < joined.number:
             raise DataError(
                 f"your table no longer has the new patients with which you have joined {joined.task}",
                 code="FL-DATA-CHANGED",
@@ -131,8 +132,11 @@ class MaskedRole:
                 f"`fabric-fl task cancel {joined.task}`.",
             )
 
-    def _require_accepted(self) -> None:
-        """Reject joining if differencing with other masked tasks would expose an update, unless that is waived."""
+    def _require_no_exposure_by_membership(self) -> None:
+        """Raise an error if subtracting other masked tasks' sums from this one's would expose a member's update.
+
+        The user can waive this check.
+        """
         others = self._masked_tasks()
         shown = others.exposed(self._context.task)
         self._reject_exposures(shown, lambda: others.safe_trainers_hint(self._context.task, shown))
@@ -141,8 +145,8 @@ class MaskedRole:
         ):
             logger.warning("%s: %s", self._context.task.id, case)
 
-    def _require_weights(self) -> None:
-        """Reject sending if the weights and table versions with which the members joined would expose an update.
+    def _require_no_exposure_by_weights(self) -> None:
+        """Raise an error if, given the members' weights and table versions, comparing masked sums exposes an update.
 
         Exposure that follows from the membership itself was checked before this organisation joined.
         """
@@ -159,15 +163,19 @@ class MaskedRole:
         )
 
     def _masked_tasks(self) -> MaskedTasks:
+        """Return a view of the ledger's masked tasks that shows whether subtracting their sums exposes an update."""
         return MaskedTasks(self._context.ledger, same_populations=self._same_populations())
 
     def _same_populations(self) -> frozenset[str]:
-        """Return the other populations that overlap with this task's, according to the data manager."""
+        """Return the names of other patient populations that the data manager has said overlap with this task's."""
         population, private = population_in(self._context.task), self._context.private
         return frozenset() if private is None else Patients.as_answered(population, private).same_populations
 
     def _reject_exposures(self, shown: tuple[ExposedUpdate, ...], remedy: Callable[[], str]) -> None:
-        """Raise an error for exposed updates that this organisation is responsible for; only warn if that is waived."""
+        """Raise ExposureError for updates that comparing masked sums would expose; only warn if that is waived.
+
+        Only cases that this organisation must accept, or that the others cannot see, are considered.
+        """
         context = self._context
         concerned = exposures_to_accept(context.task, shown, context.msp_id)
         if shown and self._same_populations():  # The others may not know that two populations are the same people.
@@ -199,7 +207,7 @@ class MaskedRole:
             opened = self.opened(round_.number)
             entry = context.journal.update(round_.number)
             if entry is None or entry.opened != opened:  # or of a round that a restored ledger forgot
-                entry = self._mask(round_, masking, opened)
+                entry = self._mask_and_journal_update(round_, masking, opened)
         self._publisher.sync()
         if context.spending is not None:
             context.spending.restore_ledger()
@@ -207,7 +215,7 @@ class MaskedRole:
         context.done("submitted", round_.number)
         return True
 
-    def _weight(self, round_: Round) -> int:
+    def _aggregation_weight(self, round_: Round) -> int:
         """Return this organisation's weight in all rounds: its number of examples, capped by task and declaration.
 
         It keeps the weight of its first task with the same data: `masked_weights.py` says why.
@@ -245,13 +253,17 @@ class MaskedRole:
         Returns None if this organisation joined from another private folder, so that its key is not here.
         """
         if self._masking is None:
-            self._masking = self._checked_members()
+            self._masking = self._load_and_verify_group()
         return self._masking
 
-    def _checked_members(self) -> MaskingEntry | None:
+    def _load_and_verify_group(self) -> MaskingEntry | None:
+        """Return the masking key and group from the journal, first verifying and storing the members' keys if needed.
+
+        Return None if this private folder lacks the key with which the organisation joined.
+        """
         context = self._context
         entry = context.journal.masking()
-        records = {} if entry is not None and entry.members else self._records()
+        records = {} if entry is not None and entry.members else self._join_records()
         if entry is None or (records and records[context.msp_id].public != entry.key.public):
             if not self._has_warned:
                 text = "%s has joined %s with a key that is not in this private folder, and cannot mask here"
@@ -268,8 +280,8 @@ class MaskedRole:
         warning = unequal_weights_warning({name: member.num_examples for name, member in members.items()})
         if warning is not None:
             logger.warning("%s: %s", context.task.id, warning)
-        self._require_weights()
-        self._require_table(records[context.msp_id])
+        self._require_no_exposure_by_weights()
+        self._require_table_not_older(records[context.msp_id])
         entry = replace(entry, members=members)
         context.journal.record_masking(entry)
         return entry
@@ -288,7 +300,8 @@ class MaskedRole:
                 "`fabric-fl audit TASK` names them.",
             )
 
-    def _records(self) -> dict[str, Masking]:
+    def _join_records(self) -> dict[str, Masking]:
+        """Return the ledger's record of each member that has joined the masked task, by MSP ID."""
         records = self._context.ledger.records(Masking, {"task": self._context.task.id})
         return {record.participant: record for record in records}
 
@@ -304,8 +317,8 @@ class MaskedRole:
             if version.record is not None and version.record["status"] == OPEN
         ][-1]
 
-    def _mask(self, round_: Round, masking: MaskingEntry, opened: str) -> UpdateEntry:
-        """Mask the update for this round: the one that was trained for an earlier run, or a new one."""
+    def _mask_and_journal_update(self, round_: Round, masking: MaskingEntry, opened: str) -> UpdateEntry:
+        """Mask this round's update and record it in the journal. Reuse an aborted round's update, or else train."""
         context, quantisation = self._context, self._context.task.quantisation
         require_reference_masks()
         if round_.groups is None or tuple(sorted(masking.members)) not in round_.groups:
@@ -321,7 +334,7 @@ class MaskedRole:
             context.task.aggregation.to_json(),
         )
         mask = self._pair_mask(masking, round_.number, opened)
-        earlier = self._earlier(round_)
+        earlier = self._aborted_round_update(round_)
         if earlier is not None:
             masked = replace_mask(earlier.blob, header, self._pair_mask(masking, earlier.number, earlier.opened), mask)
         else:
@@ -336,11 +349,12 @@ class MaskedRole:
         return entry
 
     def _pair_mask(self, masking: MaskingEntry, number: int, opened: str) -> PairMask:
+        """Return this organisation's secure aggregation mask for a round, derived from its group's keys."""
         me, task = self._context.msp_id, self._context.task.id
         others = {name: member.public for name, member in masking.members.items() if name != me}
         return PairMask.of(me, masking.key.secrets(ROUND, task, number, me, others, opened))
 
-    def _earlier(self, round_: Round) -> _EarlierUpdate | None:
+    def _aborted_round_update(self, round_: Round) -> _EarlierUpdate | None:
         """Return the masked update of an aborted round for the same model, so that training is not repeated.
 
         The difference between two sums would reveal changes in a member's data. The update that the ledger names takes
@@ -355,29 +369,30 @@ class MaskedRole:
             }
             reveal = published.get(context.msp_id)
             if reveal is not None:
-                blob = self._own(number, reveal.digest, reveal.size, round_.validators)
+                blob = self._read_own_update(number, reveal.digest, reveal.size, round_.validators)
                 if blob is not None:
                     return _EarlierUpdate(number, self.opened(number), blob)
                 lost = True
-            kept = self._kept(number, round_) if reveal is None else None
+            kept = self._journalled_update(number, round_) if reveal is None else None
             if kept is not None:
                 return kept
-        kept = self._kept(round_.number, round_)
+        kept = self._journalled_update(round_.number, round_)
         if kept is None and lost and context.task.privacy is not None:
             context.ledger.pay_again(
                 context.task.id, round_.number
             )  # a second noisy update spends privacy budget again
         return kept
 
-    def _kept(self, number: int, round_: Round) -> _EarlierUpdate | None:
+    def _journalled_update(self, number: int, round_: Round) -> _EarlierUpdate | None:
         """Return the journal's masked update of round `number`, if it has the same base model as `round_`."""
         entry = self._context.journal.update(number)
         if entry is None or entry.base != round_.base:
             return None
-        blob = self._own(number, entry.digest, entry.size, round_.validators)
+        blob = self._read_own_update(number, entry.digest, entry.size, round_.validators)
         return None if blob is None else _EarlierUpdate(number, entry.opened, blob)
 
-    def _own(self, number: int, digest: str, size: int, validators: Iterable[str]) -> MaskedBlob | None:
+    def _read_own_update(self, number: int, digest: str, size: int, validators: Iterable[str]) -> MaskedBlob | None:
+        """Read this organisation's masked update of a round from the journal or a store; None if it is in neither."""
         path = own_update(self._context, number, digest, size, validators)
         return None if path is None else decode_masked(path.read_bytes())
 
@@ -397,5 +412,5 @@ def forget_ended_keys(ledger: FLLedger, private: Path) -> None:
 
 
 def groups_of(task: Task) -> tuple[tuple[str, ...], ...]:
-    """Return the groups of a masked task, as its own record decides them."""
+    """Return the groups of trainers whose masked updates are summed together in a task, as tuples of MSP IDs."""
     return task.groups

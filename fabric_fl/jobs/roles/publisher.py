@@ -37,7 +37,7 @@ class ModelPublisher:
             return
         newest = self._context.models.record(j)
         for number in self._context.journal.computed(range(self._rounds + 1, newest.round + 1)):
-            record = newest if number == newest.round else self._committed(number)
+            record = newest if number == newest.round else self._committed_model(number)
             if record is None:
                 self._context.journal.forget_computed(number)
             else:
@@ -45,7 +45,10 @@ class ModelPublisher:
         self._models, self._rounds = j, newest.round
 
     def publish_model(self, record: Model) -> None:
-        """Publish what was computed in a committed round, and discard files whose digest was not committed."""
+        """Move a committed round's model and optimiser state from the journal to this organisation's blob store.
+
+        Files whose digest differs from the committed one are discarded.
+        """
         folder, written = self._context.journal.folder(record.round), self._written.get(record.round, ())
         for name, digest in ((MODEL, record.digest), (STATE, record.state)):
             path = folder / name
@@ -69,7 +72,7 @@ class ModelPublisher:
         self._context.store.sync(self._unsynced)
         self._unsynced.clear()
 
-    def _committed(self, number: int) -> Model | None:
+    def _committed_model(self, number: int) -> Model | None:
         """Return the model that a round committed; None if the round was aborted."""
         round_ = self._context.ledger.round(self._context.task.id, number)
         return self._context.models.record(round_.j) if round_.status == COMMITTED else None

@@ -65,7 +65,9 @@ class Scorer:
         began = time.monotonic()
         try:
             scored = (
-                self._gains(round_, inputs, result) if self.is_cumulative else self._effects(round_, inputs, result)
+                self._gradient_based_scores(round_, inputs, result)
+                if self.is_cumulative
+                else self._leave_one_out_scores(round_, inputs, result)
             )
         except DataError as error:
             if error.code == "FL-DATA-HOLDOUT":  # an organisation without a holdout validates, and scores nobody
@@ -78,11 +80,12 @@ class Scorer:
         context.done("scored", round_.number)
         return entry
 
-    def _effects(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
+    def _leave_one_out_scores(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
         folder = self._context.journal.folder(round_.number)
-        return score_round(inputs, result, self._worker, self._evaluate, folder, self._score_scale(round_))
+        return score_round(inputs, result, self._worker, self._holdout_metrics, folder, self._score_scale(round_))
 
-    def _gains(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
+    def _gradient_based_scores(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
+        """Score each update by its estimated reduction of the held-out loss, and by how much of that is new."""
         trainer, task = self._context.trainer, self._context.training
         method = abilities(trainer).holdout_gradient
 
@@ -90,7 +93,7 @@ class Scorer:
             assert method is not None  # Without it, the scorer uses losses.
             return validate_gradient(trainer, method(task, model), model.tensors)
 
-        earlier = self._earlier(self._context.models.record(round_.j - 1))
+        earlier = self._fetch_included_updates(self._context.models.record(round_.j - 1))
         self._scored = {
             round_.number: inputs.rows([update for update in inputs.updates if update.participant in result.included])
         }
@@ -98,7 +101,7 @@ class Scorer:
             inputs,
             result,
             earlier,
-            self._evaluate,
+            self._holdout_metrics,
             None if method is None else gradient,
             self._held,
             merit=self._context.task.scoring.by_merit,
@@ -110,13 +113,13 @@ class Scorer:
         return replace(scored, metrics={**scored.metrics, **count})
 
     def _score_scale(self, round_: Round) -> float:
-        """Return `score_scale` for this organisation's loss of the initial model, which is measured once."""
+        """Return the factor that scales scores to a usable range, from the initial model's held-out loss."""
         if self._scale is None:
             try:
                 first = self._context.models.read(0)
             except BlobUnavailableError:  # A validator that joins late may not reach the creator's store.
                 first = self._context.models.read(round_.j - 1)
-            self._scale = score_scale(self._evaluate(first)["loss"])
+            self._scale = score_scale(self._holdout_metrics(first)["loss"])
         return self._scale
 
     def _published_metrics(self, round_: Round, metrics: Mapping[str, int]) -> dict[str, int]:
@@ -134,10 +137,11 @@ class Scorer:
             self._examples = count(self._context.training, self._context.models.read(round_.j - 1))
         return self._examples
 
-    def _evaluate(self, model: ModelBlob) -> dict[str, float]:
+    def _holdout_metrics(self, model: ModelBlob) -> dict[str, float]:
+        """Evaluate a model on this organisation's held-out records, and return the validated metrics."""
         return evaluate_and_validate(self._context.trainer, self._context.training, model)
 
-    def _earlier(self, model: Model) -> tuple[Row, ...]:
+    def _fetch_included_updates(self, model: Model) -> tuple[Row, ...]:
         """Return the updates that were included in `model`, omitting those that no store has any more."""
         known = self._scored.get(model.round, ())
         if {update.participant for row in known for update in row} == set(model.included):

@@ -23,32 +23,33 @@ class SettlerRole:
         self._patience = PhaseTimer(context.task.patience_s, context.outage_ended)
 
     def pending(self, status: TaskStatus) -> bool:
-        """Return whether a round that this organisation validated is still unsettled."""
+        """Return whether a round that this organisation validated still awaits settlement, which pays its rewards."""
         return any(self._context.msp_id in unsettled.round.validators for unsettled in status.unsettled)
 
     def openings(self, status: TaskStatus) -> list[dict[str, Any]]:
         """Return the scores that this organisation has yet to reveal, in the format of an attestation's `openings`."""
         owed = []
         for unsettled in status.unsettled:
-            opening = self._owed(unsettled)
+            opening = self._unrevealed_scores(unsettled)
             if opening is not None:
                 owed.append({"round": unsettled.round.number, **opening})
         return owed
 
     def act(self, status: TaskStatus, validator: ValidatorRole) -> bool:
-        """Take the next step towards a settlement; return whether there was one."""
+        """Take the next step towards paying a committed round's rewards; return whether there was one to take."""
         self._patience.reset(but=[unsettled.round.number for unsettled in status.unsettled])
         mine = (unsettled for unsettled in status.unsettled if self._context.msp_id in unsettled.round.validators)
-        return any(self._act(unsettled, status, validator) for unsettled in mine)
+        return any(self._advance_settlement(unsettled, status, validator) for unsettled in mine)
 
-    def _act(self, unsettled: Unsettled, status: TaskStatus, validator: ValidatorRole) -> bool:
+    def _advance_settlement(self, unsettled: Unsettled, status: TaskStatus, validator: ValidatorRole) -> bool:
+        """Attest late, reveal scores, vote to settle or settle one unpaid round; return whether anything was due."""
         context, round_ = self._context, unsettled.round
         if context.msp_id not in unsettled.attestations and validator.attest_late(round_, status):
             return True
         waited = self._patience.has_timed_out(round_.number)
         if status.head.status == RUNNING and not waited:
             return False
-        opening = self._owed(unsettled)
+        opening = self._unrevealed_scores(unsettled)
         if opening is not None:
             context.ledger.open_scores(context.task.id, round_.number, **opening)
             context.done("opened", round_.number)
@@ -56,7 +57,7 @@ class SettlerRole:
         if context.task.scoring.is_cumulative and unsettled is not status.unsettled[0]:
             return False  # scores add up in the order of the rounds
         everybody = len(unsettled.attestations) == len(round_.validators)
-        if (everybody or waited) and self._opened(unsettled):
+        if (everybody or waited) and self._are_all_scores_revealed(unsettled):
             return self._settle(round_.number)
         if not waited:
             return False
@@ -67,11 +68,12 @@ class SettlerRole:
         return len(unsettled.settle_votes) >= round_.q and self._settle(round_.number)
 
     def _settle(self, round_number: int) -> bool:
+        """Send the transaction that settles a round and pays its rewards, and return True."""
         self._context.ledger.settle(self._context.task.id, round_number)
         self._context.done("settled", round_number)
         return True
 
-    def _opened(self, unsettled: Unsettled) -> bool:
+    def _are_all_scores_revealed(self, unsettled: Unsettled) -> bool:
         """Return whether all validators that attested the committed result have revealed their scores."""
         round_ = unsettled.round
         committed = self._context.models.record(round_.j).result
@@ -81,8 +83,8 @@ class SettlerRole:
             if attestation.result == committed
         )
 
-    def _owed(self, unsettled: Unsettled) -> dict[str, Any] | None:
-        """Return nonce, scores and metrics of a commitment on the ledger that is not open yet, or None."""
+    def _unrevealed_scores(self, unsettled: Unsettled) -> dict[str, Any] | None:
+        """Return the nonce, scores and metrics that this validator has committed to but not yet revealed, or None."""
         me, round_ = self._context.msp_id, unsettled.round
         attestation = unsettled.attestations.get(me)
         if attestation is None or attestation.score_commitment is None or me in unsettled.openings:

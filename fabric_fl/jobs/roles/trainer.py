@@ -1,4 +1,4 @@
-"""The trainer role: train, journal the update, commit to it on the ledger, and reveal it once the round is sealed."""
+"""A trainer's steps in a round: train, save the update, put its hash on the ledger, and later reveal the update."""
 
 from __future__ import annotations
 
@@ -68,10 +68,10 @@ class TrainerRole:
         self._checked = False
         self._comparisons: list[BaselineComparison | None] | None = None
         self._awaited: tuple[int, ModelBlob] | None = None
-        self._selection = _selection(context)
+        self._selection = _example_filter(context)
         _inherit_own_layers(context)
         self._scaffold = _scaffold(context)
-        self._masked = MaskedRole(context, publisher, self._trained, self._scaffold)
+        self._masked = MaskedRole(context, publisher, self._train_locally, self._scaffold)
         role = kind_of(context.task.model.kind).role
         self._custom: CustomRole | None = import_object(role)(context, self._masked) if role else None
 
@@ -81,12 +81,12 @@ class TrainerRole:
         if self._custom is not None:
             return self._custom.act(status)
         if status.due("tasks:Join"):
-            if not self._ready(status.head.j):
+            if not self._is_trainer_ready(status.head.j):
                 return False
             self._join(status)
             return True
         if status.due("masks:Join"):
-            if not self._ready(status.head.j):
+            if not self._is_trainer_ready(status.head.j):
                 return False
             self._check_before_joining(status)
             self._masked.join(status)
@@ -94,19 +94,21 @@ class TrainerRole:
         if self._masked.join_again(status):
             return True
         sends = status.due("updates:Publish") or status.due("updates:Submit")
-        if sends and (self._awaits_sponsor(status) or not self._trains_at_once(round_)):
+        if sends and (self._awaits_sponsor(status) or not self._is_update_ready(round_)):
             return False
         if sends and round_.groups is not None:
             return self._masked.publish(round_)
         if sends:
-            self._submit(round_, self._context.journal.update(round_.number) or self._train(round_))
+            self._submit(round_, self._context.journal.update(round_.number) or self._train_and_journal_update(round_))
             return True
         if self._scaffold is not None and not status.finished:
             self._scaffold.catch_up(status.head.j)
         return status.due("updates:Reveal") and self._reveal(round_)
 
     def unseal(self, status: TaskStatus) -> None:
-        """With masks or `sending: sealed`, hand over the own update once no trainer can send one any more.
+        """Move this organisation's update to its blob store once the round accepts no more updates.
+
+        This applies to masked tasks and to those with `sending: sealed`.
 
         The file stays in the private folder if the round has gone on without it, or its declaration is revoked.
         """
@@ -122,6 +124,7 @@ class TrainerRole:
             context.done("revealed", round_.number)
 
     def _has_revoked(self, round_: Round) -> bool:
+        """Return whether this organisation has revoked the data declaration under which it was selected for a round."""
         context, number = self._context, round_.declarations.get(self._context.msp_id)
         return (
             number is not None
@@ -134,7 +137,7 @@ class TrainerRole:
         return {} if self._custom is None else self._custom.awaited
 
     def require_result(self) -> None:
-        """Raise the error of a custom role whose task cannot have a result.
+        """Raise the error, if any, with which a special role such as a linked analysis's party has failed.
 
         Raises:
             FabricFLError: The reason why there is no result.
@@ -142,18 +145,18 @@ class TrainerRole:
         if self._custom is not None and self._custom.fault is not None:
             raise self._custom.fault
 
-    def _trains_at_once(self, round_: Round) -> bool:
+    def _is_update_ready(self, round_: Round) -> bool:
         """Return whether the update is already in the journal, or the trainer can return it without waiting."""
         if self._context.journal.update(round_.number) is not None:
             return True
-        return self._ready(round_.j - 1, self._seed(round_.j, round_.number))
+        return self._is_trainer_ready(round_.j - 1, self._seed(round_.j, round_.number))
 
-    def _ready(self, number: int, seed: int | None = None) -> bool:
+    def _is_trainer_ready(self, number: int, seed: int | None = None) -> bool:
         """Return whether the trainer can respond without waiting for others, so that the job's loop is not blocked."""
         answers = abilities(self._context.trainer).answers_at_once
         if answers is None:
             return True
-        self._require_able()
+        self._require_algorithm_and_noise_support()
         if self._awaited is None or self._awaited[0] != number:
             self._awaited = (number, self._context.models.read(number))
         return bool(answers(self._context.training.for_round(number + 1), self._awaited[1], seed))
@@ -170,13 +173,14 @@ class TrainerRole:
         self._context.done("joined", status.round.number)
 
     def _check_before_joining(self, status: TaskStatus) -> None:
+        """Check the trainer and data against the newest model; before the first round, simulate any privacy noise."""
         model = self._context.models.read(status.head.j)
-        self._check(model)
+        self._check_trainer_once(model)
         if status.head.j == 0:
             self._rehearse_noise(model)
 
     def _rehearse_noise(self, initial: ModelBlob) -> None:
-        """As the creator, simulate a task with noise on local records, before any privacy budget is spent."""
+        """As the task's creator, try its differential privacy noise on local records before any budget is spent."""
         context, task = self._context, self._context.task
         if task.privacy is None or context.msp_id != task.sponsor or NOISY_MODEL in waived(context.options.accept):
             return
@@ -232,16 +236,17 @@ class TrainerRole:
             )
         return True
 
-    def _check(self, model: ModelBlob) -> None:
+    def _check_trainer_once(self, model: ModelBlob) -> None:
+        """Check, on the first call only, that the trainer and its data suit the task and this model."""
         if not self._checked:
-            self._require_able()
+            self._require_algorithm_and_noise_support()
             self._context.trainer.check(self._context.training, model)
             if self._selection is not None and self._selection.choose():
                 self._context.trainer.check(self._context.training, model)  # the selected records may be too few
-            self._rehearse(model)
+            self._check_trainer_metrics(model)
             self._checked = True
 
-    def _require_able(self) -> None:
+    def _require_algorithm_and_noise_support(self) -> None:
         """Reject a trainer that would ignore the algorithm or the noise that the task asks for."""
         algorithm = self._context.training.algorithm
         if algorithm is not None and not abilities(self._context.trainer).corrects_drift:
@@ -260,7 +265,7 @@ class TrainerRole:
                 "without a custom loop or loss. Or ask for a task without `privacy`.",
             )
 
-    def _rehearse(self, model: ModelBlob) -> None:
+    def _check_trainer_metrics(self, model: ModelBlob) -> None:
         """Check the trainer's metrics before the first round, if this organisation will publish or compare them."""
         task, trainer = self._context.task, self._context.trainer
         scores = task.scoring.rule != "none"
@@ -290,12 +295,13 @@ class TrainerRole:
                 "If no validator measures it, the task ends early."
             )
 
-    def _train(self, round_: Round) -> UpdateEntry:
+    def _train_and_journal_update(self, round_: Round) -> UpdateEntry:
+        """Produce this round's update, by training or by reusing an aborted round's noisy one, and journal it."""
         context = self._context
         with ThreadPoolExecutor(1) as disk:
             folder = disk.submit(context.journal.folder, round_.number)  # the folder is fsynced during training
-            blob = None if context.task.privacy is None else self._sent_before(round_)
-            blob = blob or self._update(round_)
+            blob = None if context.task.privacy is None else self._aborted_noisy_update(round_)
+            blob = blob or self._train_and_quantise_update(round_)
         folder.result()
         if round_.sending is not None:
             blob = replace(blob, header=replace(blob.header, salt=new_nonce()))
@@ -303,8 +309,8 @@ class TrainerRole:
         context.done("journaled", round_.number)
         return entry
 
-    def _update(self, round_: Round) -> UpdateBlob:
-        quantisation, result = self._context.task.quantisation, self._trained(round_.j, round_.number)
+    def _train_and_quantise_update(self, round_: Round) -> UpdateBlob:
+        quantisation, result = self._context.task.quantisation, self._train_locally(round_.j, round_.number)
         update = make_update(
             result,
             task=self._context.task.id,
@@ -319,7 +325,7 @@ class TrainerRole:
             self._scaffold.remember(round_.j, result, update.tensors, 2.0**-quantisation.f)
         return update
 
-    def _sent_before(self, round_: Round) -> UpdateBlob | None:
+    def _aborted_noisy_update(self, round_: Round) -> UpdateBlob | None:
         """Return the noisy update of an aborted round for the same model, with this round's header; None if none.
 
         A second update with fresh noise would reveal more about single records than the privacy budget was charged for.
@@ -343,11 +349,14 @@ class TrainerRole:
             context.ledger.pay_again(context.task.id, round_.number)
         return None
 
-    def _trained(self, j: int, number: int) -> TrainResult:
-        """Train for model `j` in round `number`. In a masked task, the result depends on `j` and not on the round."""
+    def _train_locally(self, j: int, number: int) -> TrainResult:
+        """Train from global model `j` - 1 on this organisation's data in round `number`, and return the result.
+
+        In a masked task, the result depends on `j` and not on the round.
+        """
         context = self._context
         model = context.models.read(j - 1)
-        self._check(model)
+        self._check_trainer_once(model)
         if self._selection is not None:
             self._selection.begin()
         training = context.training.for_round(
@@ -360,6 +369,7 @@ class TrainerRole:
         return result
 
     def _submit(self, round_: Round, entry: UpdateEntry) -> None:
+        """Put the update's commitment hash on the ledger, or with `sending: sealed` its digest and size."""
         context = self._context
         self._publisher.sync()
         if context.spending is not None:
@@ -382,6 +392,10 @@ class TrainerRole:
         context.done("submitted", round_.number)
 
     def _reveal(self, round_: Round) -> bool:
+        """Move the submitted update to the blob store, and reveal its digest and nonce on the ledger.
+
+        Return False if the update is not in this private folder.
+        """
         context = self._context
         entry = context.journal.update(round_.number)
         if entry is None:  # submitted from another private folder, so the nonce is not here
@@ -405,6 +419,7 @@ class TrainerRole:
 
 
 def _scaffold(context: JobContext) -> Scaffold | None:
+    """Return the organisation's SCAFFOLD state for the task; None if the task uses another algorithm."""
     if context.training.algorithm != SCAFFOLD:
         return None
     from fabric_fl.jobs.scaffold import Scaffold
@@ -413,7 +428,7 @@ def _scaffold(context: JobContext) -> Scaffold | None:
 
 
 def _inherit_own_layers(context: JobContext) -> None:
-    """Take over the organisation's own layers from the task whose committed model this one continues."""
+    """Copy the organisation's personalised layers from the earlier task whose model this task starts from, if any."""
     known = [] if context.task.own is None else tasks_with_own_layers(context.private)
     for name in () if context.task.id in known else known:
         earlier = context.ledger.find_task(name)
@@ -424,8 +439,8 @@ def _inherit_own_layers(context: JobContext) -> None:
             return
 
 
-def _selection(context: JobContext) -> ExampleFilter | None:
-    """Return the record selection that protects single patients from differencing with earlier masked tasks.
+def _example_filter(context: JobContext) -> ExampleFilter | None:
+    """Return the filter of training records that stops a comparison of masked tasks from exposing single patients.
 
     Returns None if it is not needed: analyses have their own guard, noise hides single records, and unmasked updates
     are readable anyway.

@@ -75,7 +75,7 @@ class UpdateFetcher:
                 continue  # the sum would read, hash and write a second time what is nearly here
             path = self._reader.held(update.digest, update.size)
             if path is not None:
-                arrived[update.participant] = self._known(update, path)
+                arrived[update.participant] = self._with_verified_path(update, path)
             elif directory is not None and update.digest not in self._wrong:
                 path = self._reader.nearby(update.digest, update.size, sources(update.participant))
                 if path is not None:
@@ -85,7 +85,7 @@ class UpdateFetcher:
         wanted = {(update.participant, update.digest): update for update in missing}
         for key, update in wanted.items():
             if key not in self._coming:
-                self._coming[key] = self._begin(update, tuple(sources(update.participant)))
+                self._coming[key] = self._start_fetch(update, tuple(sources(update.participant)))
         wait([self._coming[key] for key in wanted], timeout=wait_s)
         for key in [key for key, fetch in self._coming.items() if fetch.done() and key not in wanted]:
             del self._coming[key]  # it came too late for its round
@@ -112,7 +112,7 @@ class UpdateFetcher:
             self._wrong |= {update.digest for update in inputs.updates if update.participant in error.participants}
             raise
         finally:
-            kept = self._keep_all(inputs.updates)
+            kept = self._store_copies(inputs.updates)
         return replace(inputs, updates=kept), result
 
     def _forget_failed(self) -> None:
@@ -121,7 +121,7 @@ class UpdateFetcher:
         for key in [key for key, fetch in ended.items() if fetch.result() is None]:
             del self._coming[key]
 
-    def _begin(self, update: UpdateInput, sources: Iterable[str]) -> Future[UpdateInput | None]:
+    def _start_fetch(self, update: UpdateInput, sources: Iterable[str]) -> Future[UpdateInput | None]:
         """Start fetching an update in a daemon thread."""
         coming: Future[UpdateInput | None] = Future()
 
@@ -136,13 +136,17 @@ class UpdateFetcher:
         return coming
 
     def _fetch(self, update: UpdateInput, sources: Iterable[str]) -> UpdateInput | None:
+        """Fetch and verify an update, and return it with its local path; None if no store supplies it."""
         try:
-            return self._known(update, self._reader.fetch(update.digest, update.size, sources))
+            return self._with_verified_path(update, self._reader.fetch(update.digest, update.size, sources))
         except BlobUnavailableError:
             return None
 
-    def _keep_all(self, updates: Sequence[UpdateInput]) -> tuple[UpdateInput, ...]:
-        """Move the copies into the own store, once per digest: colluding participants can publish the same digest."""
+    def _store_copies(self, updates: Sequence[UpdateInput]) -> tuple[UpdateInput, ...]:
+        """Move the update files that the aggregation copied into this organisation's store, and return the updates.
+
+        Each digest is stored once, because colluding participants can publish the same digest.
+        """
         places: dict[str, Path] = {}
         for update in updates:
             if update.copy is None or not update.copy.exists():
@@ -151,14 +155,16 @@ class UpdateFetcher:
                 update.copy.unlink()
             else:
                 places[update.digest] = self._reader.keep(update.copy, update.digest, update.size)
-        return tuple(self._kept(update, places.get(update.digest)) for update in updates)
+        return tuple(self._with_stored_path(update, places.get(update.digest)) for update in updates)
 
-    def _kept(self, update: UpdateInput, place: Path | None) -> UpdateInput:
+    def _with_stored_path(self, update: UpdateInput, place: Path | None) -> UpdateInput:
+        """Return the update with its copy's path in the local store, or without a path if copying it failed."""
         if update.copy is None:
             return update
         if place is None:
             return replace(update, path=None, copy=None)
-        return self._known(update, place)
+        return self._with_verified_path(update, place)
 
-    def _known(self, update: UpdateInput, path: Path) -> UpdateInput:
+    def _with_verified_path(self, update: UpdateInput, path: Path) -> UpdateInput:
+        """Return the update with a local path and that file's fingerprint, so that it is not hashed again."""
         return replace(update, path=path, copy=None, verified=self._reader.verified(update.digest))

@@ -65,7 +65,7 @@ class Computation:
 
     @property
     def fetched(self) -> tuple[str, ...]:
-        """Digests that were verified and are served from the own store, sorted; two updates may have the same."""
+        """The sorted, distinct digests of the updates that this validator verified and serves from its own store."""
         return tuple(sorted({update.digest for update in self.inputs.updates if update.path is not None}))
 
     @property
@@ -140,12 +140,12 @@ class ValidatorRole:
         if round_.final or me not in round_.validators:
             return False
         if status.ending and not status.submitted:  # nobody's work is lost, so no votes are needed
-            return self._end(round_)
+            return self._send_abort_transaction(round_)
         if round_.status == WAITING:  # for its trainers, for as long as they need
             return False
         if round_.status == OPEN:
-            return self._while_open(status)
-        return self._while_sealed(status)
+            return self._act_on_open_round(status)
+        return self._act_on_sealed_round(status)
 
     def attest_late(self, round_: Round, status: TaskStatus) -> bool:
         """Attest a round that the others committed already: as evidence of agreement, or of dissent.
@@ -162,19 +162,20 @@ class ValidatorRole:
         }
         record = self._context.models.record(round_.j)
         candidates = (*record.included, *record.refused)
-        updates = self._gather(round_, candidates, reveals, copying=False)
+        updates = self._gather_updates(round_, candidates, reveals, copying=False)
         if len(updates) < len(candidates):
             return False
         known = self._computed.get((round_.number, round_.attempt))
         if known is None or not known.is_of(candidates):  # a sum without what has arrived since would be a dissent
-            known = self._compute(round_, updates)
+            known = self._aggregate_updates(round_, updates)
         self._attest(round_, known, None, status)
         self._publisher.publish_model(record)
         return True
 
     # ---------------------------------------------------------------- while updates come in
 
-    def _while_open(self, status: TaskStatus) -> bool:
+    def _act_on_open_round(self, status: TaskStatus) -> bool:
+        """If trainers are overdue, vote to close the round, then seal or abort it. Return whether a step was taken."""
         round_ = status.round
         missing = frozenset(round_.selected) - frozenset(status.submitted)
         if not self._has_waited_enough(missing, round_.number, OPEN) or self._is_vote_futile(round_):
@@ -205,16 +206,17 @@ class ValidatorRole:
 
     # ---------------------------------------------------------------- once no more updates come in
 
-    def _while_sealed(self, status: TaskStatus) -> bool:
+    def _act_on_sealed_round(self, status: TaskStatus) -> bool:
+        """Aggregate, attest, commit or abort a round that accepts no more updates. Return whether a step was taken."""
         round_ = status.round
         mine = status.attestations.get(self._context.msp_id)
         if mine is not None and mine.attempt != round_.attempt:
             mine = None
-        computation = self._computed.get((round_.number, round_.attempt)) or self._recompute(status)
+        computation = self._computed.get((round_.number, round_.attempt)) or self._gather_and_aggregate(status)
         if computation is None and self._awaits_stores(round_):
             self.turn_in_s = 0.0  # it has waited for them, and goes on as soon as they are here
             return False
-        if computation is None or self._too_few(round_, computation.result):
+        if computation is None or self._has_too_few_updates(round_, computation.result):
             refused = self._invalid if computation is None else computation.result.invalid
             self.refusals = refusals(round_.number, refused)
             # A rejected trainer that was moved back before and is still selected cannot be replaced, so wait.
@@ -230,14 +232,14 @@ class ValidatorRole:
         if mine is None or (round_.status == DISPUTED and mine.result != computation.result.result):
             self._attest(round_, computation, status.attestations.get(self._context.msp_id), status)
             return True
-        return self._decide(status, computation)
+        return self._commit_or_vote(status, computation)
 
-    def _too_few(self, round_: Round, result: AggregationResult) -> bool:
+    def _has_too_few_updates(self, round_: Round, result: AggregationResult) -> bool:
         """Return whether the result includes too few updates for the contract to accept its attestation."""
         weighed = self._context.task.aggregation.weighed(result.included, result.refused)
         return not result.included or weighed < round_.min_updates
 
-    def _recompute(self, status: TaskStatus) -> Computation | None:
+    def _gather_and_aggregate(self, status: TaskStatus) -> Computation | None:
         """Aggregate the available updates; None while more may still arrive, or if too few are available."""
         round_ = status.round
         self._invalid = {}
@@ -245,7 +247,7 @@ class ValidatorRole:
         if not candidates:  # nobody was there to be selected
             return None
         complete = set(candidates) <= set(status.reveals)
-        updates = self._gather(round_, candidates, status.reveals, copying=complete, wait_s=_FETCH_WAIT_S)
+        updates = self._gather_updates(round_, candidates, status.reveals, copying=complete, wait_s=_FETCH_WAIT_S)
         if len(updates) < len(candidates):
             if self._awaits_stores(round_):
                 return None
@@ -265,16 +267,16 @@ class ValidatorRole:
             if len(round_.usable([update.participant for update in updates])) < round_.min_updates:
                 return None
         try:
-            return self._compute(round_, updates)
+            return self._aggregate_updates(round_, updates)
         except AggregationError as error:
             if error.code == "FL-AGGREGATE-EMPTY":
                 self._invalid = {who: code for who, code in error.refused.items() if code not in BLAMELESS}
                 return None
             if any(update.copy is not None and update.participant in error.participants for update in updates):
-                return self._recompute(status)  # a file did not match its digest: try another store
+                return self._gather_and_aggregate(status)  # a file did not match its digest: try another store
             raise
 
-    def _gather(
+    def _gather_updates(
         self,
         round_: Round,
         candidates: Iterable[str],
@@ -283,7 +285,11 @@ class ValidatorRole:
         copying: bool,
         wait_s: float | None = None,
     ) -> tuple[UpdateInput, ...]:
-        """Locate the revealed updates. With `copying`, the aggregation reads and copies local files in one pass."""
+        """Find or fetch the files of a round's revealed updates, and return those updates that are available.
+
+        Updates of an invalid size are returned without a path. With `copying`, files in local directories are not
+        fetched, because the aggregation reads and copies them in one pass.
+        """
         context = self._context
         refused: list[UpdateInput] = []
         wanted: list[UpdateInput] = []
@@ -309,9 +315,10 @@ class ValidatorRole:
         """Return whether downloads are still in progress and the task's `patience_s` has not elapsed."""
         return self._fetcher.fetching and not self._patience.has_timed_out(round_.number, round_.attempt, "fetching")
 
-    def _compute(self, round_: Round, updates: tuple[UpdateInput, ...]) -> Computation:
+    def _aggregate_updates(self, round_: Round, updates: tuple[UpdateInput, ...]) -> Computation:
+        """Aggregate the updates into the next model in the worker process, and cache the result for this attempt."""
         context = self._context
-        self._release(round_.number)
+        self._evict_old_round_files(round_.number)
         base = context.models.files(round_.j - 1)
         inputs = RoundInputs(
             task=context.task.id,
@@ -337,6 +344,7 @@ class ValidatorRole:
         return computation
 
     def _attest(self, round_: Round, computation: Computation, stored: Attestation | None, status: TaskStatus) -> None:
+        """Score the updates, and record this validator's aggregation result and score commitment on the ledger."""
         context, result = self._context, computation.result
         scores = self._scorer.score(round_, computation.inputs, result)
         self._publisher.sync()
@@ -371,7 +379,11 @@ class ValidatorRole:
 
     # ---------------------------------------------------------------- decisions
 
-    def _decide(self, status: TaskStatus, computation: Computation) -> bool:
+    def _commit_or_vote(self, status: TaskStatus, computation: Computation) -> bool:
+        """Commit the round in turn if a quorum has attested this validator's result; otherwise vote after a timeout.
+
+        Return whether a transaction was sent.
+        """
         round_, ledger, task = status.round, self._context.ledger, status.task.id
         proven = [
             organisation
@@ -415,6 +427,7 @@ class ValidatorRole:
         return (organisations.index(me) - number) % count if me in organisations else count
 
     def _vote(self, status: TaskStatus, kind: str, refused: Mapping[str, str] | None = None) -> bool:
+        """Vote on the ledger to close or abort the round; return False if this validator has already cast that vote."""
         round_ = status.round
         if self._context.msp_id in _voters(status, kind):
             return False
@@ -426,17 +439,18 @@ class ValidatorRole:
         """Vote to abort, naming the invalid updates; or abort the round if a quorum has already voted for that."""
         if self._vote(status, ABORT, refused):
             return True
-        return len(_voters(status, ABORT)) >= status.round.q and self._end(status.round)
+        return len(_voters(status, ABORT)) >= status.round.q and self._send_abort_transaction(status.round)
 
-    def _end(self, round_: Round) -> bool:
+    def _send_abort_transaction(self, round_: Round) -> bool:
         self._context.ledger.abort(round_.task, round_.number)
         self._context.done("aborted", round_.number)
         return True
 
     def _proof(self, round_: Round, result: AggregationResult, organisation: str) -> str:
+        """Return the hash by which an organisation proves that it computed this round's sum itself."""
         return hashes.proof(self._context.task.id, round_.number, round_.attempt, organisation, result.aggregate)
 
-    def _release(self, number: int) -> None:
+    def _evict_old_round_files(self, number: int) -> None:
         """Evict the input files of rounds before `number` from the page cache, in a background thread.
 
         The disk is idle while this round is aggregated. With cumulative scores, the previous round's files are kept
@@ -447,11 +461,11 @@ class ValidatorRole:
         over = [computed for (earlier, _), computed in self._computed.items() if earlier < first]
         digests = [digest for computed in over for digest in computed.read]
         if digests and self._context.task.model.size >= _LARGE_MODEL_BYTES:
-            threading.Thread(target=_release, args=(self._context.store, digests), daemon=True).start()
+            threading.Thread(target=_evict_from_page_cache, args=(self._context.store, digests), daemon=True).start()
         self._computed = {key: value for key, value in self._computed.items() if key[0] >= number - 1}
 
 
-def _release(store: BlobStore, digests: Iterable[str]) -> None:
+def _evict_from_page_cache(store: BlobStore, digests: Iterable[str]) -> None:
     for digest in digests:
         store.release(digest)
 

@@ -80,16 +80,16 @@ def test_join_omits_the_table_number_for_an_older_contract():
     entry = SimpleNamespace(key=SimpleNamespace(public="aa"), num_examples=1)
     for arguments, told in ((3, 2), (2, 1)):
         role = Role(2, arguments)
-        role._join(entry, role._table())
+        role._send_join_transaction(entry, role._table_version())
         assert role.sent == [("shock-2", told)]
 
 
 def test_masked_role_sends_nothing_if_the_table_it_joined_with_is_lost():
     joined = Masking("shock-2", "Org1MSP", "aa", 1, 2)
-    Role(2)._require_table(joined)
-    Role(1)._require_table(dataclasses.replace(joined, table=None))
+    Role(2)._require_table_not_older(joined)
+    Role(1)._require_table_not_older(dataclasses.replace(joined, table=None))
     with pytest.raises(DataError, match="no longer has the new patients with which you have joined shock-2") as refused:
-        Role(1)._require_table(joined)
+        Role(1)._require_table_not_older(joined)
     assert "Nothing was sent" in refused.value.remedy
 
 

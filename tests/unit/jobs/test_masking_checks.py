@@ -77,14 +77,14 @@ def test_mask_rehearsal_names_absent_members_and_continues_when_they_arrive(join
 
 
 def test_mask_rehearsal_names_the_member_that_masks_incorrectly(joined: Consortium, monkeypatch: Any) -> None:
-    honest = mask_check._masked
+    honest = mask_check._masked_zeros_hex
     asked = iter(range(100))
 
     def wrong(member: str, secrets: dict[str, bytes]) -> str:
         masked = honest(member, secrets)
         return "00000000" + masked[8:] if member == "Org2MSP" and next(asked) == 0 else masked
 
-    monkeypatch.setattr(mask_check, "_masked", wrong)
+    monkeypatch.setattr(mask_check, "_masked_zeros_hex", wrong)
     answers = rehearse_together(joined, *ORGANISATIONS)
     assert all(
         isinstance(rehearsed, RehearsalResult) and list(rehearsed.wrong) == ["Org2MSP"]

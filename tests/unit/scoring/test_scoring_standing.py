@@ -66,10 +66,10 @@ def test_restarted_scorer_uses_the_last_rounds_updates_that_are_still_available(
         scorer, model = Scorer(part, again._member.worker), part.models.record(1)
         revealed = [reveal.digest for _, reveal in part.ledger.updates(TASK, 1) if reveal]
 
-        assert [update.digest for (update,) in scorer._earlier(model)] == revealed
-        assert scorer._earlier(part.models.record(0)) == ()
+        assert [update.digest for (update,) in scorer._fetch_included_updates(model)] == revealed
+        assert scorer._fetch_included_updates(part.models.record(0)) == ()
 
         for msp_id in ORGANISATIONS:
             (consortium.folder / msp_id / "store" / revealed[1]).unlink()
-        assert [update.digest for (update,) in scorer._earlier(model)] == [revealed[0], revealed[2]]
+        assert [update.digest for (update,) in scorer._fetch_included_updates(model)] == [revealed[0], revealed[2]]
         assert "without an update" in caplog.text

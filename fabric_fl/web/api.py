@@ -37,12 +37,13 @@ Before = Annotated[
 ]
 
 
-def _snapshot(request: Request) -> Iterator[Snapshot]:
+def _ledger_snapshot(request: Request) -> Iterator[Snapshot]:
+    """Yield a consistent snapshot of the local ledger copy for one API request, as a FastAPI dependency."""
     with request.app.state.service.snapshot() as lent:
         yield lent
 
 
-Copy = Annotated[Snapshot, Depends(_snapshot)]
+Copy = Annotated[Snapshot, Depends(_ledger_snapshot)]
 
 
 @dataclass(frozen=True)
@@ -62,7 +63,7 @@ _PROBLEMS: dict[int | str, dict[str, Any]] = {
 
 
 def create_api(service: Service, results: Results) -> FastAPI:
-    """Return the API over a running service."""
+    """Return the FastAPI application of the read-only JSON API, which is mounted at /api/v1."""
     calls = CallStream(service)
     api = FastAPI(
         title="fabric-fl coordinator",
@@ -73,9 +74,9 @@ def create_api(service: Service, results: Results) -> FastAPI:
         responses=_PROBLEMS,
     )
     api.state.service = service
-    api.add_exception_handler(FabricFLError, _failed)
-    api.add_exception_handler(RequestValidationError, _invalid)
-    api.add_exception_handler(HTTPException, _unknown)
+    api.add_exception_handler(FabricFLError, _handle_sdk_error)
+    api.add_exception_handler(RequestValidationError, _handle_validation_error)
+    api.add_exception_handler(HTTPException, _handle_unknown_path)
 
     @api.get("/overview")
     def overview(copy: Copy) -> queries.Overview:
@@ -150,22 +151,27 @@ def create_api(service: Service, results: Results) -> FastAPI:
     return api
 
 
-def _answer(error: FabricFLError, status: int) -> JSONResponse:
+def _error_json_response(error: FabricFLError, status: int) -> JSONResponse:
     return JSONResponse({"code": error.code, "message": error.message, "remedy": error.remedy}, status)
 
 
-async def _failed(_: Request, error: Exception) -> JSONResponse:
+async def _handle_sdk_error(_: Request, error: Exception) -> JSONResponse:
+    """Answer a `FabricFLError` with its code, message and remedy as JSON, and the matching HTTP status."""
     assert isinstance(error, FabricFLError)
-    return _answer(error, status_of(error))
+    return _error_json_response(error, status_of(error))
 
 
-async def _invalid(_: Request, error: Exception) -> JSONResponse:
+async def _handle_validation_error(_: Request, error: Exception) -> JSONResponse:
+    """Answer an API request with invalid parameters with status 422 and a JSON error that lists them."""
     assert isinstance(error, RequestValidationError)
     message = "; ".join(f"{'.'.join(map(str, mistake['loc']))}: {mistake['msg']}" for mistake in error.errors())
-    return _answer(FabricFLError(message, code=_INVALID, remedy="/api/v1/openapi.json describes all requests."), 422)
+    return _error_json_response(
+        FabricFLError(message, code=_INVALID, remedy="/api/v1/openapi.json describes all requests."), 422
+    )
 
 
-async def _unknown(_: Request, error: Exception) -> JSONResponse:
+async def _handle_unknown_path(_: Request, error: Exception) -> JSONResponse:
+    """Answer a request for an unknown API path or method with a JSON error."""
     assert isinstance(error, HTTPException)
     problem = FabricFLError(error.detail, code=_UNKNOWN, remedy="/api/v1/openapi.json lists the paths.")
-    return _answer(problem, error.status_code)
+    return _error_json_response(problem, error.status_code)

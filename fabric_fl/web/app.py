@@ -53,7 +53,7 @@ def create_app(
     workspace: Workspace | None = None,
     job_services: JobServices | None = None,
 ) -> ASGIApp:
-    """Return the ASGI application for a running service.
+    """Return the ASGI application of the web interface: pages, JSON API and static files, behind its middleware.
 
     Args:
         service: Shared state, with the copy of the ledger.

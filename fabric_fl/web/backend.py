@@ -50,73 +50,102 @@ class Invitation(Protocol):
     """A file that invites one organisation."""
 
     @property
-    def ends(self) -> datetime.date: ...
+    def ends(self) -> datetime.date:
+        """The last day on which the invitation to join the network is valid."""
+        ...
 
-    def to_bytes(self) -> bytes: ...
+    def to_bytes(self) -> bytes:
+        """Return the content of the invitation file that is sent to the new organisation."""
+        ...
 
 
 class NewcomerAddress(Protocol):
     """A newcomer's address, to which this organisation's programs will connect."""
 
     @property
-    def what(self) -> str: ...
+    def what(self) -> str:
+        """The kind of service at this address of a joining organisation: "peer" or "blobs"."""
+        ...
 
     @property
-    def address(self) -> str: ...
+    def address(self) -> str:
+        """The network address, as the joining organisation has written it in its request."""
+        ...
 
     @property
-    def inside(self) -> bool: ...
+    def inside(self) -> bool:
+        """Whether this is a loopback or private network address."""
+        ...
 
     @property
-    def is_unknown(self) -> bool: ...
+    def is_unknown(self) -> bool:
+        """Whether the host name does not resolve, so that it could later resolve to a private address."""
+        ...
 
 
 class MembershipProposal(Protocol):
     """A proposal to admit or dismiss an organisation."""
 
     @property
-    def motion(self) -> Motion | None: ...
+    def motion(self) -> Motion | None:
+        """The ledger's record of the vote on this proposal; None before the first vote."""
+        ...
 
     @property
-    def motion_id(self) -> str: ...
+    def motion_id(self) -> str:
+        """The request ID under which members vote on this proposal, known even before the first vote."""
+        ...
 
     @property
-    def subject(self) -> str: ...
+    def subject(self) -> str:
+        """The MSP ID of the organisation that is to be admitted or dismissed."""
+        ...
 
     @property
-    def name(self) -> str: ...
+    def name(self) -> str:
+        """The display name of the organisation that is to be admitted or dismissed."""
+        ...
 
     @property
-    def words(self) -> Sequence[str]: ...
+    def words(self) -> Sequence[str]:
+        """Six words derived from the request to join, which both sides compare by phone; empty for a dismissal."""
+        ...
 
     @property
-    def addresses(self) -> Sequence[NewcomerAddress]: ...
+    def addresses(self) -> Sequence[NewcomerAddress]:
+        """The joining organisation's network addresses, to which this organisation's programs would connect."""
+        ...
 
     @property
-    def needed(self) -> int: ...
+    def needed(self) -> int:
+        """The number of votes that make a majority for this proposal."""
+        ...
 
 
 class Members(Protocol):
     """The membership operations that `fabric_fl.network` implements."""
 
     def invite(self, guest: str, contact: str = "", *, model: bytes = b"", page: str = "") -> Invitation:
-        """Return an invitation, with a model to try, and the page to which the newcomer's program answers."""
+        """Create an invitation file for a new organisation.
+
+        It can include a `model` to try, and the URL `page` to which the new organisation sends its request to join.
+        """
         ...
 
     def receive_request(self, content: str | bytes, *, by_stranger: bool = False) -> MembershipProposal:
-        """Return the proposal for a newcomer's request file."""
+        """Accept a new organisation's request to join, and return the proposal on which the members vote."""
         ...
 
     def unanswered(self, motions: Iterable[Motion]) -> Sequence[MembershipProposal]:
-        """Return the requests to join that none of these motions is about."""
+        """Return the received requests to join for which none of the given ledger motions exists yet."""
         ...
 
     def question(self, who: str) -> MembershipProposal:
-        """Return the proposal that matches an MSP ID, a name or a motion's ID."""
+        """Return the proposal to admit or dismiss an organisation, found by its MSP ID, its name or the motion's ID."""
         ...
 
     def agree(self, question: Any, *, inside: bool = False) -> Motion:
-        """Vote for a proposal, with the administrator's signature."""
+        """Vote for a proposal to admit or dismiss an organisation, signed by this organisation's administrator."""
         ...
 
     def dismiss(self, msp_id: str) -> Motion:
@@ -146,36 +175,36 @@ class Organisation(Protocol):
 
     @property
     def connected(self) -> OrganisationConnection:
-        """The connection with which users' decisions are submitted."""
+        """The organisation's connection to the ledger and blob stores, which carries out users' actions."""
         ...
 
     def recompute(self, task: str, number: int | None) -> Iterator[RecomputedRound]:
-        """Recompute one round, or all if `number` is None, and yield each result."""
+        """Audit a task: recompute round `number`, or all rounds for None, and yield whether each matches the ledger."""
         ...
 
     def export(self, task: str, file: Path, *, blobs: bool) -> None:
-        """Write all that an audit of the task needs."""
+        """Write an archive with a task's ledger data, and optionally its blobs, for an independent audit."""
         ...
 
     def initial(self, task: Task) -> bytes:
-        """Return the model that a task started from."""
+        """Return the bytes of a task's initial model."""
         ...
 
     def model(self, task: Task, number: int) -> ModelBlob:
-        """Return a task's committed model; 0 is the one that it started from."""
+        """Fetch a task's committed model by its number; 0 is the initial model."""
         ...
 
     def not_created(self, task: str) -> str:
-        """Return why a task could not be created after its initial counts; "" if nothing has failed."""
+        """Return the error that kept a task from being created after its initial counts; "" if there was none."""
         ...
 
     def compared(self, task: str) -> str:
-        """Return what the organisation found when it compared a task's model with its own; "" where it has not."""
+        """Return a sentence on how a task's common model compares with this organisation's own; "" if not compared."""
         ...
 
     @property
     def has_devices(self) -> bool:
-        """Whether machines take part for the organisation."""
+        """Whether the organisation has devices that train on its behalf."""
         ...
 
     def devices(self) -> Devices:

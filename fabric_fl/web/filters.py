@@ -42,15 +42,17 @@ _ROUND = {
 
 
 def tone(state: str) -> str:
-    """Return the style in which a status is shown: good, busy, bad or plain."""
+    """Return the CSS style for a status word such as "running": good, busy, bad or plain."""
     return _TONE.get(state.partition(":")[0], "plain")
 
 
 def wait_for(wait: Wait) -> str:
+    """Return a phrase for what a round is waiting for, such as "an update"."""
     return _WAITS.get(wait.what, wait.what)
 
 
 def round_state(status: str) -> str:
+    """Return a sentence that explains a round's status, such as open or disputed, to a user."""
     return _ROUND.get(status, status)
 
 
@@ -66,22 +68,22 @@ def pay_rule(scoring: Mapping[str, Any]) -> str:
 
 
 def coded(text: str) -> Markup:
-    """Escape a text, and mark up its spans in backticks as code."""
+    """HTML-escape a text, and wrap its spans in backticks in `<code>` tags."""
     return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))  # noqa: S704 -- it is escaped
 
 
 def measured(metrics: Mapping[str, int]) -> dict[str, str]:
-    """Return a settlement's metrics as text, with as many decimals as its held-out records justify."""
+    """Format a settled round's metrics as text by name, with more decimals the more held-out records there were."""
     return {name: figure(value, decimals(examples_in(metrics))) for name, value in metric_values(metrics).items()}
 
 
 def figure(value: float, digits: int) -> str:
-    """Return a metric with so many decimals, unless it is too small or too large to be read in that way."""
+    """Format a metric with `digits` decimals, or in a compact form if it is very small or very large."""
     return f"{value:.{digits}f}" if value == 0 or 10**-digits <= abs(value) < 1e5 else metric_text(value)
 
 
 def signed(value: int | None) -> str:
-    """Return a score with its sign."""
+    """Format a score in millionths as a decimal with its sign, such as "+0.0125"; a dash for None."""
     return NOTHING if value is None else f"{value / 1e6:+.4f}".replace("-", "\N{MINUS SIGN}")
 
 
@@ -91,7 +93,7 @@ def named(text: str, names: Mapping[str, str]) -> str:
 
 
 def between(ends: tuple[int, int] | None, write: Callable[[int], str] = thousands) -> str:
-    """Return the lowest and the highest of some numbers, or one number where they are the same."""
+    """Format a pair (lowest, highest) as "3 to 7", or as one number if both are the same; a dash for None."""
     if ends is None:
         return NOTHING
     low, high = map(write, ends)
@@ -115,12 +117,12 @@ def moment(time_ms: int | None) -> str:
 
 
 def day(time_ms: int | None) -> str:
-    """Return a date in UTC."""
+    """Format milliseconds since 1970 as a date in UTC, such as 2026-01-31."""
     return moment(time_ms).partition(" ")[0]
 
 
 def local_time(seconds: float) -> datetime.datetime:
-    """Return seconds since 1970 as this computer's time."""
+    """Convert seconds since 1970 to a datetime in this computer's time zone."""
     return datetime.datetime.fromtimestamp(seconds).astimezone()
 
 

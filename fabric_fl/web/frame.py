@@ -95,17 +95,19 @@ class Pages:
         self.outcomes = Outcomes()
 
     def show(self, request: Request, page: Page, status: int = 200) -> Response:
-        """Return a page inside the frame that all pages share."""
-        return HTMLResponse(self._render(request, page), status)
+        """Render a page inside the layout that all pages share, and return it as an HTML response."""
+        return HTMLResponse(self._render_html(request, page), status)
 
-    def _render(self, request: Request, page: Page) -> str:
-        return self._templates.get_template(page.template).render(vars(self._frame(request)) | page.values())
+    def _render_html(self, request: Request, page: Page) -> str:
+        """Render a page's Jinja template with the page's fields and the variables of the shared layout."""
+        return self._templates.get_template(page.template).render(vars(self._layout_variables(request)) | page.values())
 
-    def _frame(self, request: Request) -> Frame:
-        service, organisation, names = self._service, self._organisation, self._names()
+    def _layout_variables(self, request: Request) -> Frame:
+        """Return the template variables that every page gets, such as the user, the CSRF token and the menu section."""
+        service, organisation, names = self._service, self._organisation, self._organisation_names()
         return Frame(
             path=request.url.path + (f"?{request.url.query}" if request.url.query else ""),
-            section=self._section(request),
+            section=self._menu_section(request),
             organisation=service.caller.msp_id,
             names=names,
             us=names.get(service.caller.msp_id, service.caller.msp_id),
@@ -121,7 +123,8 @@ class Pages:
             counts_for=self._counts_for,
         )
 
-    def _section(self, request: Request) -> str:
+    def _menu_section(self, request: Request) -> str:
+        """Return the name of the navigation menu's entry to highlight for a request."""
         if request.url.path == "/tasks/new":
             return "training"
         if "task" in request.path_params:
@@ -131,17 +134,18 @@ class Pages:
         return request.url.path.split("/")[1]
 
     def _counts_for(self, task: str) -> str | None:
+        """Return the name of the question whose initial counts a task collects; None for any other task."""
         with self._service.snapshot() as snapshot:
             return queries.counts_for(snapshot, task)
 
-    def _names(self) -> dict[str, str]:
+    def _organisation_names(self) -> dict[str, str]:
         """Return organisations' names by MSP ID; empty while the copy of the ledger is being built."""
         with suppress(CopyMissing), self._service.snapshot() as snapshot:
             return queries.names(snapshot)
         return {}
 
     def failure(self, request: Request, error: FabricFLError, status: int) -> Response:
-        """Return a page that says what went wrong, and what to do."""
+        """Return an HTML error page with an error's message and remedy, and the given HTTP status."""
         response = self.show(request, ErrorPage(error=error, again=status == 503), status)
         if status == 503:
             response.headers["Retry-After"] = "1"
@@ -164,7 +168,7 @@ class Pages:
         def text(request: Request) -> str:
             with self._service.snapshot() as snapshot:
                 page = make(snapshot, request)
-            return self._render(request, page)
+            return self._render_html(request, page)
 
         async def endpoint(request: Request) -> Response:
             news, local = self._service.changes.number, await run_in_threadpool(local_key, request)
@@ -179,7 +183,7 @@ class Pages:
 
 
 def person(request: Request) -> Person | None:
-    """Return who is logged in."""
+    """Return the logged-in user of a request; None if there is none."""
     who: Person | None = getattr(request.state, "person", None)
     return who
 

@@ -26,20 +26,21 @@ class LedgerCollector(Collector):
         self._service = service
 
     def collect(self) -> Iterator[Metric]:
+        """Yield the Prometheus metrics of one scrape: ledger height and lag, detected problems, and tasks' rounds."""
         following = self._service.following
-        yield _gauge("fabric_fl_ledger_height", "Blocks that were read.", following.height)
-        yield _gauge("fabric_fl_ledger_behind", "Blocks that are still to be read.", following.behind)
-        yield _gauge("fabric_fl_ledger_reachable", "Whether the ledger answers.", int(not following.problem))
+        yield _prometheus_gauge("fabric_fl_ledger_height", "Blocks that were read.", following.height)
+        yield _prometheus_gauge("fabric_fl_ledger_behind", "Blocks that are still to be read.", following.behind)
+        yield _prometheus_gauge("fabric_fl_ledger_reachable", "Whether the ledger answers.", int(not following.problem))
         checks = [finding.what for finding in self._service.findings if finding.problem]
-        yield _gauge("fabric_fl_network_problems", "What `fabric-fl doctor` finds.", len(checks))
+        yield _prometheus_gauge("fabric_fl_network_problems", "What `fabric-fl doctor` finds.", len(checks))
         about = "Jobs that have ended while their task runs, and tasks that cannot continue."
-        yield _gauge("fabric_fl_job_problems", about, checks.count("jobs"))
+        yield _prometheus_gauge("fabric_fl_job_problems", about, checks.count("jobs"))
         with self._service.snapshot() as snapshot:
-            yield from _rounds(snapshot)
+            yield from _round_metrics(snapshot)
 
 
 def metrics(service: Service) -> Route:
-    """Return the route /metrics."""
+    """Return the route /metrics, which serves the ledger's and the tasks' statistics to Prometheus."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(LedgerCollector(service))
     remembered = AsyncLRUCache(1)
@@ -51,11 +52,12 @@ def metrics(service: Service) -> Route:
     return Route("/metrics", endpoint)
 
 
-def _gauge(name: str, about: str, value: float) -> Metric:
+def _prometheus_gauge(name: str, about: str, value: float) -> Metric:
     return GaugeMetricFamily(name, about, value=value)
 
 
-def _rounds(snapshot: Snapshot) -> Iterator[Metric]:
+def _round_metrics(snapshot: Snapshot) -> Iterator[Metric]:
+    """Yield Prometheus metrics for each task: committed models, rounds by status, and the duration of rounds."""
     models = GaugeMetricFamily("fabric_fl_models", "Models that a task has committed.", labels=["task"])
     query = "SELECT json_extract(value, '$.task'), json_extract(value, '$.j') FROM record WHERE key >= ? AND key < ?"
     for task, count in snapshot.rows(query, *key_range(Head)):

@@ -59,7 +59,7 @@ class Paper:
     warning: str = ""
 
     def contents(self) -> dict[str, str]:
-        """Return each file's text by its name."""
+        """Return the manuscript's files as text by file name: paper.html, the tables as CSV and the figures as SVG."""
         templates = environment()
         templates.filters["typeset"] = typeset
         page = templates.get_template("paper.html").render(it=self)
@@ -69,7 +69,7 @@ class Paper:
         return {"paper.html": page, **tables, **{f"{it.name}.svg": it.svg for it in self.figures}}
 
     def sheets(self) -> dict[str, Sequence[Sequence[object]]]:
-        """Return the rows of each table by its name, for a workbook."""
+        """Return the manuscript's tables as rows by sheet name, for an Excel workbook."""
         tables: dict[str, Sequence[Sequence[object]]] = {"warning": [[self.warning]]} if self.warning else {}
         tables |= {table.name: table.cells for table in self.tables}
         return tables | ({"covariance": self.covariance} if self.covariance else {})
@@ -87,7 +87,7 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
         FabricFLError: There is no such analysis, or its fit has not converged yet.
     """
     task = ledger.task(name)
-    report = _report(ledger, task, models)
+    report = _latest_report(ledger, task, models)
     if report is None or not report.records:
         raise FabricFLError(
             f"{name} has no table yet" if report is None else report.title,
@@ -103,9 +103,12 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
     companions = [
         (other, more, results_table(more, target, name=f"{other.model.kind}-{other.id}"), place)
         for other, place in studies.companions(task)
-        if (more := _report(ledger, other, models)) is not None and more.records
+        if (more := _latest_report(ledger, other, models)) is not None and more.records
     ]
-    tables = [*people_tables(report), *(_baseline(table, plan) for *_, table, place in companions if place < 0)]
+    tables = [
+        *people_tables(report),
+        *(_without_trial_p_values(table, plan) for *_, table, place in companions if place < 0),
+    ]
     tables += [
         *comparison_tables(described.analysis, report),
         own,
@@ -114,7 +117,12 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
     tables.append(Table("variables", "What each column means", ("", "values"), list(variables(terms))))
     drawn = [picture for each in (report, *(more for _, more, *_ in companions)) for picture in figures(each, target)]
     methods = [*described.methods(f"Table {len(tables)}")]
-    methods.append(("Other studies", " ".join(_others(studies, task, [other for other, *_ in companions], tables))))
+    methods.append(
+        (
+            "Other studies",
+            " ".join(_other_analyses_sentences(studies, task, [other for other, *_ in companions], tables)),
+        )
+    )
     return Paper(
         title=plan.question or name,
         answer=described.answer,
@@ -129,8 +137,11 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
     )
 
 
-def _baseline(table: Table, plan: Plan) -> Table:
-    """Return a Table 1. CONSORT allows no tests of randomised groups, even if its own task had no plan."""
+def _without_trial_p_values(table: Table, plan: Plan) -> Table:
+    """Remove the p-values from a table of baseline characteristics (Table 1) if it compares randomised groups.
+
+    CONSORT allows no such tests, even if the table's own task had no plan.
+    """
     if not plan.trial or table.header[-1] != "p" or not table.header[1].startswith(f"{plan.about}: "):
         return table
     return replace(
@@ -142,8 +153,8 @@ def _baseline(table: Table, plan: Plan) -> Table:
     )
 
 
-def _report(ledger: FLLedger, task: Task, models: Callable[[Task], CommittedModels]) -> Report | None:
-    """Return an analysis's results from its latest model; None before the first."""
+def _latest_report(ledger: FLLedger, task: Task, models: Callable[[Task], CommittedModels]) -> Report | None:
+    """Return an analysis's results, computed from its latest committed model; None if it has none yet."""
     newest = ledger.latest_model(task.id).j
     shows = part_of(task.model.kind, "results", task.model.architecture)
     if not newest:
@@ -165,13 +176,15 @@ class _AnalysisLookup:
         self.written_ms = cache(self._written_ms)
 
     def _written_ms(self, key: str) -> int:
-        """Return when a record was written first: milliseconds since 1970, by its writer's clock."""
+        """Return when a ledger key was first written, in milliseconds since 1970 by the writer's clock."""
         return min(version.timestamp_ms for version in self._ledger.history(key))
 
-    def _day(self, key: str) -> datetime.date:
+    def _date_first_written(self, key: str) -> datetime.date:
+        """Return the date, in UTC, on which a ledger key was first written."""
         return datetime.datetime.fromtimestamp(self.written_ms(key) / 1000, datetime.UTC).date()
 
     def described(self, task: Task, report: Report) -> PaperText:
+        """Return the `PaperText` that words an analysis's result, methods and limitations for a manuscript."""
         head = self.head(task)
         analysis = analysis_in(task) or Undescribed(task.model.kind, {}, DataSpec.from_text(task.data or ""))
         return PaperText(
@@ -181,20 +194,23 @@ class _AnalysisLookup:
             report=report,
             context=context_of(self._ledger, task),
             names=[self.names.get(msp_id, msp_id) for msp_id in task.trainers],
-            planned=self._day(Task.key_of(task.id)),
-            ended=self._day(Model.key_of(task.id, head.j)),
+            planned=self._date_first_written(Task.key_of(task.id)),
+            ended=self._date_first_written(Model.key_of(task.id, head.j)),
         )
 
     def validity(self, task: Task) -> Validity:
+        """Return whether a task's result is still valid, or was withdrawn or replaced."""
         return self._validities.of(Question.of(self._ledger, task))
 
     def head(self, task: Task) -> Head:
+        """Return a task's head record from the ledger, which has its status and its newest model."""
         return Head.from_json(self._ledger.record(Head.key_of(task.id)))
 
     def companions(self, task: Task) -> Iterator[tuple[Task, int]]:
-        """Yield the newest analysis of each kind that accompanies this one, with its `Analysis.companion`.
+        """Return the other analyses whose tables belong in this one's paper, such as its baseline characteristics.
 
-        It has the same columns and organisations. If it is of another question, that one is still valid.
+        Each is the newest of its kind with the same columns and organisations. One from another question must still be
+        valid. Each comes with `Analysis.companion`, whose sign places its table before or after the main one.
         """
         newest: dict[str, tuple[Task, int]] = {}
         others = [other for other in self._ledger.tasks() if other.id != task.id and other.trainers == task.trainers]
@@ -202,34 +218,38 @@ class _AnalysisLookup:
             analysis = analysis_in(other)
             if analysis is None or not analysis.companion or analysis.kind != other.model.kind:
                 continue
-            if _columns(other) != _columns(task) or not self.head(other).j:
+            if _schema_columns_as_json(other) != _schema_columns_as_json(task) or not self.head(other).j:
                 continue
             if name_of(other) == name_of(task) or self.validity(other).is_valid:
                 newest[other.model.kind] = other, analysis.companion
         return iter(newest.values())
 
     def earlier(self, task: Task) -> Iterator[Task]:
-        """Yield the analyses that have read these organisations' tables before, even if only in one round."""
+        """Yield the analyses created before a task that share an organisation with it and have received an update."""
         created = self.written_ms(Task.key_of(task.id))
         for other in self._ledger.tasks():
             if other.id == task.id or other.data is None or not set(other.trainers) & set(task.trainers):
                 continue
             if not kind_of(other.model.kind).is_analysis or other.model.kind == BENEFIT:
                 continue
-            if self.written_ms(Task.key_of(other.id)) < created and self._has_read(other):
+            if self.written_ms(Task.key_of(other.id)) < created and self._has_revealed_update(other):
                 yield other
 
-    def _has_read(self, task: Task) -> bool:
+    def _has_revealed_update(self, task: Task) -> bool:
+        """Return whether any organisation has published an update for a task, and so has used its table."""
         return next(iter(self._ledger.records(Reveal, {"task": task.id})), None) is not None
 
 
-def _columns(task: Task) -> list[Any]:
+def _schema_columns_as_json(task: Task) -> list[Any]:
+    """Return the column definitions of a task's schema as JSON, to compare the schemas of two tasks."""
     schema = DataSpec.from_text(task.data or "").schema
     return [column.to_json() for column in schema.columns]
 
 
-def _others(studies: _AnalysisLookup, task: Task, companions: Sequence[Task], tables: Sequence[Table]) -> Iterator[str]:
-    """Yield sentences about the sources of companion tables, and about earlier analyses of the same data."""
+def _other_analyses_sentences(
+    studies: _AnalysisLookup, task: Task, companions: Sequence[Task], tables: Sequence[Table]
+) -> Iterator[str]:
+    """Yield sentences for a paper on tables that come from other analyses, and on earlier analyses of the data."""
     numbers = {table.name: number for number, table in enumerate(tables, 1)}
     for other in companions:
         number = numbers[f"{other.model.kind}-{other.id}"]

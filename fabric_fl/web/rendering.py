@@ -44,7 +44,7 @@ class Page:
     """Whether the page refreshes itself when the ledger changes."""
 
     def values(self) -> dict[str, Any]:
-        """Return the fields by name."""
+        """Return the page's dataclass fields by name, as variables for its template."""
         return {each.name: getattr(self, each.name) for each in fields(self)}
 
 
@@ -122,5 +122,6 @@ class AsyncLRUCache:
         return await asyncio.shield(pending)  # if one reader leaves, the others still get the answer
 
     def _forget_failure(self, key: Hashable, done: asyncio.Future[Any]) -> None:
+        """Remove a cache entry whose computation failed or was cancelled, so that the next request tries again."""
         if (done.cancelled() or done.exception() is not None) and self._answers.get(key) is done:
             del self._answers[key]

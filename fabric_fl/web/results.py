@@ -1,4 +1,4 @@
-"""The results of questions, read from their committed models."""
+"""Read and cache the results of analyses and training tasks from their committed models, for the web pages."""
 
 from __future__ import annotations
 
@@ -63,10 +63,10 @@ class Results:
 
     def __init__(self, organisation: Organisation | None) -> None:
         self.organisation = organisation
-        self._remembered = lru_cache(_CACHE_SIZE)(self._read)
+        self._remembered = lru_cache(_CACHE_SIZE)(self._fetch_report)
 
     def of(self, snapshot: Snapshot, question: Question, *, is_brief: bool = False) -> Result:
-        """Return what a question has found so far.
+        """Return a question's latest result: its headline and, for an analysis, its tables.
 
         Args:
             snapshot: A snapshot of the copy of the ledger.
@@ -79,8 +79,11 @@ class Results:
         report = curves = benefit = None
         problem, is_unreachable = "", False
         try:
-            report = self._report(ledger, task)
-            curves, benefit = self._report(ledger, question.curves), self._report(ledger, question.benefit)
+            report = self._latest_report(ledger, task)
+            curves, benefit = (
+                self._latest_report(ledger, question.curves),
+                self._latest_report(ledger, question.benefit),
+            )
         except FabricFLError as error:
             problem = f"The newest model cannot be shown: {error.message}. {error.remedy}"
             is_unreachable = not isinstance(error, StudyError | AddedKindError)
@@ -97,20 +100,22 @@ class Results:
         return Result(summary, report, curves, benefit, problem, is_unreachable)
 
     def compared(self, task: str) -> str:
-        """Return what this organisation found when it compared a task's model with its own; "" if it has not."""
+        """Return a sentence on how a task's common model compares with this organisation's own; "" if not compared."""
         return "" if self.organisation is None else self.organisation.compared(task)
 
     def not_created(self, question: str) -> str:
         """Return why a question's task could not be created after its initial counts; "" if nothing has failed."""
         return "" if self.organisation is None else self.organisation.not_created(question)
 
-    def _report(self, ledger: FLLedger, task: Task | None) -> Report | None:
+    def _latest_report(self, ledger: FLLedger, task: Task | None) -> Report | None:
+        """Return the cached results table of an analysis's newest model; None without a model, or for training."""
         if task is None or not kind_of(task.model.kind).results:
             return None
         head = ledger.head(task.id)
         return self._remembered(task.encode(), head.j, head.model) if head.j else None
 
-    def _read(self, record: bytes, number: int, _digest: str) -> Report | None:
+    def _fetch_report(self, record: bytes, number: int, _digest: str) -> Report | None:
+        """Fetch one committed model of an analysis, and compute its results table; None without a connection."""
         if self.organisation is None:
             return None
         task = Task.decode(record)
@@ -137,7 +142,10 @@ class Usage:
 
 
 def usage(ledger: FLLedger, task: Task) -> Usage | None:
-    """Return how programs use the model of a task; None before its first."""
+    """Return instructions for using a task's model: a command, a file name and an example record.
+
+    Return None before the first model is committed.
+    """
     if not ledger.head(task.id).j:
         return None
     record, model = task.to_json(), ledger.model(task.id, number_to_use(ledger, task.id))

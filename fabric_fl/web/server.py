@@ -74,14 +74,14 @@ def listen(
     Raises:
         ListeningError: The address is not loopback and there is no TLS certificate, or it cannot be bound.
     """
-    public = _public(public_host)
+    public = _normalise_public_host(public_host)
     if (certificate is None) != (key is None):
         raise ListeningError("a TLS certificate needs its key", remedy="Give --certificate and --key together.")
     local = _is_loopback(host)
     if not local and certificate is None:
         message = f"{host} can be reached by others, who could read everything and take over sessions"
         raise ListeningError(message, remedy="Give --certificate and --key, or leave --host out.")
-    hosts = (LOOPBACK if local else frozenset({_bracketed(host)})) | _certificate_names(certificate)
+    hosts = (LOOPBACK if local else frozenset({_host_for_url(host)})) | _certificate_names(certificate)
     if public:
         hosts |= {host_name(public)}
     tls = None if certificate is None or key is None else load_tls(certificate, key)
@@ -95,7 +95,7 @@ def listen(
         message = f"cannot listen on {host}:{port}: {error.strerror or error}"
         raise ListeningError(message, remedy=_PORT_REMEDIES.get(error.errno)) from error
     scheme = "http" if certificate is None else "https"
-    url = f"{scheme}://{_bracketed(host)}:{listener.getsockname()[1]}/"
+    url = f"{scheme}://{_host_for_url(host)}:{listener.getsockname()[1]}/"
     rules = AccessRules(
         hosts,
         secure=bool(certificate or public),
@@ -132,7 +132,7 @@ def load_tls(certificate: Path, key: Path, password: str | None = None) -> ssl.S
 
 
 def serve(app: ASGIApp, listening: Listener) -> None:
-    """Serve until SIGINT or SIGTERM, at a lower priority than training jobs on the same machine."""
+    """Run the web server until SIGINT or SIGTERM, at a lower CPU priority than training jobs on the same machine."""
     if hasattr(os, "nice"):  # not on Windows
         os.nice(_NICE)
     raise_open_file_limit()  # each open page holds a file descriptor
@@ -156,11 +156,12 @@ class _TLSReloadingServer(uvicorn.Server):
         self._stamps = self._read_stamps()
 
     async def on_tick(self, counter: int) -> bool:
+        """Check once a second whether the TLS certificate was renewed, then run uvicorn's own periodic work."""
         if counter % _TICKS == 0:
-            self._renew()
+            self._reload_certificate_if_changed()
         return await super().on_tick(counter)
 
-    def _renew(self) -> None:
+    def _reload_certificate_if_changed(self) -> None:
         tls, certificate, key = self._listening.tls, self._listening.certificate, self._listening.key
         if tls is None or certificate is None or key is None or (stamps := self._read_stamps()) == self._stamps:
             return
@@ -172,7 +173,7 @@ class _TLSReloadingServer(uvicorn.Server):
             logger.warning("the earlier TLS certificate stays in use: %s", error)
 
     def _read_stamps(self) -> list[tuple[int, int]]:
-        """Return values that change when either file is written, replaced or made readable."""
+        """Return the inode and change time of the TLS certificate and key files, to detect that one was renewed."""
         try:
             statuses = [file.stat() for file in (self._listening.certificate, self._listening.key) if file]
         except OSError:
@@ -180,8 +181,8 @@ class _TLSReloadingServer(uvicorn.Server):
         return [(status.st_ino, status.st_ctime_ns) for status in statuses]
 
 
-def _public(host: str) -> str:
-    """Return a public host as browsers write it in an address."""
+def _normalise_public_host(host: str) -> str:
+    """Check the value of `--public-host`, and return it in lower case and without the default port 443."""
     if host and not _PUBLIC_HOST.fullmatch(host):
         message = f"--public-host {host!r} is not a host name"
         raise ListeningError(message, remedy="Write it as fl.hospital.example, or fl.hospital.example:8443.")
@@ -195,7 +196,8 @@ def _is_loopback(host: str) -> bool:
         return host == "localhost"
 
 
-def _bracketed(host: str) -> str:
+def _host_for_url(host: str) -> str:
+    """Return a host as it is written in a URL: an IPv6 address in brackets, and a name in lower case."""
     return f"[{host}]" if ":" in host else host.lower()
 
 
@@ -210,5 +212,5 @@ def _certificate_names(certificate: Path | None) -> frozenset[str]:
         return frozenset()
     except (OSError, ValueError) as error:
         raise ListeningError(f"{certificate} is not a certificate: {error}", remedy="Give a file in PEM.") from error
-    addresses = (_bracketed(str(address)) for address in names.get_values_for_type(x509.IPAddress))
+    addresses = (_host_for_url(str(address)) for address in names.get_values_for_type(x509.IPAddress))
     return frozenset({*(name.lower() for name in names.get_values_for_type(x509.DNSName)), *addresses})

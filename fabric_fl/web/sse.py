@@ -55,7 +55,7 @@ class StreamClient:
         self._checked_at = time.monotonic()
 
     def has_access(self) -> bool:
-        """Return whether the stream goes on; it ends soon after its reader's session has."""
+        """Return whether the client may still read the event stream. Its session is checked every ten seconds."""
         if time.monotonic() - self._checked_at < _SESSION_CHECK_SECONDS:
             return True
         self._checked_at = time.monotonic()
@@ -111,7 +111,7 @@ def changes_route(service: Service) -> Route:
 
 
 def position(identifier: str | None) -> Position | None:
-    """Return the position that an event id encodes, or None if the id is not valid."""
+    """Parse an SSE event ID "BLOCK-INDEX" into the block number and transaction index; None if it is not valid."""
     block, _, index = (identifier or "").partition("-")
     if not (identifier and identifier.isascii() and block.isdigit() and index.isdigit() and len(identifier) < 26):
         return None
@@ -131,7 +131,7 @@ class CallStream:
         self._limiter = StreamRateLimiter(_GATHER_SECONDS, _BATCHES_PER_SECOND)
 
     async def stream(self, reader: StreamClient, task: str | None, after: Position | None) -> AsyncIterator[str]:
-        """Yield the events after a position, or from now on, for ever."""
+        """Yield contract calls as server-sent events, from a ledger position or from now, until access ends."""
         seen, number = after, -1
         with self._limiter:
             while reader.has_access():
@@ -139,22 +139,25 @@ class CallStream:
                 more = True
                 while more:
                     try:
-                        seen, more, news = await self._after(number, task, seen)
+                        seen, more, news = await self._next_batch(number, task, seen)
                     except CopyMissing:
                         await asyncio.sleep(_PAUSE_SECONDS)
                         more, news = False, _KEEP_ALIVE
                     yield news
                 await self._limiter.pause()
 
-    async def _after(self, number: int, task: str | None, seen: Position | None) -> tuple[Position, bool, str]:
+    async def _next_batch(self, number: int, task: str | None, seen: Position | None) -> tuple[Position, bool, str]:
+        """Return the next batch of events after the position `seen`, from a cache that all clients share."""
         news: tuple[Position, bool, str] = await self._read.get(
-            (number, task, seen), lambda: _calls_after(self._service, task, seen)
+            (number, task, seen), lambda: _read_call_events(self._service, task, seen)
         )
         return news
 
 
-def _calls_after(service: Service, task: str | None, after: Position | None) -> tuple[Position, bool, str]:
-    """Return the next batch's last position, whether more events follow, and the batch as text.
+def _read_call_events(service: Service, task: str | None, after: Position | None) -> tuple[Position, bool, str]:
+    """Read the next batch of contract calls after a ledger position, formatted as server-sent events.
+
+    Return the position of the last one, whether more may follow, and the events' text.
 
     If `after` is None, return the ledger's end as an event ID without data, from which a client can resume.
     """

@@ -26,7 +26,7 @@ def render_standalone(template: str, script: str, data: Any, values: Mapping[str
     """
     code, style = (STATIC / script).read_text(encoding="utf-8"), styles("page.css", "more.css")
     policy = (
-        f"default-src 'none'; script-src {_digest(code)}; style-src {_digest(style)}; base-uri 'none'; "
+        f"default-src 'none'; script-src {_csp_hash(code)}; style-src {_csp_hash(style)}; base-uri 'none'; "
         "form-action 'none'"
     )
     shared = {"styles": style, "script": Markup(code), "policy": policy, "data": embedded_json(data)}  # noqa: S704 -- our own file
@@ -39,5 +39,6 @@ def embedded_json(data: Any) -> Markup:
     return Markup(text.replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e"))  # noqa: S704 -- no markup is left
 
 
-def _digest(text: str) -> str:
+def _csp_hash(text: str) -> str:
+    """Return the SHA-256 source expression that allows an inline script or style in a Content Security Policy."""
     return f"'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'"

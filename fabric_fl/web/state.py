@@ -69,18 +69,21 @@ class Service:
         self._msps: tuple[int, MSPManager] | None = None
         self._follower = Follower(network, chaincode, mirror, lambda _: self.changes.notify())
         self._closed = threading.Event()
-        self._health_thread = threading.Thread(target=self._check_health, name="health", daemon=True)
+        self._health_thread = threading.Thread(target=self._run_health_checks, name="health", daemon=True)
 
     @property
     def following(self) -> MirrorProgress:
+        """How up to date the local ledger copy is: its height, its lag in blocks, and any connection problem."""
         return self._follower.following
 
     def start(self) -> None:
+        """Start the background threads that copy new blocks from the ledger and run the health checks."""
         self._follower.start()
         if self._health is not None:
             self._health_thread.start()
 
     def close(self) -> None:
+        """Stop copying blocks from the ledger, and signal the health checks to stop."""
         self._closed.set()
         self._follower.close()
 
@@ -100,13 +103,13 @@ class Service:
             raise CopyMissing(f"the copy of the ledger cannot be read: {error}") from error
 
     def has_ended(self, task: str) -> bool:
-        """Return whether a question has ended, as far as the copy knows."""
+        """Return whether all tasks of a question have ended; False while the local ledger copy cannot be read."""
         with contextlib.suppress(CopyMissing), self.snapshot() as snapshot:
             return has_ended(snapshot, task)
         return False
 
     def await_copy(self, record: Record) -> None:
-        """Return when the copy has a record that was written just now, so that the next page shows it."""
+        """Wait up to five seconds until the local ledger copy has a newly written record, so that pages show it."""
         wanted = record.encode()
 
         def has_arrived() -> bool:
@@ -133,7 +136,8 @@ class Service:
             raise CopyMissing("the copy of the ledger has not reached the block that admitted this organisation")
         return msps
 
-    def _check_health(self) -> None:
+    def _run_health_checks(self) -> None:
+        """Run the network's health checks every 30 seconds until `close`, and notify open pages if findings change."""
         health = self._health
         while health is not None and not self._closed.is_set():
             try:
@@ -171,13 +175,14 @@ class ChangeNotifier:
         with self._lock:
             wait = 0.0 if immediately else self._notified_at + self._seconds - time.monotonic()
             if wait <= 0:
-                self._advance()
+                self._publish_change()
             elif self._late is None:
                 self._late = threading.Timer(wait, self.notify, kwargs={"immediately": True})
                 self._late.daemon = True
                 self._late.start()
 
-    def _advance(self) -> None:
+    def _publish_change(self) -> None:
+        """Increment the change counter, cancel any delayed notification, and wake the waiting coroutines."""
         if self._late is not None:
             self._late.cancel()
             self._late = None
@@ -186,10 +191,10 @@ class ChangeNotifier:
         loop = self._loop
         if loop is not None:
             with contextlib.suppress(RuntimeError):  # the server has just ended
-                loop.call_soon_threadsafe(self._wake)
+                loop.call_soon_threadsafe(self._wake_waiters)
 
     async def wait_after(self, number: int, seconds: float) -> int:
-        """Return the number of the newest change as soon as there is one after `number`, or when time is up."""
+        """Wait up to `seconds` until the change counter differs from `number`, and return the counter."""
         self._loop = asyncio.get_running_loop()
         changed = self._changed
         if self.number == number:
@@ -197,7 +202,8 @@ class ChangeNotifier:
                 await asyncio.wait_for(changed.wait(), seconds)
         return self.number
 
-    def _wake(self) -> None:
+    def _wake_waiters(self) -> None:
+        """Wake all coroutines that wait for a change. This must run in the event loop's thread."""
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
 

@@ -46,18 +46,18 @@ class Table:
 
     @property
     def cells(self) -> list[Sequence[object]]:
-        """Return its header and rows for spreadsheets and programs: with all digits if there are any."""
+        """The table's header and rows for export: at full precision if available, otherwise as formatted text."""
         if self.records:
             return [[*self.records[0]], *([*record.values()] for record in self.records)]
         return [self.header, *self.rows]
 
     def to_csv(self) -> str:
-        """Return it as a CSV file."""
+        """Return the table as CSV text, with a byte order mark for Excel."""
         return "\ufeff" + "".join(csv_line(*row) for row in self.cells)  # tells Excel that it is UTF-8
 
 
 def typeset(text: str) -> str:
-    """Return a text of a table as it is printed: names without underscores, and no number broken over two lines."""
+    """Prepare a table cell's text for print: replace underscores by spaces, and keep numbers on one line."""
     text = _PERCENT.sub(" %", text.replace("_", " "))
     return text.replace(" ", _NO_BREAK) if _UNBROKEN.fullmatch(text) else _SIGNS.sub(_NO_BREAK, text)
 
@@ -77,7 +77,10 @@ def people_tables(report: Report) -> Iterator[Table]:
 
 
 def comparison_tables(analysis: Analysis, report: Report) -> Iterator[Table]:
-    """Yield the risks or means of the groups in question, with their difference: overall, and in each subgroup."""
+    """Yield a table of the compared groups' risks or means and their difference, overall and in each subgroup.
+
+    Yield nothing if the analysis compares no groups.
+    """
     numbers = report.findings
     if (
         not isinstance(analysis, ComparativeAnalysis)
@@ -112,23 +115,23 @@ def results_table(report: Report, target: str, *, name: str) -> Table:
         name: File name of the table.
     """
     if not report.lines or all(record.get("crude") is None for record in report.records):
-        lines, reasons = _without_reasons([(row, "") for row in report.lines])
+        lines, reasons = _move_reasons_to_footnotes([(row, "") for row in report.lines])
         notes = [*reasons, *(note.replace("--format csv", f"{name}.csv") for note in report.notes)]
         return Table(name, report.title, report.header, lines, notes, report.records)
     effect, rows = report.header[1], []
     shown_labels = {cells[0] for cells in report.lines}
     for record in report.records:
         if record["label"] in shown_labels:
-            crude = _interval(record, "crude", "crude_low", "crude_high")
+            crude = _estimate_with_interval(record, "crude", "crude_low", "crude_high")
             value = "coefficient" if record["ratio"] is None else "ratio"
-            adjusted = record["answers"] or _interval(record, value, "low", "high")
+            adjusted = record["answers"] or _estimate_with_interval(record, value, "low", "high")
             ps = [p_value(record[of]) for of in ("crude_p", "p", "organisations_p")]
             cells = (crude, ps[0], adjusted, *ps[1:])
             withheld = record.get("withheld")  # such as a hazard ratio that changes over time
             rows.append(
                 ((record["label"], *("" if withheld else cell for cell in cells)), record["why"] or withheld or "")
             )
-    lines, reasons = _without_reasons(rows)
+    lines, reasons = _move_reasons_to_footnotes(rows)
     crude_heading = f"{effect} adjusted for the organisation only (95% interval)"
     header = ("", crude_heading, "p", f"{effect} also adjusted for the other columns (95% interval)", "p")
     caption = f"{capitalised(effect)}s of {as_words(target)}: {report.title.partition(': ')[2].partition('. ')[0]}"
@@ -136,8 +139,8 @@ def results_table(report: Report, target: str, *, name: str) -> Table:
     return Table(name, caption, (*header, last), lines, (*reasons, *report.notes), report.records)
 
 
-def _without_reasons(rows: Sequence[tuple[Sequence[str], str]]) -> tuple[list[tuple[str, ...]], list[str]]:
-    """Return the rows with a dash for each missing number, and footnotes that give the reasons.
+def _move_reasons_to_footnotes(rows: Sequence[tuple[Sequence[str], str]]) -> tuple[list[tuple[str, ...]], list[str]]:
+    """Return table rows with a dash for each missing number, and footnotes that say why the numbers are missing.
 
     Args:
         rows: Each row with its reason; "" if there is none, or a cell holds it.
@@ -156,7 +159,8 @@ def _without_reasons(rows: Sequence[tuple[Sequence[str], str]]) -> tuple[list[tu
     return lines, [f"{_NOTHING} {listed(labels)}: {reason}." for reason, labels in reasons.items()]
 
 
-def _interval(record: Mapping[str, Any], value: str, low: str, high: str) -> str:
+def _estimate_with_interval(record: Mapping[str, Any], value: str, low: str, high: str) -> str:
+    """Format an estimate and its confidence interval as "1.2 (0.9 to 1.6)"; "" if there is no estimate."""
     if record[value] is None:
         return ""
     numbers = [record[name] for name in (value, low, high)]

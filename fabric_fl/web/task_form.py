@@ -69,7 +69,7 @@ class Verdict:
 def draft_from_form(
     values: Mapping[str, str], trainers: Sequence[str], validators: Sequence[str], blob: Callable[[Task], bytes] | None
 ) -> TaskDraft:
-    """Return the task that a form's fields describe.
+    """Build a `TaskDraft` from the fields of the web form for a new task.
 
     Other text than numbers stays text, and the contract judges it. A copy keeps every field of its original
     that the form does not show.
@@ -91,22 +91,26 @@ def draft_from_form(
     spec |= {
         "trainers": list(trainers),
         "validators": list(validators),
-        "training": _training(values, like.get("training", {})),
+        "training": _training_settings(values, like.get("training", {})),
         "server": like.get("server", {"step": "fedavg"})
-        | {"learning_rate": _decimal(values.get("server_learning_rate", "1"))},
-        "aggregation": {"rule": rule, **_part(AggregationSpec, RULES.get(rule, ()), values), **_weight_cap(rule, like)},
+        | {"learning_rate": _normalise_decimal(values.get("server_learning_rate", "1"))},
+        "aggregation": {
+            "rule": rule,
+            **_nested_settings_from_form(AggregationSpec, RULES.get(rule, ()), values),
+            **_weight_cap(rule, like),
+        },
         "scoring": like["scoring"] if like and like["scoring"]["rule"] == scoring else {"rule": scoring},
     }
     for name in _SIMPLE:
         text = values.get(name, "").strip()
         if text or name in _NEEDED:  # without one of these, the contract says what is missing
-            spec[name] = _number(text) if name in _NUMBERS else text
+            spec[name] = _parse_whole_number(text) if name in _NUMBERS else text
         elif name in values:
             spec.pop(name, None)
     spec.pop("masking", None)
     if groups := values.get("groups", "").strip():
         parts = values.get("parts", "").strip()
-        spec["masking"] = {"groups": _number(groups if parts in ("", "1") else parts)}
+        spec["masking"] = {"groups": _parse_whole_number(groups if parts in ("", "1") else parts)}
     elif not like:
         spec["sending"] = "sealed"
     if like:
@@ -122,15 +126,15 @@ def draft_from_form(
     if columns and values.get("template", TABLE) == TABLE:
         schema = schema_of(loads(columns, "the columns", SchemaError))
         spec["data"] = DataSpec(schema).to_text()
-        described = describe_model_of(schema, NUMPY, _size(values, "hidden"))
+        described = describe_model_of(schema, NUMPY, _integer_field(values, "hidden"))
     else:
-        described = _model(values)
+        described = _model_from_form(values)
     spec["model"], initial = described.encoded()
     return TaskDraft(spec, initial)
 
 
 def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
-    """Return the form's fields for a copy of a task, or for a new one."""
+    """Return the initial values of the new-task form: those of an existing task to copy, or the defaults."""
     record = {name: field.default for name, field in FIELDS.items() if field.default is not None}
     record |= {"start": "joined", "scoring": RECOMMENDED_SCORING} if task is None else task
     simple = [name for name in _SIMPLE if name in record or name not in _NEEDED]
@@ -147,14 +151,22 @@ def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
     }
 
 
-def _training(values: Mapping[str, str], original: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the form's training settings. A copy with the same optimizer keeps those that the form does not show."""
-    shown = _part(TrainingSpec, [field.name for field in fields(TrainingSpec) if is_required(field)], values)
+def _training_settings(values: Mapping[str, str], original: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the `training` settings from the new-task form.
+
+    A copied task keeps the settings that the form does not show, unless its optimizer is changed.
+    """
+    shown = _nested_settings_from_form(
+        TrainingSpec, [field.name for field in fields(TrainingSpec) if is_required(field)], values
+    )
     return {**original, **shown} if shown["optimizer"] == original.get("optimizer") else shown
 
 
 def _weight_cap(rule: str, like: Mapping[str, Any]) -> dict[str, int]:
-    """Return the cap on an update's weight, as a multiple of the median: the original's, or the default."""
+    """Return the aggregation setting `heaviest`, which caps an update's weight at a multiple of the median.
+
+    It is that of the copied task, or the default. The result is empty for a rule that does not weight updates.
+    """
     heaviest = like["aggregation"].get("heaviest") if like else MAX_WEIGHT_RATIO
     return {} if heaviest is None or rule not in ROBUST or not ROBUST[rule].weighted else {"heaviest": heaviest}
 
@@ -208,6 +220,7 @@ def to_zip(draft: TaskDraft) -> bytes:
 
 
 def _without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a copy of a nested dict without the entries whose value is None."""
     return {
         name: _without_none(value) if isinstance(value, Mapping) else value
         for name, value in fields.items()
@@ -215,12 +228,13 @@ def _without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _model(values: Mapping[str, str]) -> ModelDescription:
+def _model_from_form(values: Mapping[str, str]) -> ModelDescription:
+    """Describe the image or table network that the new-task form asks for, with weights seeded by the task's ID."""
     # the same task has the same first weights, whenever and wherever the form is sent
     seed = int.from_bytes(hashlib.sha256(values.get("id", "").strip().encode()).digest()[:8], "big")
 
     def size(name: str) -> int:
-        return _size(values, name)
+        return _integer_field(values, name)
 
     answer, classes = values.get("answer", "yes-no"), size("classes")
     if values.get("template") == IMAGES:
@@ -232,30 +246,34 @@ def _model(values: Mapping[str, str]) -> ModelDescription:
     return describe_table_model(size("inputs"), answer=answer, classes=classes, hidden=size("hidden"), seed=seed)
 
 
-def _size(values: Mapping[str, str], name: str) -> int:
-    number = _number(values.get(name, ""))
+def _integer_field(values: Mapping[str, str], name: str) -> int:
+    """Return a form field as a whole number; -1 if it is missing or is not one."""
+    number = _parse_whole_number(values.get(name, ""))
     return number if isinstance(number, int) else -1
 
 
 def _check_model_size(*weights: int) -> None:
+    """Reject a model whose layers, given by their numbers of weights, need more than 64 MiB as float32."""
     if sum(weights) * 4 > _LARGEST_BLOB:
         message = "that model is too large for a form"
         raise FabricFLError(message, code="FL-TASK-FORM", remedy="Write a task file: `fabric-fl docs tasks` shows one.")
 
 
-def _part(part: type[Value], names: Iterable[str], values: Mapping[str, str]) -> dict[str, Any]:
-    """Return fields of a part of the specification from those of the form."""
+def _nested_settings_from_form(part: type[Value], names: Iterable[str], values: Mapping[str, str]) -> dict[str, Any]:
+    """Parse the named form fields as the settings of a nested task field, such as `training` or `aggregation`."""
     decimals = fields_of(part, Decimal)
-    return {name: (_decimal if name in decimals else _number)(values.get(name, "")) for name in names}
+    return {
+        name: (_normalise_decimal if name in decimals else _parse_whole_number)(values.get(name, "")) for name in names
+    }
 
 
-def _number(text: str) -> int | str:
-    """Return a whole number, also one with spaces between thousands; other text as it is."""
+def _parse_whole_number(text: str) -> int | str:
+    """Parse a whole number, allowing spaces or apostrophes between thousands; return any other text stripped."""
     digits = "".join(text.split()).replace("\N{RIGHT SINGLE QUOTATION MARK}", "").replace("'", "")
     return int(digits) if digits.isascii() and digits.isdigit() and len(digits) < 19 else text.strip()
 
 
-def _decimal(text: str) -> str:
-    """Return a decimal as the contract writes it, also one with a comma."""
+def _normalise_decimal(text: str) -> str:
+    """Normalise a typed decimal for the contract, with a point and a leading zero: ",5" becomes "0.5"."""
     plain = text.strip().replace(",", ".")
     return f"0{plain}" if plain.startswith(".") else plain

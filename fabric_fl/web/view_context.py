@@ -35,7 +35,7 @@ class OwnWork:
 
 
 def own_work(workspace: Workspace | None, jobs: JobStore | None) -> OwnWork:
-    """Return the state of the organisation's own work on open questions, from its workspace."""
+    """Return for which questions this organisation has started a job, awaits an approval, has declined or is stuck."""
     if workspace is None:
         return OwnWork()
     approvals = Approvals(workspace)
@@ -68,13 +68,14 @@ class View:
 
     @cached_property
     def ledger(self) -> FLLedger:
-        """The ledger at that moment."""
+        """A read-only ledger client that answers from this view's snapshot of the local ledger copy."""
         return mirrored_ledger(self.snapshot, self.caller)
 
     def line(self, question: Question) -> QuestionLine:
-        """Return what every page says about a question."""
+        """Return the summary of a question that pages show: its name, text, progress, validity and dates."""
         return question_line(self.snapshot, self.ledger, question, self._validities.of(question))
 
     @cached_property
     def _validities(self) -> Validities:
+        """The lookup that says whether a question's result is still valid, or was withdrawn or replaced."""
         return Validities(self.ledger)

@@ -60,7 +60,7 @@ class WelcomePage(NonRefreshingPage):
 
 
 def invitation_path(token: str) -> str:
-    """Return a colleague's link without its host.
+    """Return the path of the link with which an invited colleague creates a passkey, with the token after `#`.
 
     Browsers do not send what follows `#`, so no proxy logs it. The log-in page's script posts it instead.
     """
@@ -83,11 +83,11 @@ def login_routes(authenticator: Authenticator, pages: Pages, rules: AccessRules)
                 authenticator.verify_challenge, origin(request), json.loads(await request.body())
             )
         except ValueError:
-            return _refused(LoginError("that is not JSON"))
+            return _login_error_response(LoginError("that is not JSON"))
         except LoginError as error:
-            return _refused(error)
+            return _login_error_response(error)
         except CopyMissing as error:
-            return _refused(error, 503)
+            return _login_error_response(error, 503)
         return JSONResponse(reply)
 
     async def show(request: Request) -> Response:
@@ -172,5 +172,5 @@ def login_routes(authenticator: Authenticator, pages: Pages, rules: AccessRules)
     ]
 
 
-def _refused(error: FabricFLError, status: int = 403) -> JSONResponse:
+def _login_error_response(error: FabricFLError, status: int = 403) -> JSONResponse:
     return JSONResponse({"code": error.code, "message": error.message, "remedy": error.remedy}, status)

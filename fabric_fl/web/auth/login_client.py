@@ -45,7 +45,9 @@ class Login:
 
 
 def signed_bytes(origin: str, challenge: str) -> bytes:
-    """Return the bytes to sign. They include the origin, so that another site cannot relay the signature.
+    """Return the message that a client signs to log in: a fixed prefix, the server's origin and its challenge.
+
+    The origin is included so that another site cannot relay the signature.
 
     No Fabric transaction begins with this prefix, so the signature cannot be used for anything else.
     """
@@ -53,7 +55,7 @@ def signed_bytes(origin: str, challenge: str) -> bytes:
 
 
 def log_in(url: str, identity: SigningIdentity, authority: Path | None = None) -> Login:
-    """Log in to the page at `url`.
+    """Log in to the web interface at `url` by signing its challenge, and return a session token and a link.
 
     Args:
         url: Address of the web interface, such as https://fl.hospital.example:8686.
@@ -84,17 +86,19 @@ def log_in(url: str, identity: SigningIdentity, authority: Path | None = None) -
 
 
 def _log_in_once(origin: str, identity: SigningIdentity, context: ssl.SSLContext | None) -> Login:
-    challenge = str(_ask(f"{origin}/login/challenge", context, {})["challenge"])
+    """Fetch a challenge from the web interface, sign it, and exchange the signature for a session, without retry."""
+    challenge = str(_post_json(f"{origin}/login/challenge", context, {})["challenge"])
     answer = {
         "challenge": challenge,
         "identity": base64.b64encode(identity.serialize()).decode(),
         "signature": base64.b64encode(identity.sign(signed_bytes(origin, challenge))).decode(),
     }
-    answered = _ask(f"{origin}/login/answer", context, answer)
+    answered = _post_json(f"{origin}/login/answer", context, answer)
     return Login(f"{origin}/login#ticket={answered['ticket']}", str(answered["token"]), int(answered["until"]))
 
 
-def _ask(address: str, context: ssl.SSLContext | None, body: dict[str, str]) -> dict[str, Any]:
+def _post_json(address: str, context: ssl.SSLContext | None, body: dict[str, str]) -> dict[str, Any]:
+    """POST a JSON body and return the JSON reply; raise `LoginError` if the server refuses or is unreachable."""
     request = urllib.request.Request(  # noqa: S310 -- http or https, as was checked
         address, json.dumps(body).encode(), {"Content-Type": "application/json"}
     )
@@ -102,7 +106,7 @@ def _ask(address: str, context: ssl.SSLContext | None, body: dict[str, str]) -> 
         with http_client.open_url(request, _SECONDS, context) as answer:
             return dict(json.loads(answer.read(_MAX_RESPONSE_BYTES)))
     except urllib.error.HTTPError as error:
-        raise _refusal(error) from error
+        raise _login_error_from_http_error(error) from error
     except OSError as error:
         message = f"{address} cannot be reached: {getattr(error, 'reason', None) or error}"
         raise LoginError(message, code="FL-LOGIN-UNREACHABLE", remedy="Check the address, and --ca.") from error
@@ -111,7 +115,7 @@ def _ask(address: str, context: ssl.SSLContext | None, body: dict[str, str]) -> 
         raise LoginError(message, code="FL-LOGIN-UNREACHABLE", remedy="Check the address.") from error
 
 
-def _refusal(error: urllib.error.HTTPError) -> LoginError:
+def _login_error_from_http_error(error: urllib.error.HTTPError) -> LoginError:
     try:
         problem = json.loads(error.read(_MAX_RESPONSE_BYTES))
         return LoginError(str(problem["message"]), code=str(problem["code"]), remedy=str(problem["remedy"]))

@@ -84,7 +84,7 @@ class AccessRules:
         return self.public or f"{'https' if self.secure else 'http'}://{host}".lower()
 
     def accepts(self, host: str) -> bool:
-        """Return whether a Host header names this page. A certificate's `*` matches one label (RFC 9525, 6.3)."""
+        """Return whether a Host header is an allowed host name. A wildcard matches one label (RFC 9525, 6.3)."""
         name = host_name(host)
         label, _, domain = name.partition(".")
         return name in self.hosts or (bool(label) and f"*.{domain}" in self.hosts)
@@ -109,7 +109,7 @@ class SecurityMiddleware:
             await self._app(scope, receive, send)
             return
         headers = Headers(scope=scope)
-        session, by_header = self._session(headers)
+        session, by_header = self._session_token(headers)
         is_stolen = await self._is_of_another_user(scope, session)
         session = "" if is_stolen else session
         person = self._authenticator.person(session) if session else None
@@ -122,23 +122,24 @@ class SecurityMiddleware:
             reads=reads,
             welcome=lambda: is_free or self._authenticator.person(session) is not None,
         )
-        refusal = self._refusal(scope, headers, is_free or person is not None)
+        refusal = self._check_host_origin_and_login(scope, headers, is_free or person is not None)
         if is_stolen and not is_free:
-            refusal = _problem(403, "FL-PAGE-STRANGER", "another user of this computer began this session")
+            refusal = _error_json_response(403, "FL-PAGE-STRANGER", "another user of this computer began this session")
         if refusal is None and scope["path"] == TABLES_PATH and scope["method"] == "PUT":
-            refusal = self._table_refusal(headers, person, session, by_header=by_header)
+            refusal = self._check_table_transfer(headers, person, session, by_header=by_header)
         elif refusal is None and scope["method"] not in _SAFE_METHODS:
-            body = await _body(receive)
+            body = await _read_limited_body(receive)
             if body is None:
-                refusal = _problem(413, "FL-PAGE-SIZE", "the request is too long")
+                refusal = _error_json_response(413, "FL-PAGE-SIZE", "the request is too long")
             else:
                 receive = _replay_body(body, receive)
                 # CSRF protection: another site can neither set the Authorization header nor know the form token
-                if person is not None and not by_header and not self._is_own_form(headers, body, session):
-                    refusal = _problem(403, "FL-PAGE-FORM", "the form belongs to another session")
-        await (refusal or self._app)(scope, receive, self._guarded(send))
+                if person is not None and not by_header and not self._has_valid_csrf_token(headers, body, session):
+                    refusal = _error_json_response(403, "FL-PAGE-FORM", "the form belongs to another session")
+        await (refusal or self._app)(scope, receive, self._with_security_headers(send))
 
-    def _session(self, headers: Headers) -> tuple[str, bool]:
+    def _session_token(self, headers: Headers) -> tuple[str, bool]:
+        """Return a request's session token, and whether it came from the Authorization header and not the cookie."""
         scheme, _, token = headers.get("authorization", "").partition(" ")
         if scheme.lower() == "bearer":
             return token.strip(), True
@@ -146,15 +147,23 @@ class SecurityMiddleware:
         return cookie_parser("; ".join(headers.getlist("cookie"))).get(self._cookie, ""), False
 
     async def _is_of_another_user(self, scope: Scope, session: str) -> bool:
-        """Return whether another local user presents the session, as browsers send cookies to every port of a host."""
+        """Return whether a session is bound to another operating-system user than the one who sent the request.
+
+        Browsers send cookies to every port of a host, so another local user's server could have received this one.
+        """
         user = self._authenticator.bound_user(session) if session else None
         return user is not None and user != await run_in_threadpool(local_user, scope, self._rules)
 
     def _needs_no_session(self, path: str) -> bool:
+        """Return whether a path is open without a log-in: the log-in routes, requests to join and static files."""
         return path in _WITHOUT_SESSION or path.startswith(_STATIC)
 
     async def _can_read_anonymously(self, scope: Scope, headers: Headers, token: str) -> bool:
-        """Return whether a request may read without a session: with the metrics token, or directly from the owner."""
+        """Return whether a request may read without a session.
+
+        It may if it asks for /metrics with the metrics token, or comes straight over loopback from the user who runs
+        the server or owns its folder.
+        """
         if scope["path"] == _METRICS and self._authenticator.is_metrics_token(token):
             return True
         if (
@@ -165,41 +174,49 @@ class SecurityMiddleware:
             return False
         return await run_in_threadpool(is_own_connection, scope.get("client"), scope.get("server"), self._rules.owner)
 
-    def _refusal(self, scope: Scope, headers: Headers, is_welcome: bool) -> Response | None:
+    def _check_host_origin_and_login(self, scope: Scope, headers: Headers, is_welcome: bool) -> Response | None:
+        """Return the response that rejects a wrong host, a cross-site write or a missing log-in; otherwise None."""
         host = headers.get("host", "")
         if not self._rules.accepts(host):
-            return _problem(421, "FL-PAGE-HOST", "this page does not answer to that host name", _HOST_REMEDY)
+            return _error_json_response(
+                421, "FL-PAGE-HOST", "this page does not answer to that host name", _HOST_REMEDY
+            )
         if scope["method"] not in _SAFE_METHODS:
             origin = headers.get("origin")
             own = self._rules.origin(host)
             if headers.get("sec-fetch-site", "same-origin") != "same-origin" or (origin or own).lower() != own:
-                return _problem(403, "FL-PAGE-ORIGIN", "another site sent this request")
+                return _error_json_response(403, "FL-PAGE-ORIGIN", "another site sent this request")
         if is_welcome:
             return None  # endpoints that write check the user's role themselves
         if "text/html" in headers.get("accept", "") and scope["method"] in _SAFE_METHODS:
             return RedirectResponse("/login", 303)
         if self._rules.allows_local_reading:
             message = "without a log-in, only the user who runs this page reads it, and not through a proxy"
-            return _problem(403, "FL-PAGE-STRANGER", message, _STRANGERS)
-        return _problem(401, "FL-PAGE-LOGIN", "nobody is logged in")
+            return _error_json_response(403, "FL-PAGE-STRANGER", message, _STRANGERS)
+        return _error_json_response(401, "FL-PAGE-LOGIN", "nobody is logged in")
 
-    def _table_refusal(
+    def _check_table_transfer(
         self, headers: Headers, person: Person | None, session: str, *, by_header: bool
     ) -> Response | None:
-        """Reject a table before reading its body, unless it comes with a valid session and CSRF token."""
+        """Return an error response for a PUT of a table without a valid session or CSRF token; otherwise None.
+
+        It needs only the headers, so that the large body is not read first.
+        """
         if person is None:
-            return _problem(401, "FL-PAGE-LOGIN", "nobody is logged in")
-        if not by_header and not self._is_own_form(headers, b"", session):
-            return _problem(403, "FL-PAGE-FORM", "the table belongs to another session")
+            return _error_json_response(401, "FL-PAGE-LOGIN", "nobody is logged in")
+        if not by_header and not self._has_valid_csrf_token(headers, b"", session):
+            return _error_json_response(403, "FL-PAGE-FORM", "the table belongs to another session")
         return None
 
-    def _is_own_form(self, headers: Headers, body: bytes, session: str) -> bool:
+    def _has_valid_csrf_token(self, headers: Headers, body: bytes, session: str) -> bool:
         token = headers.get("x-form-token") or ""
         if not token and headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
             token = form(body).get("form_token", "")
         return self._authenticator.is_form_token(token, session)
 
-    def _guarded(self, send: Send) -> Send:
+    def _with_security_headers(self, send: Send) -> Send:
+        """Wrap an ASGI `send` callable so that it adds the security headers to every response."""
+
         async def guarded(message: Message) -> None:
             if message["type"] == "http.response.start":
                 headers = MutableHeaders(scope=message)
@@ -212,7 +229,7 @@ class SecurityMiddleware:
 
 
 def cookie_name(organisation: str, rules: AccessRules) -> str:
-    """Return the session cookie's name: pages of several organisations may share a host.
+    """Return the session cookie's name. It includes the MSP ID, as several organisations may share a host.
 
     Browsers accept a cookie with the prefix __Host- only from this exact host, and only over TLS.
     """
@@ -220,7 +237,10 @@ def cookie_name(organisation: str, rules: AccessRules) -> str:
 
 
 def local_user(scope: Scope, rules: AccessRules) -> int | None:
-    """Return the ID of the user who sent a request to a page that serves this computer only; None if it is unknown."""
+    """Return the UID of the operating-system user who sent a request over loopback; None if it is unknown.
+
+    It is always None for a server that other computers can reach.
+    """
     client, server = scope.get("client"), scope.get("server")
     return user_of(client, server) if rules.allows_local_reading and client and server else None
 
@@ -232,7 +252,7 @@ def host_name(host: str) -> str:
 
 
 def form(body: bytes) -> Mapping[str, str]:
-    """Return a form's fields; of one that is given twice, the last."""
+    """Parse a URL-encoded form body into a dict. If a field occurs twice, its last value counts."""
     return dict(parse_qsl(body.decode("utf-8", "replace"), keep_blank_values=True, max_num_fields=10_000))
 
 
@@ -241,7 +261,7 @@ async def posted_form(request: Request) -> Mapping[str, str]:
     return form(await request.body())
 
 
-async def _body(receive: Receive) -> bytes | None:
+async def _read_limited_body(receive: Receive) -> bytes | None:
     """Read a request's body; None if it is too long, or the client has disconnected."""
     parts: list[bytes] = []
     more = True
@@ -257,6 +277,7 @@ async def _body(receive: Receive) -> bytes | None:
 
 
 def _replay_body(body: bytes, receive: Receive) -> Receive:
+    """Return an ASGI `receive` callable that delivers an already read request body again."""
     given = False
 
     async def again() -> Message:
@@ -269,5 +290,5 @@ def _replay_body(body: bytes, receive: Receive) -> Receive:
     return again
 
 
-def _problem(status: int, code: str, message: str, remedy: str = "") -> JSONResponse:
+def _error_json_response(status: int, code: str, message: str, remedy: str = "") -> JSONResponse:
     return JSONResponse({"code": code, "message": message, "remedy": remedy or _REMEDIES[code]}, status)

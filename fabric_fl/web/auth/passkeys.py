@@ -40,7 +40,7 @@ class PasskeyError(FabricFLError):
 
 
 def works_at(origin: str) -> bool:
-    """Return whether browsers have passkeys for a page at this address: by a host name over TLS, or at localhost."""
+    """Return whether browsers allow passkeys at this origin: it must be localhost, or a host name with HTTPS."""
     parts = urlsplit(origin)
     host = parts.hostname or ""
     try:
@@ -61,23 +61,25 @@ def verify_registration(answer: str, origin: str, challenge: bytes) -> Passkey:
     Raises:
         PasskeyError: The origin or challenge is wrong, or the device did not verify the user.
     """
-    response = _read(answer)
+    response = _parse_webauthn_response(answer)
     _check_response(response, origin, challenge, "webauthn.create")
-    key = _bytes(response, "publicKey")
-    _public_key(key)
+    key = _decode_field(response, "publicKey")
+    _load_public_key(key)
     today = datetime.datetime.now(datetime.UTC).date().isoformat()
-    return Passkey(_id(response), base64.b64encode(key).decode(), _count(response), today)
+    return Passkey(_credential_id(response), base64.b64encode(key).decode(), _signature_counter(response), today)
 
 
 def passkey_id(answer: str) -> str:
-    """Return the ID of the passkey that a response names, without verifying the response."""
-    return _id(_read(answer))
+    """Return the credential ID in a WebAuthn response, without verifying the response."""
+    return _credential_id(_parse_webauthn_response(answer))
 
 
 def challenge_of(answer: str) -> str:
-    """Return the challenge that a response names, as text, without verifying the response."""
+    """Return the challenge in a WebAuthn response, as text, without verifying the response."""
     try:
-        return _decoded(json.loads(_bytes(_read(answer), "clientDataJSON"))["challenge"]).decode()
+        return _decode_base64url(
+            json.loads(_decode_field(_parse_webauthn_response(answer), "clientDataJSON"))["challenge"]
+        ).decode()
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise PasskeyError("the browser sent no valid passkey response") from error
 
@@ -88,10 +90,13 @@ def verify_assertion(answer: str, passkey: Passkey, origin: str, challenge: byte
     Raises:
         PasskeyError: The signature is not valid for this origin, challenge and key.
     """
-    response = _read(answer)
+    response = _parse_webauthn_response(answer)
     _check_response(response, origin, challenge, "webauthn.get")
-    text = _bytes(response, "authenticatorData") + hashlib.sha256(_bytes(response, "clientDataJSON")).digest()
-    key, signature = _public_key(base64.b64decode(passkey.public_key)), _bytes(response, "signature")
+    text = (
+        _decode_field(response, "authenticatorData")
+        + hashlib.sha256(_decode_field(response, "clientDataJSON")).digest()
+    )
+    key, signature = _load_public_key(base64.b64decode(passkey.public_key)), _decode_field(response, "signature")
     try:
         if isinstance(key, ec.EllipticCurvePublicKey):
             key.verify(signature, text, ec.ECDSA(hashes.SHA256()))
@@ -101,10 +106,10 @@ def verify_assertion(answer: str, passkey: Passkey, origin: str, challenge: byte
             key.verify(signature, text)
     except InvalidSignature as error:
         raise PasskeyError("the passkey's signature is not valid") from error
-    return _count(response)
+    return _signature_counter(response)
 
 
-def _read(answer: str) -> dict[str, Any]:
+def _parse_webauthn_response(answer: str) -> dict[str, Any]:
     try:
         response = json.loads(answer[:_MAX_RESPONSE_LENGTH])
     except ValueError as error:
@@ -115,17 +120,22 @@ def _read(answer: str) -> dict[str, Any]:
 
 
 def _check_response(response: dict[str, Any], origin: str, challenge: bytes, kind: str) -> None:
-    """Reject a response with the wrong type, origin or challenge, or without user verification."""
+    """Reject a WebAuthn response with the wrong type, origin or challenge, or without user verification."""
     try:
-        client = json.loads(_bytes(response, "clientDataJSON"))
-        given = client["type"], client["origin"].lower(), _decoded(client["challenge"]), client.get("crossOrigin")
+        client = json.loads(_decode_field(response, "clientDataJSON"))
+        given = (
+            client["type"],
+            client["origin"].lower(),
+            _decode_base64url(client["challenge"]),
+            client.get("crossOrigin"),
+        )
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise PasskeyError("the browser sent no valid passkey response") from error
     if given[0] != kind or given[1] != origin or given[3]:
         raise PasskeyError(f"the passkey was used at another page than {origin}")
     if not hmac.compare_digest(given[2], challenge):
         raise PasskeyError("the passkey signed another challenge: the page has changed")
-    data = _bytes(response, "authenticatorData")
+    data = _decode_field(response, "authenticatorData")
     host = (urlsplit(origin).hostname or "").encode()
     if len(data) < _AUTH_DATA_BYTES or data[:32] != hashlib.sha256(host).digest():
         raise PasskeyError(f"the passkey was made for another page than {origin}")
@@ -134,22 +144,25 @@ def _check_response(response: dict[str, Any], origin: str, challenge: bytes, kin
         raise PasskeyError("the device did not verify the user", remedy=remedy)
 
 
-def _count(response: dict[str, Any]) -> int:
-    return int.from_bytes(_bytes(response, "authenticatorData")[33:_AUTH_DATA_BYTES], "big")
+def _signature_counter(response: dict[str, Any]) -> int:
+    """Return the signature counter from a WebAuthn response's authenticator data."""
+    return int.from_bytes(_decode_field(response, "authenticatorData")[33:_AUTH_DATA_BYTES], "big")
 
 
-def _id(response: dict[str, Any]) -> str:
-    return base64.urlsafe_b64encode(_bytes(response, "id")).decode().rstrip("=")
+def _credential_id(response: dict[str, Any]) -> str:
+    """Return the credential ID of a WebAuthn response, in base64url without padding."""
+    return base64.urlsafe_b64encode(_decode_field(response, "id")).decode().rstrip("=")
 
 
-def _bytes(response: dict[str, Any], name: str) -> bytes:
+def _decode_field(response: dict[str, Any], name: str) -> bytes:
+    """Return the bytes of a base64url field of a WebAuthn response; raise `PasskeyError` if it is invalid."""
     try:
-        return _decoded(response[name])
+        return _decode_base64url(response[name])
     except (KeyError, TypeError, ValueError) as error:
         raise PasskeyError("the browser sent no valid passkey response") from error
 
 
-def _decoded(text: str) -> bytes:
+def _decode_base64url(text: str) -> bytes:
     """Read base64url without its padding, as browsers write it."""
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
@@ -157,9 +170,10 @@ def _decoded(text: str) -> bytes:
         raise ValueError(str(error)) from error
 
 
-def _public_key(
+def _load_public_key(
     der: bytes,
 ) -> ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey:
+    """Load a passkey's DER public key, and reject any kind other than elliptic curve, RSA or Ed25519."""
     try:
         key = load_der_public_key(der)
     except ValueError as error:

@@ -53,7 +53,7 @@ def for_role(
     async def guarded(request: Request) -> Response:
         is_local = local and getattr(request.state, "person", None) is None
         if request_roles(request).isdisjoint(roles) and not is_local:
-            raise _refused(request, roles)
+            raise _role_missing_error(request, roles)
         if inspect.iscoroutinefunction(endpoint):
             return cast(Response, await endpoint(request))
         return cast(Response, await run_in_threadpool(endpoint, request))
@@ -76,7 +76,7 @@ def require_signing(organisation: Organisation, code: str = "FL-PAGE-SIGN") -> N
         )
 
 
-def _refused(request: Request, roles: tuple[str, ...]) -> RoleMissing:
+def _role_missing_error(request: Request, roles: tuple[str, ...]) -> RoleMissing:
     needed = " or ".join(map(role_name, roles))
     who: Person | None = getattr(request.state, "person", None)
     if who is None:

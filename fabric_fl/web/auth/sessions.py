@@ -97,7 +97,7 @@ class Authenticator:
         self._tickets = ExpiringStore()
 
     def challenge(self) -> str:
-        """Return a new challenge to sign. Nothing is stored until it is answered."""
+        """Return a new random log-in challenge for a client to sign. Nothing is stored until it is answered."""
         return str(self._challenges.dumps(secrets.token_hex(16)))
 
     def verify_challenge(self, origin: str, answer: Any) -> dict[str, Any]:
@@ -112,13 +112,13 @@ class Authenticator:
             signature = base64.b64decode(answer["signature"], validate=True)
         except (KeyError, TypeError, ValueError, binascii.Error) as error:
             raise LoginError("that is not an answer to a challenge") from error
-        if not self._is_fresh(challenge, _CHALLENGE_SECONDS):
+        if not self._is_challenge_fresh(challenge, _CHALLENGE_SECONDS):
             raise LoginError("the challenge is not one of this page's, or too old")
         self._validate_identity(identity)
         if not identity.verify(signed_bytes(origin, challenge), signature):
             raise LoginError(f"the signature is not over this challenge of {origin}")
-        self._use_up(challenge)
-        token = self._session(base64.b64encode(identity.serialize()).decode())
+        self._mark_challenge_used(challenge)
+        token = self._new_session_token(base64.b64encode(identity.serialize()).decode())
         ticket = secrets.token_urlsafe(24)
         self._tickets.put(ticket, token, _TICKET_SECONDS)
         return {"token": token, "ticket": ticket, "until": int(time.time()) + SESSION_SECONDS}
@@ -130,32 +130,35 @@ class Authenticator:
             FabricFLError: The link was used, or is too old; or the passkey is not one for this page.
         """
         challenge = passkeys.challenge_of(answer)
-        self._require_fresh(challenge)
+        self._require_fresh_challenge(challenge)
         passkey = passkeys.verify_registration(answer, origin, challenge.encode())
         colleague = self.users.accept(token, passkey)
-        self._use_up(challenge)
-        return self._colleague_session(colleague, colleague.passkeys[0].id)
+        self._mark_challenge_used(challenge)
+        return self._new_passkey_session(colleague, colleague.passkeys[0].id)
 
     def log_in(self, answer: str, origin: str) -> str:
-        """Return a session for a colleague whose passkey has signed a challenge.
+        """Verify a passkey's answer to a log-in challenge, and return a session token for its owner.
 
         Raises:
             FabricFLError: No colleague has this passkey, or its signature is not valid.
         """
         used, challenge = passkeys.passkey_id(answer), passkeys.challenge_of(answer)
-        self._require_fresh(challenge)
+        self._require_fresh_challenge(challenge)
         for colleague in self.users.colleagues():
             for passkey in colleague.passkeys:
                 if passkey.id == used:
                     count = passkeys.verify_assertion(answer, passkey, origin, challenge.encode())
-                    self._use_up(challenge)
+                    self._mark_challenge_used(challenge)
                     self.users.set_signature_count(colleague.id, used, count)
-                    return self._colleague_session(colleague, used)
+                    return self._new_passkey_session(colleague, used)
         remedy = "Ask your administrator for a link, with which you make a new one."
         raise LoginError("no colleague has this passkey", remedy=remedy)
 
     def approval_nonce(self) -> str:
-        """Return a signed nonce for one approval, which the organisation's other servers also accept."""
+        """Return a signed nonce that makes a passkey's signature on an approval unique.
+
+        All web servers of the organisation accept it.
+        """
         return str(self._approvals.dumps(secrets.token_hex(8)))
 
     def passkey_ids(self, who: Person) -> list[str]:
@@ -193,32 +196,38 @@ class Authenticator:
             raise LoginError("no colleagues have been invited here")
         return self._users
 
-    def _is_fresh(self, challenge: str, seconds: int) -> bool:
+    def _is_challenge_fresh(self, challenge: str, seconds: int) -> bool:
+        """Return whether this process issued a log-in challenge within the last `seconds`."""
         try:
             self._challenges.loads(challenge, max_age=seconds)
         except BadData:
             return False
         return True
 
-    def _require_fresh(self, challenge: str) -> None:
-        if not self._is_fresh(challenge, _PASSKEY_SECONDS):
+    def _require_fresh_challenge(self, challenge: str) -> None:
+        """Reject a passkey challenge that this process did not issue within the last ten minutes."""
+        if not self._is_challenge_fresh(challenge, _PASSKEY_SECONDS):
             message = "the passkey took more than ten minutes to answer, or the web interface was restarted"
             raise passkeys.PasskeyError(message, remedy="Open the page or your link again, and press the button.")
 
-    def _use_up(self, challenge: str) -> None:
-        """Record a correctly answered challenge against replay. Failed attempts use no memory."""
+    def _mark_challenge_used(self, challenge: str) -> None:
+        """Record that a log-in challenge was answered correctly, and reject it if it is a replay.
+
+        Failed attempts are not recorded, so they use no memory.
+        """
         if not self._answered.put(challenge, "", _PASSKEY_SECONDS + 1):
             raise LoginError("the challenge was answered before")
 
-    def _colleague_session(self, colleague: Colleague, passkey: str) -> str:
-        return self._session(f"{_COLLEAGUE}{colleague.id}:{passkey}")
+    def _new_passkey_session(self, colleague: Colleague, passkey: str) -> str:
+        """Return a new session token for an invited colleague who has logged in with the given passkey."""
+        return self._new_session_token(f"{_COLLEAGUE}{colleague.id}:{passkey}")
 
-    def _session(self, who: str) -> str:
+    def _new_session_token(self, who: str) -> str:
         # the random part tells apart sessions that one person starts in the same second
         return str(self._sessions.dumps(f"{secrets.token_hex(8)}.{who}"))
 
-    def _colleague(self, id_: str, passkey: str) -> Person | None:
-        """Return a colleague with their current roles; None if they were removed, or this passkey was."""
+    def _person_for_passkey(self, id_: str, passkey: str) -> Person | None:
+        """Return an invited colleague as a `Person` with current roles; None if they or this passkey were removed."""
         colleague = None if self._users is None else self._users.colleague(id_)
         if colleague is None or passkey not in (key.id for key in colleague.passkeys):
             return None
@@ -227,7 +236,7 @@ class Authenticator:
         )
 
     def redeem(self, ticket: str) -> str:
-        """Return the session that a ticket stands for, once.
+        """Exchange the one-time ticket in a log-in link for its session token.
 
         Raises:
             LoginError: It is not valid, is too old, or was used.
@@ -238,18 +247,18 @@ class Authenticator:
         return token
 
     def bind(self, token: str, user: int | None) -> str:
-        """Return the same session for one user of this computer only; unchanged if the user is unknown."""
+        """Return a session token that only the operating-system user with this UID can use; unchanged for None."""
         return token if user is None else str(self._sessions.dumps(f"{self._decode_session(token)[0]}{_USER}{user}"))
 
     def bound_user(self, token: str) -> int | None:
-        """Return the ID of the only user of this computer who may show a session; None if anyone may."""
+        """Return the UID of the operating-system user to whom a session token is bound; None if unbound or invalid."""
         try:
             return self._decode_session(token)[1]
         except BadData:
             return None
 
     def _decode_session(self, token: str) -> tuple[str, int | None]:
-        """Return a session's text and the user to whom it is bound."""
+        """Verify a session token's signature and age, and return its payload and the UID it is bound to, if any."""
         payload, _, user = self._sessions.loads(token, max_age=SESSION_SECONDS).partition(_USER)
         return payload, int(user) if user else None
 
@@ -261,7 +270,7 @@ class Authenticator:
                 return None
             who = payload.rpartition(".")[2]
             if who.startswith(_COLLEAGUE):
-                return self._colleague(*who.removeprefix(_COLLEAGUE).split(":"))
+                return self._person_for_passkey(*who.removeprefix(_COLLEAGUE).split(":"))
             serialized = base64.b64decode(who)
             identity = Identity.deserialize(serialized)
             self._validate_identity(identity)
@@ -287,13 +296,15 @@ class Authenticator:
         return self._forms.get_signature(session).decode()
 
     def is_form_token(self, token: str, session: str) -> bool:
+        """Return whether `token` is the valid CSRF token of a session."""
         return self._forms.verify_signature(session, token)
 
     def is_metrics_token(self, token: str) -> bool:
-        """Return whether this token opens the metrics. It is valid as long as the file that holds it exists."""
+        """Return whether this is the bearer token for /metrics, which the server read from `metrics.token` at start."""
         return bool(token) and secrets.compare_digest(token.encode(), self._metrics_token.strip())
 
     def _validate_identity(self, identity: Identity) -> None:
+        """Reject a Fabric identity of another organisation, or whose certificate is not valid or has expired."""
         if identity.msp_id != self.organisation:
             raise LoginError(f"this is the page of {self.organisation}, and {identity.msp_id} has its own")
         try:
@@ -330,7 +341,7 @@ class ExpiringStore:
 
 
 def _read_or_create_secret(path: Path, make: Callable[[], bytes]) -> bytes:
-    """Read a secret, or make it; of two processes that make it at once, both take the first one's."""
+    """Read a secret from a file, creating it if needed. If two processes create it at once, both get the same one."""
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     temporary = path.with_name(f".{secrets.token_hex(8)}-{path.name}")
     if not path.exists():
@@ -359,14 +370,14 @@ class EndedSessions:
         self._seconds = seconds
 
     def add(self, session: str) -> None:
-        """End a session.
+        """Add a session to the revocation list, and delete the entries of sessions that have expired anyway.
 
         Raises:
             FabricFLError: The folder cannot be written, so that the session would go on.
         """
         try:
             self._folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-            self._path(session).touch(mode=0o600)
+            self._marker_file(session).touch(mode=0o600)
             for path in self._folder.iterdir():
                 if path.stat().st_mtime < time.time() - self._seconds:
                     path.unlink(missing_ok=True)
@@ -378,7 +389,8 @@ class EndedSessions:
             raise FabricFLError(message, code="FL-PAGE-SESSION", remedy=remedy) from error
 
     def __contains__(self, session: str) -> bool:
-        return self._path(session).exists()
+        return self._marker_file(session).exists()
 
-    def _path(self, session: str) -> Path:
+    def _marker_file(self, session: str) -> Path:
+        """Return the path of the empty file that marks a session as logged out."""
         return self._folder / hashlib.sha256(session.encode()).hexdigest()

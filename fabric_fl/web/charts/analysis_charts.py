@@ -171,7 +171,7 @@ class Pictures:
 def pictures(
     analysis: Analysis | None, report: Report, headline: Headline, curves_report: Report | None = None
 ) -> Pictures:
-    """Return the pictures of a result.
+    """Lay out the table and the charts of an analysis's result, such as a forest plot or risk curves.
 
     Args:
         analysis: The analysis; None for a task that is not one, but has a results table.
@@ -187,17 +187,19 @@ def pictures(
     column = None if findings is None or headline.shows_ratio else findings.column
     hidden = {effect.label for effect in column.effects if effect.estimate is not None} if column else set()
     rows = [row for row in drawn.rows if row.cells[0] not in hidden]
-    charts = Pictures(main, table, bars=tuple(_percent(row.high) for row in rows) if main == Picture.BARS else ())
+    charts = Pictures(
+        main, table, bars=tuple(_percent_of_plot_width(row.high) for row in rows) if main == Picture.BARS else ()
+    )
     if drawn.nothing is not None:
         groups = _forest_groups(rows, findings, headline)
-        ticks = tuple(Mark(_percent(tick.at), tick.text) for tick in drawn.ticks)
-        forest = Forest(capitalised(report.header[1]), groups, _percent(drawn.nothing), ticks)
+        ticks = tuple(Mark(_percent_of_plot_width(tick.at), tick.text) for tick in drawn.ticks)
+        forest = Forest(capitalised(report.header[1]), groups, _percent_of_plot_width(drawn.nothing), ticks)
         charts = replace(charts, forest=forest if groups else None)
     if isinstance(analysis, ComparativeAnalysis) and findings is not None:
-        curves = findings.curves or _pooled(report) or _pooled(curves_report)
+        curves = findings.curves or _legacy_survival_curves(report) or _legacy_survival_curves(curves_report)
         groups_of = _Groups(analysis, findings, headline)
         charts = replace(
-            charts, calibration=_calibration(findings), curves=groups_of.curves(curves) if curves else None
+            charts, calibration=_calibration_table(findings), curves=groups_of.curves(curves) if curves else None
         )
         if main == Picture.DOTS and findings.comparison is not None:
             charts = replace(charts, dots=groups_of.dots(findings.comparison))
@@ -211,30 +213,37 @@ def pictures(
 
 @dataclass(frozen=True)
 class _Groups:
-    """Draws the groups of the column in question, with the names and the rounding that the sentences have."""
+    """Lays out charts that compare groups of patients, with the same names and rounding as the result's text."""
 
     analysis: ComparativeAnalysis
     findings: Findings
     headline: Headline
 
     def dots(self, comparison: Comparison) -> Dots:
-        scale, groups = self._scale(comparison), comparison.groups
+        """Return an icon array that shows each compared group's risk as coloured dots out of a hundred."""
+        scale, groups = self._risk_scale(comparison), comparison.groups
         return Dots(
             capitalised(self.analysis.measure.subject(comparison)),
             tuple(
-                DotGroup(self._name(group), scale.value(risk.value), round(100 * risk.value), _interval(scale, risk))
+                DotGroup(
+                    self._group_label(group),
+                    scale.value(risk.value),
+                    round(100 * risk.value),
+                    _risk_interval_text(scale, risk),
+                )
                 for group in (groups[::-1] if len(groups) == 2 else groups)
                 for risk in (group.estimate,)
             ),
         )
 
     def curves(self, curves: Curves) -> RiskCurves:
+        """Lay out survival curves as a chart of each group's cumulative risk over time, with numbers at risk."""
         times, comparison = curves.times, None if curves.is_pooled else self.findings.comparison
         horizon = None if comparison is None else comparison.time
         highest = max(1 - min(curve.survival) for curve in curves.curves)
-        scale = Scale.of_risks([highest]) if comparison is None else self._scale(comparison)
+        scale = Scale.of_risks([highest]) if comparison is None else self._risk_scale(comparison)
         levels = round_numbers(0, max(highest, 0.001), 3)
-        marked = _ticks(times, horizon)
+        marked = _time_axis_labels(times, horizon)
 
         def x(time: Time) -> float:
             return round(100 * time.value / (times[-1].value or 1), 2)
@@ -247,7 +256,7 @@ class _Groups:
         for index, curve in sorted(enumerate(curves.curves), key=lambda each: each[1].survival[-1]):
             risk = risks.get((curve.level, curve.number))
             line = RiskLine(
-                name=self._name(curve),
+                name=self._group_label(curve),
                 style=_STYLES[index % len(_STYLES)],
                 points=" ".join(
                     f"{x(time)},{y(1 - share)}" for time, share in zip(times, curve.survival, strict=False)
@@ -277,14 +286,16 @@ class _Groups:
             across=tuple(Mark(x(times[place]), label) for place, label in marked.items()),
             up=tuple(Mark(y(level), f"{round(level * scale.base, 6):,g}") for level in reversed(levels)),
             horizon=None if horizon is None else x(horizon),
-            numbers=Table(("Within", *map(self._name, curves.curves)), rows, (f"{title}.",)),
-            note=_resolution(curves, self.analysis.terms.schema.least),
+            numbers=Table(("Within", *map(self._group_label, curves.curves)), rows, (f"{title}.",)),
+            note=_few_points_note(curves, self.analysis.terms.schema.least),
         )
 
-    def _scale(self, comparison: Comparison) -> Scale:
+    def _risk_scale(self, comparison: Comparison) -> Scale:
+        """Return the scale and rounding in which the groups' risks are written, the same as in the result's text."""
         return self.analysis.measure.scale(comparison, difference=comparison.difference, is_shown=self.headline.claims)
 
-    def _name(self, group: Group | Curve) -> str:
+    def _group_label(self, group: Group | Curve) -> str:
+        """Return the label of a group of patients in a chart, or "All patients" if they are not divided."""
         if not group.level and group.number is None:
             return "All patients"
         if not self.findings.about:
@@ -293,8 +304,8 @@ class _Groups:
         return capitalised(group_phrase(column, Group(group.level, group.number, Estimate(0.0))))
 
 
-def _pooled(report: Report | None) -> Curves | None:
-    """Return the curves of an analysis by an earlier version; None if it has none."""
+def _legacy_survival_curves(report: Report | None) -> Curves | None:
+    """Return the survival curves in a report of the format that earlier versions wrote; None if it has none."""
     if report is None or report.picture != "curves" or not report.records:
         return None
     if report.findings is not None and report.findings.curves is not None:
@@ -314,8 +325,10 @@ def _pooled(report: Report | None) -> Curves | None:
     return Curves(tuple(Time(time, time, unit) for time in times), curves, is_pooled=True)
 
 
-def _ticks(times: Sequence[Time], horizon: Time | None) -> dict[int, str]:
-    """Return the labels of the time axis by index: the start, the time horizon, and round times that have room.
+def _time_axis_labels(times: Sequence[Time], horizon: Time | None) -> dict[int, str]:
+    """Return the labels of a risk chart's time axis, by index into `times`, chosen so that they do not overlap.
+
+    The start and the time horizon come first, then round times.
 
     All are in one unit, which only the last label names.
     """
@@ -343,8 +356,11 @@ def _ticks(times: Sequence[Time], horizon: Time | None) -> dict[int, str]:
     return labels | {last: f"{labels[last]} {unit.removesuffix('s') if labels[last] == '1' else unit}".rstrip()}
 
 
-def _resolution(curves: Curves, least: int) -> str:
-    """Return sentences that say why curves have few points; "" if they have many, or an earlier version made them."""
+def _few_points_note(curves: Curves, least: int) -> str:
+    """Return a note that explains why risk curves have few time points; "" if they have 12 or more.
+
+    Curves in the format of earlier versions get no note.
+    """
     points = len(curves.times) - 1
     if curves.is_pooled or points >= _FEW_POINTS:
         return ""
@@ -355,11 +371,13 @@ def _resolution(curves: Curves, least: int) -> str:
     )
 
 
-def _interval(scale: Scale, risk: Estimate) -> str:
+def _risk_interval_text(scale: Scale, risk: Estimate) -> str:
+    """Format a risk's confidence interval as "low to high"; "" if it has none."""
     return "" if risk.low is None or risk.high is None else f"{scale.digits(risk.low)} to {scale.digits(risk.high)}"
 
 
-def _calibration(findings: Findings) -> Table | None:
+def _calibration_table(findings: Findings) -> Table | None:
+    """Return a table of predicted against observed risk, by range of risk; None if the findings have none."""
     ranges = () if findings.prediction is None else findings.prediction.calibration
     if not ranges:
         return None
@@ -371,12 +389,13 @@ def _calibration(findings: Findings) -> Table | None:
 def _forest_groups(
     rows: Sequence[Row], findings: Findings | None, headline: Headline
 ) -> tuple[tuple[str, tuple[ForestRow, ...]], ...]:
+    """Return the rows of a forest plot, grouped under their headings, such as all levels of one category."""
     groups = groupby(_forest_rows(rows, findings, headline), key=lambda each: each[0])
     return tuple((heading, tuple(row for _, row in members)) for heading, members in groups)
 
 
 def _forest_rows(rows: Sequence[Row], findings: Findings | None, headline: Headline) -> Iterator[tuple[str, ForestRow]]:
-    """Yield each row with its heading. The levels of a category have one; any other row names its column itself."""
+    """Yield (heading, row) for a forest plot. Levels of one category share a heading, and other rows have ""."""
     columns = () if findings is None else findings.columns
     effects = {effect.label: (column, effect) for column in columns for effect in column.effects}
     clear = {*headline.associated, *([findings.about] if findings and headline.claims else [])}
@@ -391,10 +410,15 @@ def _forest_rows(rows: Sequence[Row], findings: Findings | None, headline: Headl
             detail = label.removeprefix(column.name).removeprefix(":" if effect.level else ",").strip()
             if len(column.effects) > 1 and effect.against and detail == f"{effect.level}, against {effect.against}":
                 heading, name, detail = f"{capitalised(name)}, compared with {effect.against}", effect.level, ""
-        places = None if row.at is None else (_percent(row.low), _percent(row.at), _percent(row.high))
+        places = (
+            None
+            if row.at is None
+            else (_percent_of_plot_width(row.low), _percent_of_plot_width(row.at), _percent_of_plot_width(row.high))
+        )
         detail = "" if detail in ("yes", "yes, against no") else detail.replace(", against ", ", compared with ")
         yield heading, ForestRow(capitalised(name), detail, estimate, interval, places, is_clear)
 
 
-def _percent(place: float) -> float:
+def _percent_of_plot_width(place: float) -> float:
+    """Convert a horizontal position in a chart to a percentage of the chart's width."""
     return round(100 * place / WIDTH, 2)

@@ -33,7 +33,7 @@ class Figure:
 
     @property
     def height(self) -> int:
-        """The figure's height in pixels, at that width."""
+        """The figure's height in pixels, when its SVG is scaled to `Figure.width`."""
         root = ElementTree.fromstring(self.svg)  # noqa: S314 -- our own template
         return round(self.width * float(root.attrib["height"]) / float(root.attrib["width"]))
 
@@ -63,7 +63,7 @@ def figures(report: Report, target: str) -> Iterator[tuple[str, str]]:
     drawn, templates, name = chart_layout(report), environment(), as_words(target)
     if drawn.nothing is not None:
         effect = capitalised(report.header[1])
-        rows = list(_effects([row for row in drawn.rows if row.at is not None]))
+        rows = list(_lay_out_forest_rows([row for row in drawn.rows if row.at is not None]))
         values: dict[str, Any] = {"it": drawn, "rows": rows, "effect": effect}
         values["bottom"] = rows[-1].y + _LINE * len(rows[-1].label) if rows else _TOP
         yield f"{effect}s of {name}, with 95% intervals", templates.get_template("figure_forest.svg").render(values)
@@ -77,7 +77,8 @@ def figures(report: Report, target: str) -> Iterator[tuple[str, str]]:
         yield caption, templates.get_template("figure_calibration.svg").render(tenths=report.calibration, target=name)
 
 
-def _effects(rows: list[Row]) -> Iterator[_Effect]:
+def _lay_out_forest_rows(rows: list[Row]) -> Iterator[_Effect]:
+    """Yield each row of a forest plot with its wrapped label, vertical position and formatted estimate."""
     y = _TOP
     for row in rows:
         label = tuple(textwrap.wrap(row.cells[0].replace("_", " "), _LABEL_WIDTH)) or ("",)

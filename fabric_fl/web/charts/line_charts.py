@@ -96,7 +96,7 @@ def plots(
     first_metric: str = "",
     order: Sequence[str] = (),
 ) -> list[Plot]:
-    """Return a chart for each metric, with a line for all organisations together and one for each.
+    """Return a line chart over rounds for each metric, with an overall line and a line for each validator.
 
     Args:
         measured: What the validators measured, by round.
@@ -104,15 +104,15 @@ def plots(
         first_metric: The first chart's metric. The loss follows it.
         order: Organisations by MSP ID, so that each has the same colour in all charts.
     """
-    (overall, label), digits = _overall(measured), _decimals(measured)
+    (overall, label), digits = _overall_curves(measured), _decimals_for_metrics(measured)
     return [
         replace(
-            _plot(
+            _line_chart(
                 metric, {"": overall[metric], **_validator_curves(measured, metric)}, guesses.get(metric), digits, order
             ),
             overall=label,
         )
-        for metric in _ordered(overall, first_metric)
+        for metric in _metrics_in_display_order(overall, first_metric)
     ]
 
 
@@ -122,20 +122,20 @@ def comparison_plots(tasks: Mapping[str, Mapping[int, RoundMetrics]]) -> list[Pl
     A mean is not compared with a median: if one task has no mean, all lines are medians.
     """
     is_mean = all(metrics.mean for measured in tasks.values() for metrics in measured.values())
-    overall = {task: _overall(measured, is_mean=is_mean)[0] for task, measured in tasks.items()}
+    overall = {task: _overall_curves(measured, is_mean=is_mean)[0] for task, measured in tasks.items()}
     names = {metric for curves in overall.values() for metric in curves}
-    digits, charts = max(map(_decimals, tasks.values())), []
-    for metric in _ordered(names, main_metric(names) if names else ""):
+    digits, charts = max(map(_decimals_for_metrics, tasks.values())), []
+    for metric in _metrics_in_display_order(names, main_metric(names) if names else ""):
         curves = {task: curves[metric] for task, curves in overall.items() if metric in curves}
-        plot = _plot(metric, curves, None, digits, tuple(tasks))
+        plot = _line_chart(metric, curves, None, digits, tuple(tasks))
         lines = tuple(replace(line, msp_id="", task=line.msp_id) for line in plot.lines)
         charts.append(replace(plot, lines=lines, overall=_MEAN if is_mean else _MEDIAN))
     return charts
 
 
 def sparkline(measured: Mapping[int, RoundMetrics]) -> Sparkline | None:
-    """Return a task's main metric for all organisations together; None if nothing has been measured."""
-    (overall, label), digits = _overall(measured), _decimals(measured)
+    """Return a small chart without axes of a task's main metric over rounds; None if nothing has been measured."""
+    (overall, label), digits = _overall_curves(measured), _decimals_for_metrics(measured)
     if not overall:
         return None
     metric = curve_metric(overall, is_counted=label == _MEAN)
@@ -145,11 +145,14 @@ def sparkline(measured: Mapping[int, RoundMetrics]) -> Sparkline | None:
         f"{100 * (round_ - rounds[0]) / across:.1f} {30 * (1 - (value - low) / height) if height else 15:.1f}"
         for round_, value in overall[metric]
     ]
-    return Sparkline(metric, label, _path(points), figure(values[0], digits), figure(values[-1], digits))
+    return Sparkline(metric, label, _svg_path(points), figure(values[0], digits), figure(values[-1], digits))
 
 
-def _overall(measured: Mapping[int, RoundMetrics], *, is_mean: bool = True) -> tuple[dict[str, _Points], str]:
-    """Return each metric's curve for all organisations together, and its name: the mean if every round has one."""
+def _overall_curves(measured: Mapping[int, RoundMetrics], *, is_mean: bool = True) -> tuple[dict[str, _Points], str]:
+    """Return each metric's curve over rounds, combined across validators, and the name of the statistic used.
+
+    That is the weighted mean if `is_mean` is set and every round has one, and otherwise the median.
+    """
     means = {number: metrics.mean for number, metrics in measured.items()}
     is_mean = is_mean and all(means.values())
     curves: dict[str, list[tuple[int, float]]] = {}
@@ -160,46 +163,47 @@ def _overall(measured: Mapping[int, RoundMetrics], *, is_mean: bool = True) -> t
 
 
 def _validator_curves(measured: Mapping[int, RoundMetrics], metric: str) -> dict[str, _Points]:
-    """Return each validator's curve; of many validators, those with the lowest and the highest newest values."""
+    """Return each validator's curve of one metric over rounds; of more than 16, those that end lowest and highest."""
     curves: dict[str, list[tuple[int, float]]] = {}
     for number, metrics in measured.items():
         for msp_id, own in metrics.validators.items():
             if metric in own.metrics:
                 curves.setdefault(msp_id, []).append((number, own.metrics[metric]))
-    return _extremes(curves)
+    return _lowest_and_highest_curves(curves)
 
 
-def _extremes(curves: Mapping[str, _Points]) -> dict[str, _Points]:
-    """Return all curves, or if they are too many to tell apart, those that end lowest and highest."""
+def _lowest_and_highest_curves(curves: Mapping[str, _Points]) -> dict[str, _Points]:
+    """Return all curves if there are at most 16, otherwise the eight that end lowest and the eight that end highest."""
     ranked = sorted(curves, key=lambda msp_id: curves[msp_id][-1][1])
     hidden = set(ranked[COLOURS:-COLOURS])
     return {msp_id: curve for msp_id, curve in curves.items() if msp_id not in hidden}
 
 
-def _ordered(metrics: Iterable[str], first: str) -> list[str]:
+def _metrics_in_display_order(metrics: Iterable[str], first: str) -> list[str]:
+    """Sort metric names for display: `first`, then the loss, then the others alphabetically."""
     return sorted(metrics, key=lambda metric: (metric != first, metric != "loss", metric))
 
 
-def _decimals(measured: Mapping[int, RoundMetrics]) -> int:
-    """Return how many decimals a typical validator's held-out records justify."""
+def _decimals_for_metrics(measured: Mapping[int, RoundMetrics]) -> int:
+    """Return how many decimals to show for metrics, based on the mean number of held-out records per validator."""
     newest = measured[max(measured)] if measured else None
     return decimals(newest.examples // len(newest.validators) if newest and newest.examples else None)
 
 
-def _path(points: list[str]) -> str:
-    """Return an SVG path. A single point is repeated, so that a round cap draws it as a dot."""
+def _svg_path(points: list[str]) -> str:
+    """Join points into an SVG path. A single point is repeated, so that a round line cap draws it as a dot."""
     return "M" + "L".join(points if len(points) > 1 else points * 2)
 
 
 def contribution_plot(scored: Contributions, order: Sequence[str] = ()) -> Plot | None:
-    """Return each organisation's contribution over the rounds; None unless at least two rounds were scored."""
-    curves = _extremes({msp_id: list(curve.items()) for msp_id, curve in scored.curves().items()})
+    """Return a line chart of each organisation's contribution over rounds; None with fewer than two scored rounds."""
+    curves = _lowest_and_highest_curves({msp_id: list(curve.items()) for msp_id, curve in scored.curves().items()})
     if all(len(curve) < 2 for curve in curves.values()):
         return None
-    return replace(_plot("contribution", curves, 1, None, order, floor=0), better="more", guess_name="average")
+    return replace(_line_chart("contribution", curves, 1, None, order, floor=0), better="more", guess_name="average")
 
 
-def _plot(
+def _line_chart(
     metric: str,
     curves: Mapping[str, _Points],
     guess: float | None,
@@ -207,7 +211,11 @@ def _plot(
     order: Sequence[str],
     floor: float | None = None,
 ) -> Plot:
-    """Return the chart of curves by MSP ID, "" for all together. `digits` is None for contributions, which have two."""
+    """Lay out a line chart of one metric over rounds, with a line for each key of `curves`.
+
+    A key is an MSP ID, a task ID, or "" for the overall line. `guess` adds a horizontal baseline. Values are shown with
+    `digits` decimals, or with two if it is None.
+    """
     rounds = [round_ for curve in curves.values() for round_, _ in curve]
     values = [value for curve in curves.values() for _, value in curve]
     shown = [value for value in (*values, guess, floor) if value is not None]
@@ -227,7 +235,7 @@ def _plot(
     lines = []
     colours = [msp_id for msp_id in dict.fromkeys((*order, *curves)) if msp_id]
     for msp_id, curve in curves.items():
-        path = _path([f"{x(round_):.1f} {y(value):.1f}" for round_, value in curve])
+        path = _svg_path([f"{x(round_):.1f} {y(value):.1f}" for round_, value in curve])
         style = f"line-{colours.index(msp_id) % COLOURS}" if msp_id else "median"
         texts = [text(value) for _, value in curve]
         lines.append(Line(msp_id, style, path, texts[-1] if curve[-1][0] == last else NOTHING, " ".join(texts)))
@@ -250,7 +258,7 @@ def _plot(
 
 
 def round_numbers(low: float, high: float, count: int) -> list[float]:
-    """Return round numbers from about `low` to about `high`."""
+    """Return about `count` axis ticks that cover `low` to `high`, in steps of 1, 2 or 5 times a power of ten."""
     if high <= low:
         return [low]
     rough = (high - low) / count

@@ -46,11 +46,11 @@ class CountedColumn:
 
 
 def counted_columns(terms: DataSpec) -> tuple[CountedColumn, ...]:
-    """Return the columns: first what is predicted, then the others as the schema has them."""
+    """Return a summary of each column's counts over all organisations, with the target column first."""
     if terms.policy is not None:
-        return tuple(_column(terms, column) for column in terms.schema.columns)
+        return tuple(_summarise_column(terms, column) for column in terms.schema.columns)
     target = terms.schema.column(terms.schema.target)
-    return tuple(_column(terms, column) for column in (target, *terms.schema.features))
+    return tuple(_summarise_column(terms, column) for column in (target, *terms.schema.features))
 
 
 def question(terms: DataSpec) -> str:
@@ -70,12 +70,17 @@ def question(terms: DataSpec) -> str:
     return f"Predicts {target} from {', '.join(names)}{' and ' if names else ''}{last}."
 
 
-def _column(terms: DataSpec, column: Column) -> CountedColumn:
+def _summarise_column(terms: DataSpec, column: Column) -> CountedColumn:
+    """Summarise one column for a page: its type, its missing values, and a histogram or bars of its counts."""
     counts = terms.counts[column.name] if terms.counts is not None else ()
     target = column.name == terms.schema.target and terms.policy is None
     shows_missing = bool(counts) and terms.policy is None  # in a log of decisions, every step has its values
     threes = has_rounded_counts(terms.counted)
-    missing = _missing(column, counts[0], terms.schema.least, target=target, threes=threes) if shows_missing else ""
+    missing = (
+        _missing_values_sentence(column, counts[0], terms.schema.least, target=target, threes=threes)
+        if shows_missing
+        else ""
+    )
     if isinstance(column, Number):
         unit = f" {column.unit}" if column.unit else ""
         usual = ", usually {} to {}".format(*column.usual) if column.usual else ""
@@ -94,11 +99,12 @@ def _column(terms: DataSpec, column: Column) -> CountedColumn:
 
 
 def fewest(terms: DataSpec) -> int:
-    """Return the smallest count that pages may show."""
+    """Return the smallest count of records that a page may show for a task; smaller counts are suppressed."""
     return terms.schema.least * (1 + has_rounded_counts(terms.counted))
 
 
-def _missing(column: Column, count: int, least: int, *, target: bool, threes: bool) -> str:
+def _missing_values_sentence(column: Column, count: int, least: int, *, target: bool, threes: bool) -> str:
+    """Return a sentence on how many records lack a value in a column, without revealing a small count."""
     if threes:
         return f"About {count:,} lack a value" if count >= 2 * least else f"Fewer than {2 * least} lack a value"
     if target or column.needs_value:
@@ -108,6 +114,7 @@ def _missing(column: Column, count: int, least: int, *, target: bool, threes: bo
 
 
 def _level_bars(names: list[str], counts: tuple[int, ...], fewest: int) -> tuple[Bar, ...]:
+    """Return a bar for each level of a categorical column, with counts below `fewest` shown as 0."""
     total, highest = sum(counts), max(counts, default=0)
     counts = tuple(count if count >= fewest else 0 for count in counts)
     return tuple(
@@ -118,7 +125,10 @@ def _level_bars(names: list[str], counts: tuple[int, ...], fewest: int) -> tuple
 
 
 def _histogram(column: Number, cells: tuple[int, ...]) -> tuple[tuple[Bar, ...], str, str]:
-    """Return the counts in fewer bars, without the empty ends of the plausible range, and where they begin and end."""
+    """Merge a numeric column's bin counts into at most 32 bars; return them with the axis's two end labels.
+
+    Empty bins at both ends of the column's range are dropped.
+    """
     filled = [index for index, count in enumerate(cells) if count]
     each = 1 if filled and filled[-1] - filled[0] < _BARS else CELLS // _BARS
     joined = [sum(cells[index : index + each]) for index in range(0, len(cells), each)]
@@ -138,6 +148,7 @@ def _histogram(column: Number, cells: tuple[int, ...]) -> tuple[tuple[Bar, ...],
 
 
 def _interquartile_sentence(column: Number, cells: tuple[int, ...]) -> str:
+    """Return a sentence with a numeric column's quartiles, estimated from its bin counts; "" without counts."""
     total = sum(cells)
     if not total:
         return ""
@@ -155,7 +166,7 @@ def _interquartile_sentence(column: Number, cells: tuple[int, ...]) -> str:
 
 
 def _format_value(column: Number, share: float) -> str:
-    """Return the value at a share of the plausible range, with as many digits as a cell is wide."""
+    """Format the value at a fraction of a numeric column's range, with the decimals that its bin width justifies."""
     low, high = float(column.low), float(column.high)
     value, cell = low + share * (high - low), (high - low) / CELLS
     digits = 0

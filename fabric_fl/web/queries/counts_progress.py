@@ -1,4 +1,4 @@
-"""Show a question's tasks as one line, and report the progress of its initial counts."""
+"""Queries about initial counts, the step before a task in which each organisation counts its records' values."""
 
 from __future__ import annotations
 
@@ -41,7 +41,10 @@ def counts_for(reading: Snapshot, task: str) -> str | None:
 
 
 def as_people_see(reading: Snapshot, lines: Iterable[TaskLine]) -> tuple[TaskLine, ...]:
-    """Return one line for each question, with its name and state."""
+    """Reduce a list of task summaries to one per question, dropping its helper tasks, such as the initial counts.
+
+    Each remaining summary gets the question's name and state.
+    """
     ledger = mirrored_ledger(reading)
     questions = ((line, Question.of(ledger, line.id)) for line in lines)
     return tuple(
@@ -52,7 +55,10 @@ def as_people_see(reading: Snapshot, lines: Iterable[TaskLine]) -> tuple[TaskLin
 
 
 def being_counted(reading: Snapshot, caller: Caller, task: str) -> BeingCounted | None:
-    """Return how far a question's initial counts are; None if it has none, or its own task exists."""
+    """Return the progress of a question's initial counts, such as which organisations are still missing.
+
+    Return None if it has no initial counts, or if its main task already exists.
+    """
     ledger = mirrored_ledger(reading, caller)
     question = Question(ledger, task)
     if question.task is not None or question.counts is None:

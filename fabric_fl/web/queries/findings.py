@@ -1,4 +1,4 @@
-"""Find members with idle or harmful updates, in as many of a task's newest rounds as a page can read quickly."""
+"""Find the organisations whose updates were zero, copied or harmful, from the scores of a task's recent rounds."""
 
 from __future__ import annotations
 
@@ -34,14 +34,18 @@ class Findings:
 
     @classmethod
     def of(cls, found: ScoreFindings, newest: int | None = None) -> Findings:
-        """Return the findings for a page. Only all rounds together show whether the members are indistinct."""
+        """Convert the findings about zero, copied or harmful updates to the form that pages show.
+
+        If only the `newest` rounds were read, the note that scores cannot tell the members apart is dropped, because
+        that needs all rounds.
+        """
         notes = tuple(note for note in found.notes if note != found.indistinct)
         return cls(found.idle, notes, found.indistinct if newest is None else None, newest)
 
 
 @until_next_settlement
 def recent_findings(reading: Snapshot, name: str) -> Findings:
-    """Return the findings about a task.
+    """Return which organisations sent zero, copied or harmful updates in a task's recent rounds.
 
     Raises:
         LedgerRefused: There is no such task.

@@ -35,13 +35,16 @@ class LatestPayment:
 
 
 def latest_payments(reading: Snapshot, msp_id: str, limit: int) -> list[LatestPayment]:
-    """Return the latest payments, the newest first. An order or an offer counts once it is settled."""
-    payments = [*islice(_from_tasks(reading, msp_id), limit), *islice(_from_trades(reading, msp_id), limit)]
+    """Return an organisation's latest token payments, received and made, the newest first.
+
+    An order or an offer counts once it is settled.
+    """
+    payments = [*islice(_task_rewards(reading, msp_id), limit), *islice(_trade_payments(reading, msp_id), limit)]
     return sorted(payments, key=lambda payment: -payment.block)[:limit]
 
 
-def _from_tasks(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
-    """Yield what each task has paid, beginning with the task that was active last."""
+def _task_rewards(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
+    """Yield an organisation's total reward from each recent task, the most recently active task first."""
     rows = reading.rows(
         "SELECT created.task FROM call AS created JOIN record ON record.key = ? || '/' || created.task"
         " WHERE function = 'tasks:Create' AND json_extract(record.value, '$.budget') > 0"
@@ -57,19 +60,20 @@ def _from_tasks(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
             yield LatestPayment(block, "task", sum(paid.values()), task)
 
 
-def _from_trades(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
+def _trade_payments(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
+    """Yield an organisation's payments from recent transfers, orders and sales of tokens, the newest first."""
     rows = reading.rows(
         "SELECT block, key, value FROM trade JOIN record USING (key) ORDER BY block DESC, position DESC LIMIT ?",
         _TRADES,
     )
     for block, key, value in rows:
-        for kind, payer, payee, tokens in _paid_by(key, value):
+        for kind, payer, payee, tokens in _payment_in_record(key, value):
             if payer != payee and msp_id in (payer, payee):
                 yield LatestPayment(block, kind, *((tokens, payer) if msp_id == payee else (-tokens, payee)))
 
 
-def _paid_by(key: str, value: bytes) -> Iterator[tuple[str, str, str, int]]:
-    """Yield the kind, the payer, the payee and the tokens of a record, if it has made a payment."""
+def _payment_in_record(key: str, value: bytes) -> Iterator[tuple[str, str, str, int]]:
+    """Yield (kind, payer, payee, tokens) for a ledger record of a transfer, or of a settled order or offer."""
     if key.startswith(Transfer.PREFIX):
         transfer = decoded(Transfer, value)
         yield "transfer", transfer.sender, transfer.to, transfer.amount

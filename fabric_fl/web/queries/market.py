@@ -49,20 +49,24 @@ def market(reading: Snapshot) -> Market:
     return Market(
         supply=supply.supply if supply else 0,
         balances=balances,
-        locked=_sum(reading, Escrow) + _sum(reading, Lock),
+        locked=_total_tokens(reading, Escrow) + _total_tokens(reading, Lock),
         issues=tuple(issue for issue in json_under(reading, Issue) if not issue["issued"]),
         prices=tuple(json_under(reading, PriceList)),
-        orders=_open_first(reading, Order, ("placed", "placed")),
-        offers=_open_first(reading, Offer, ("open", "taken")),
+        orders=_records_with_open_first(reading, Order, ("placed", "placed")),
+        offers=_records_with_open_first(reading, Offer, ("open", "taken")),
     )
 
 
-def _sum(reading: Snapshot, kind: type[Record]) -> int:
+def _total_tokens(reading: Snapshot, kind: type[Record]) -> int:
+    """Return the sum of the token amounts in all ledger records of one kind."""
     query = "SELECT coalesce(sum(json_extract(value, '$.amount')), 0) FROM record WHERE key >= ? AND key < ?"
     return int(reading.rows(query, *key_range(kind))[0][0])
 
 
-def _open_first(reading: Snapshot, kind: type[Record], states: tuple[str, str]) -> tuple[dict[str, Any], ...]:
+def _records_with_open_first(
+    reading: Snapshot, kind: type[Record], states: tuple[str, str]
+) -> tuple[dict[str, Any], ...]:
+    """Return up to 100 orders or offers as JSON, beginning with those whose status is one of `states`."""
     rows = reading.rows(
         "SELECT value FROM record WHERE key >= ? AND key < ?"
         " ORDER BY json_extract(value, '$.status') NOT IN (?, ?), key LIMIT ?",

@@ -1,4 +1,4 @@
-"""What each validator measured of a task's models, in as many rounds as a chart can show."""
+"""Query the metrics that each validator measured in a task's rounds, thinned out to fit a chart."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _MIN_ROUNDS, _MAX_ROUNDS = 30, 200
 
 @until_next_settlement
 def measurements(reading: Snapshot, task: str) -> dict[int, RoundMetrics]:
-    """Return the metrics by round: of all settled rounds, or in a long task of evenly spaced ones up to the newest.
+    """Return the validators' metrics for a task's settled rounds, by round; an evenly spaced sample in a long task.
 
     Raises:
         LedgerRefused: There is no such task.

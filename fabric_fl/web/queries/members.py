@@ -62,7 +62,7 @@ def members(reading: Snapshot) -> MemberList:
     for declaration in json_under(reading, Declaration):
         declared.setdefault(declaration["participant"], []).append(declaration)
     listed = tuple(
-        _member(participant, voting, tuple(declared.get(participant.msp_id, ())))
+        _member_from_record(participant, voting, tuple(declared.get(participant.msp_id, ())))
         for participant in records_under(reading, Participant)
     )
     known = {participant.msp_id for participant in listed}
@@ -75,7 +75,7 @@ def members(reading: Snapshot) -> MemberList:
 
 
 def member(reading: Snapshot, msp_id: str) -> Member:
-    """Return all about one organisation.
+    """Return one organisation's profile, data declarations, and contributions to tasks.
 
     Raises:
         LedgerRefused: It is not registered.
@@ -86,7 +86,7 @@ def member(reading: Snapshot, msp_id: str) -> Member:
     trained = (task.id for task in records_under(reading, Task) if msp_id in task.trainers)
     parts = {task: ledger.scores(task).participants[msp_id] for task in trained}
     tasks = tuple({"task": task, **part.to_json()} for task, part in parts.items() if part.selected)
-    return _member(record, voting, tuple(json_under(reading, Declaration, msp_id)), tasks)
+    return _member_from_record(record, voting, tuple(json_under(reading, Declaration, msp_id)), tasks)
 
 
 def voters(reading: Snapshot) -> tuple[str, ...]:
@@ -95,12 +95,13 @@ def voters(reading: Snapshot) -> tuple[str, ...]:
     return consortium.organisations if consortium else ()
 
 
-def _member(
+def _member_from_record(
     record: Participant,
     voting: tuple[str, ...],
     declarations: tuple[dict[str, Any], ...],
     tasks: tuple[dict[str, Any], ...] = (),
 ) -> Member:
+    """Build the `Member` that pages show from an organisation's ledger record, declarations and tasks."""
     return Member(
         msp_id=record.msp_id,
         name=record.name,

@@ -34,27 +34,31 @@ class TaskOutcome:
 
 
 def task_outcome(reading: Snapshot, task: dict[str, Any]) -> TaskOutcome | None:
-    """Return the quality of a task's models; None for an analysis, or before any was measured."""
+    """Return how good a task's models are, which is best, and for which organisations the loss has risen.
+
+    Return None for an analysis, or before any model was measured.
+    """
     spec = typed(Task, task)
-    return None if kind_of(spec.model.kind).is_analysis else _outcome(reading, spec.id)
+    return None if kind_of(spec.model.kind).is_analysis else _assess_models(reading, spec.id)
 
 
 @until_next_settlement
-def _outcome(reading: Snapshot, name: str) -> TaskOutcome | None:
+def _assess_models(reading: Snapshot, name: str) -> TaskOutcome | None:
+    """Find a training task's best model, and the organisations whose loss has risen; None without metrics."""
     spec = require_record(reading, Task, name)
     settled = medians(reading, name)
     result = outcome(spec.model.loss, spec.data, settled)
     if result is None:
         return None
     number, newest = (require_record(reading, Round, name, round_).j for round_ in (result.best, result.last))
-    first, last = _losses(reading, name, min(settled)), _losses(reading, name, result.last)
+    first, last = _validator_losses(reading, name, min(settled)), _validator_losses(reading, name, result.last)
     members = dict.fromkeys((*spec.validators, *spec.trainers))
     worse = tuple(msp_id for msp_id in members if msp_id in first and msp_id in last and last[msp_id] > first[msp_id])
     return TaskOutcome(result, number, newest - number, worse)
 
 
 def number_to_use(reading: Snapshot, task: dict[str, Any]) -> int:
-    """Return the number of the model that people should use, as `reporting.best_model.number_to_use` does."""
+    """Return the number of a task's recommended model: that with the lowest measured loss, or else the newest."""
     return best_model.number_to_use(mirrored_ledger(reading), task["id"])
 
 
@@ -64,8 +68,8 @@ def medians(reading: Snapshot, task: str) -> dict[int, dict[str, int]]:
     return {each.round: dict(each.settlement.metrics) for each in rounds if each.settlement and each.settlement.metrics}
 
 
-def _losses(reading: Snapshot, task: str, round_: int) -> dict[str, float]:
-    """Return the loss that each validator measured, of those whose opening came before the round was settled."""
+def _validator_losses(reading: Snapshot, task: str, round_: int) -> dict[str, float]:
+    """Return, by MSP ID, the loss that each validator reported for a round in time for its settlement."""
     scorers = require_record(reading, Settlement, task, round_).scorers
     openings = records_under(reading, Opening, task, round_)
     opened = {each.organisation: metric_values(each.metrics) for each in openings if each.organisation in scorers}

@@ -65,7 +65,7 @@ class Overview:
 def overview(
     reading: Snapshot, caller: Caller, following: MirrorProgress, findings: Sequence[Finding] = ()
 ) -> Overview:
-    """Return the overall status, as the caller's organisation sees it."""
+    """Return the network's overall status: health checks, running tasks, members, and the caller's pending actions."""
     ledger = mirrored_ledger(reading, caller)
     tasks = []
     for task in running(reading, _TASKS):

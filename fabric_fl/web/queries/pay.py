@@ -106,6 +106,7 @@ class PaidSpan:
 
     @property
     def paid(self) -> tuple[int, int]:
+        """The sums of the organisations' lowest and of their highest payments per round in this span, in tokens."""
         return sum(part.paid[0] for part in self.parts), sum(part.paid[1] for part in self.parts)
 
 
@@ -117,15 +118,17 @@ def paid_spans(rounds: Sequence[PaidRound]) -> tuple[PaidSpan, ...]:
             spans[-1].append(round_)
         else:
             spans.append([round_])
-    return tuple(_span(span) for span in spans)
+    return tuple(_summarise_rounds(span) for span in spans)
 
 
 def _pays_the_same(before: PaidRound, after: PaidRound) -> bool:
+    """Return whether two rounds paid the same organisations the same amounts, to within one token."""
     first, second = before.settlement["payments"], after.settlement["payments"]
     return first.keys() == second.keys() and all(abs(first[msp_id] - second[msp_id]) <= 1 for msp_id in first)
 
 
-def _span(rounds: Sequence[PaidRound]) -> PaidSpan:
+def _summarise_rounds(rounds: Sequence[PaidRound]) -> PaidSpan:
+    """Merge consecutive paid rounds into one `PaidSpan`, with the range of each organisation's payments and scores."""
     msp_ids = dict.fromkeys(msp_id for round_ in rounds for msp_id in (*round_.worth, *round_.settlement["payments"]))
 
     def ends(values: Iterable[int | None]) -> tuple[int, int] | None:
@@ -148,7 +151,9 @@ def _span(rounds: Sequence[PaidRound]) -> PaidSpan:
 
 
 def explained(reading: Snapshot, caller: Caller, task: str, msp_id: str) -> tuple[str, ...] | None:
-    """Return sentences that explain an organisation's payments; None without scoring, or beyond 30 rounds.
+    """Return sentences that explain how an organisation's payments in a task were calculated.
+
+    Return None if the task has no scoring, or more than 30 settled rounds.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -163,7 +168,9 @@ def explained(reading: Snapshot, caller: Caller, task: str, msp_id: str) -> tupl
 
 @until_next_settlement
 def recent_contributions(reading: Snapshot, task: str) -> Contributions:
-    """Return the contributions in a task's newest rounds. Its payments cover only those; `pay` has the totals.
+    """Return each organisation's contribution scores in a task's last 200 settled rounds.
+
+    The payments in the result cover only those rounds; `pay` has the totals.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -180,7 +187,9 @@ def unpaid(reading: Snapshot, task: str) -> int:
 
 
 def pay(reading: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> Pay:
-    """Return each organisation's totals, and one page of settled rounds: the newest, or those before `before`.
+    """Return each organisation's total score and payment in a task, and one page of its settled rounds.
+
+    The page has the newest rounds, or the newest before the round `before`.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -191,19 +200,22 @@ def pay(reading: Snapshot, task: str, before: int | None = None, limit: int = PA
     settled = reading.newest(start, Settlement.key_of(task, before) if before else end, limit + 1)
     board = mirrored_ledger(reading).scores(task)
     included = {scored.round: scored.included or () for scored in board.rounds}
-    rounds = tuple(_paid(specification, settlement, included[settlement["round"]]) for settlement in settled[:limit])
+    rounds = tuple(
+        _paid_round(specification, settlement, included[settlement["round"]]) for settlement in settled[:limit]
+    )
     return Pay(
         task=task,
         budget=specification.budget,
         unpaid=unpaid(reading, task),
         scoring=spec["scoring"],
-        shares=_shares(specification, board),
+        shares=_totals_by_organisation(specification, board),
         rounds=rounds,
         older=rounds[-1].number if len(settled) > limit else None,
     )
 
 
-def _shares(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
+def _totals_by_organisation(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
+    """Return each organisation's counts of rounds, total score and total payment in a task."""
     sums = totals(task, board.rounds)
     # Validators that do not train are paid, too.
     parts = {**board.participants} | {who: _NO_PART for who in sorted(sums.training) if who not in board.participants}
@@ -218,6 +230,7 @@ def _shares(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
     )
 
 
-def _paid(task: Task, settlement: dict[str, Any], included: tuple[str, ...]) -> PaidRound:
+def _paid_round(task: Task, settlement: dict[str, Any], included: tuple[str, ...]) -> PaidRound:
+    """Build a `PaidRound`, with each organisation's score and payment, from a round's settlement record."""
     record = Settlement.from_json(settlement)
     return PaidRound(record.round, scores_of_round(task, record), settlement, split_round(task, record, included))

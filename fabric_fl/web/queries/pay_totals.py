@@ -1,4 +1,4 @@
-"""Each organisation's sums over a task's settlements. Settlements never change, so only new ones are added."""
+"""Sum each organisation's scores and payments over a task's settled rounds, with an incremental cache."""
 
 from __future__ import annotations
 
@@ -38,7 +38,10 @@ _cache: dict[str, Totals] = {}
 
 
 def totals(task: Task, rounds: Sequence[ScoredRound]) -> Totals:
-    """Return the sums over those of a task's rounds that are settled."""
+    """Return each organisation's summed scores and payments over a task's settled rounds.
+
+    The sums are cached, so a later call adds only the new rounds.
+    """
     settled = [scored for scored in rounds if scored.settlement is not None]
     known = _cache.pop(task.id, None)
     if known is None or known.task != task or known.rounds != settled[: len(known.rounds)]:

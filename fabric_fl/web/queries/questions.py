@@ -39,7 +39,7 @@ class Progress:
 
     @property
     def is_open(self) -> bool:
-        """Whether a result can still come."""
+        """Whether the question can still get a result: it is waiting, stopped or running."""
         return self.stage in (WAITING, STOPPED, RUNNING)
 
 
@@ -73,7 +73,7 @@ class QuestionLine:
 
 
 def questions(reading: Snapshot) -> Iterator[Question]:
-    """Yield all questions, the one that was asked last first."""
+    """Yield all questions (groups of related tasks) on the ledger, the newest first."""
     ledger = mirrored_ledger(reading)
     query = "SELECT task FROM call WHERE function = 'tasks:Create' ORDER BY block DESC, position DESC"
     for task in dict.fromkeys(task for (task,) in reading.rows(query)):
@@ -84,7 +84,7 @@ def questions(reading: Snapshot) -> Iterator[Question]:
 
 def is_training(question: Question) -> bool:
     """Return whether a question's task trains a model. That is not known while its initial counts are collected."""
-    return question.task is not None and _trains(question.task.model.kind)
+    return question.task is not None and _is_training_kind(question.task.model.kind)
 
 
 def training_tasks(reading: Snapshot) -> list[str]:
@@ -96,15 +96,16 @@ def training_tasks(reading: Snapshot) -> list[str]:
         " ORDER BY json_extract(head.value, '$.status') != ?, block DESC, position DESC",
         *(records.Task.PREFIX, records.Head.PREFIX, records.RUNNING),
     )
-    return list(dict.fromkeys(task for task, kind in rows if _trains(kind)))
+    return list(dict.fromkeys(task for task, kind in rows if _is_training_kind(kind)))
 
 
-def _trains(kind: str) -> bool:
+def _is_training_kind(kind: str) -> bool:
+    """Return whether a kind of model is trained, unlike an analysis, initial counts or a benefit comparison."""
     return kind not in (COUNTS, BENEFIT) and not kind_of(kind).results
 
 
 def question_line(reading: Snapshot, ledger: FLLedger, question: Question, validity: Validity) -> QuestionLine:
-    """Return what every page says about a question.
+    """Return the summary of a question that pages show: its name, text, progress, validity and dates.
 
     Raises:
         LedgerRefused: It has not been asked.
@@ -118,7 +119,7 @@ def question_line(reading: Snapshot, ledger: FLLedger, question: Question, valid
         patients="" if plan.population is None else plan.population.name,
         message=plan.message,
         until=plan.until,
-        progress=_progress(ledger, question, plan),
+        progress=_question_progress(ledger, question, plan),
         validity=validity,
         asked_ms=times_of(reading, question.tasks[0].id)[0],
         answered_ms=times_of(reading, question.name)[1],
@@ -133,7 +134,8 @@ def times_of(reading: Snapshot, task: str) -> tuple[int | None, int | None]:
     return mirrored_ledger(reading).created_ms(task) or None, ended[0][0] if ended else None
 
 
-def _progress(ledger: FLLedger, question: Question, plan: Plan) -> Progress:
+def _question_progress(ledger: FLLedger, question: Question, plan: Plan) -> Progress:
+    """Return a question's stage, such as waiting or answered, and which organisations are missing or have declined."""
     if question.state not in (COUNTING, records.RUNNING):
         return Progress(ANSWERED if question.task is not None and ledger.head(question.name).j else ENDED)
     status = ledger.status(question.current.id)

@@ -19,51 +19,51 @@ R = TypeVar("R", bound=Record)
 
 
 def find_record(reading: Snapshot, kind: type[R], *key: str | int) -> R | None:
-    """Return one record, or None."""
+    """Return the ledger record of this kind and key as a typed object; None if there is none."""
     value = reading.get(kind.key_of(*key))
     return None if value is None else decoded(kind, value)
 
 
 def require_record(reading: Snapshot, kind: type[R], *key: str | int) -> R:
-    """Return one record.
+    """Return the ledger record of this kind and key as a typed object, or raise if there is none.
 
     Raises:
         LedgerRefused: FL-RECORD-UNKNOWN where there is none.
     """
     record = find_record(reading, kind, *key)
     if record is None:
-        raise _unknown(kind, key)
+        raise _unknown_record_error(kind, key)
     return record
 
 
 def records_under(reading: Snapshot, kind: type[R], *beginning: str | int) -> Iterator[R]:
-    """Yield the records whose keys begin with these parts, in the order of their keys."""
+    """Yield the ledger records of one kind whose keys begin with the given parts, in the order of their keys."""
     return (decoded(kind, value) for _, value in reading.scan(*key_range(kind, *beginning)))
 
 
 def find_json(reading: Snapshot, kind: type[Record], *key: str | int) -> dict[str, Any] | None:
-    """Return the JSON of one record, or None."""
+    """Return the ledger record of this kind and key as a JSON object; None if there is none."""
     value = reading.get(kind.key_of(*key))
     return None if value is None else dict(json.loads(value))
 
 
 def require_json(reading: Snapshot, kind: type[Record], *key: str | int) -> dict[str, Any]:
-    """Return the JSON of one record.
+    """Return the ledger record of this kind and key as a JSON object, or raise if there is none.
 
     Raises:
         LedgerRefused: FL-RECORD-UNKNOWN where there is none.
     """
     record = find_json(reading, kind, *key)
     if record is None:
-        raise _unknown(kind, key)
+        raise _unknown_record_error(kind, key)
     return record
 
 
-def _unknown(kind: type[Record], key: Iterable[str | int]) -> LedgerRefused:
+def _unknown_record_error(kind: type[Record], key: Iterable[str | int]) -> LedgerRefused:
     return LedgerRefused("FL-RECORD-UNKNOWN", f"there is no {kind.PREFIX} {' '.join(map(str, key))}")
 
 
 def json_under(reading: Snapshot, kind: type[Record], *beginning: str | int) -> Iterator[dict[str, Any]]:
-    """Yield the JSON of the records whose keys begin with these parts, in the order of their keys."""
+    """Yield, as JSON objects, the ledger records of one kind whose keys begin with the given parts, in key order."""
     for _, value in reading.scan(*key_range(kind, *beginning)):
         yield json.loads(value)

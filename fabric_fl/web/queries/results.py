@@ -79,11 +79,11 @@ class ChartLayout:
 
 
 def chart_layout(report: Report) -> ChartLayout:
-    """Return an analysis's results with the geometry of their chart."""
+    """Compute the coordinates with which an analysis's results are drawn: forest plot, survival curves or bars."""
     if report.picture in ("ratios", "differences"):
-        return _forest(report, ratios=report.picture == "ratios")
+        return _forest_plot_layout(report, ratios=report.picture == "ratios")
     if report.picture == "curves":
-        return _curves(report)
+        return _survival_chart_layout(report)
     if report.picture == "importance":
         shares = [record["share"] for record in report.records]
         rows = (
@@ -94,7 +94,8 @@ def chart_layout(report: Report) -> ChartLayout:
     return ChartLayout(report, tuple(map(Row, report.lines)))
 
 
-def _forest(report: Report, *, ratios: bool) -> ChartLayout:
+def _forest_plot_layout(report: Report, *, ratios: bool) -> ChartLayout:
+    """Compute the positions of estimates, intervals and ticks in a forest plot, on a log axis for ratios."""
     records = {record["label"]: record for record in report.records if not record["why"] and not record.get("withheld")}
     drawn = [record for label, record in records.items() if label != "intercept" and record["low"] is not None]
 
@@ -118,13 +119,13 @@ def _forest(report: Report, *, ratios: bool) -> ChartLayout:
         else:
             value = record["ratio"] if ratios else record["coefficient"]
             rows.append(Row(cells, place(value), place(record["low"]), place(record["high"])))
-    marks = _ratio_ticks(low, high) if ratios else _round(low, high, 3)
+    marks = _ratio_ticks(low, high) if ratios else _round_number_ticks(low, high, 3)
     ticks = tuple(Tick(place(mark), f"{mark:g}") for mark in marks)
     return ChartLayout(report, tuple(rows), place(1.0 if ratios else 0.0), ticks)
 
 
 def _ratio_ticks(low: float, high: float) -> list[float]:
-    """Return some ratios between two logarithms, 1 among them: as many as have room side by side."""
+    """Return up to four round ratios, including 1, as ticks of a log axis from exp(`low`) to exp(`high`)."""
     coarse, fine = (0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 50), (0.5, 0.7, 0.8, 0.9, 1, 1.1, 1.2, 1.5, 2)
     for known in (coarse, fine):
         factors = [ratio for ratio in known if low - 1e-9 <= math.log(ratio) <= high + 1e-9]
@@ -136,8 +137,8 @@ def _ratio_ticks(low: float, high: float) -> list[float]:
     return factors[factors.index(1) % step :: step]
 
 
-def _round(low: float, high: float, count: int) -> list[float]:
-    """Return round numbers within these two."""
+def _round_number_ticks(low: float, high: float, count: int) -> list[float]:
+    """Return about `count` axis ticks between `low` and `high`, in steps of 1, 2 or 5 times a power of ten."""
     rough = (high - low) / count or 1.0
     power = 10.0 ** math.floor(math.log10(rough))
     step = next(factor * power for factor in (1, 2, 5, 10) if factor * power >= rough * 0.999)
@@ -145,14 +146,21 @@ def _round(low: float, high: float, count: int) -> list[float]:
     return [round(index * step, 12) for index in range(first, last + 1)]
 
 
-def _curves(report: Report) -> ChartLayout:
+def _survival_chart_layout(report: Report) -> ChartLayout:
+    """Compute the SVG paths, confidence bands, ticks and numbers at risk for a chart of survival curves."""
     groups: dict[str, list[dict[str, Any]]] = {}
     for record in report.records:
         groups.setdefault(record["group"], []).append(dict(record))
     last = max(record["time"] for record in report.records) or 1.0
     is_straight = "watched" in report.records[0]  # each step of a life table goes on where the last one ended
-    marks = [0.0, *headings([record["time"] for record in report.records])] if is_straight else _round(0.0, last, 6)
-    corners, watched = (_ends, _watched) if is_straight else (_steps, _at_risk)
+    marks = (
+        [0.0, *headings([record["time"] for record in report.records])]
+        if is_straight
+        else _round_number_ticks(0.0, last, 6)
+    )
+    corners, watched = (
+        (_life_table_points, _observed_at_interval_end) if is_straight else (_step_curve_points, _at_risk)
+    )
     across = (CURVES_WIDTH - _LEFT - _RIGHT) / last
 
     def x(time: float) -> float:
@@ -182,8 +190,8 @@ def height(share: float) -> float:
     return round(_TOP + (CURVES_HEIGHT - _TOP - _BOTTOM) * (1 - share), 1)
 
 
-def _steps(records: Sequence[dict[str, Any]], name: str, x: Any) -> Iterator[str]:
-    """Yield the corners of a curve that falls at each event."""
+def _step_curve_points(records: Sequence[dict[str, Any]], name: str, x: Any) -> Iterator[str]:
+    """Yield the SVG points of a Kaplan-Meier step curve, which drops at each event time."""
     before = 1.0
     yield f"{x(0.0)} {height(before)}"
     for record in records:
@@ -192,19 +200,19 @@ def _steps(records: Sequence[dict[str, Any]], name: str, x: Any) -> Iterator[str
         before = record[name]
 
 
-def _ends(records: Sequence[dict[str, Any]], name: str, x: Any) -> Iterator[str]:
+def _life_table_points(records: Sequence[dict[str, Any]], name: str, x: Any) -> Iterator[str]:
     """Yield the points of a life-table curve, which has values only at the ends of its intervals."""
     yield f"{x(0.0)} {height(1.0)}"
     yield from (f"{x(record['time'])} {height(record[name])}" for record in records)
 
 
-def _watched(records: Sequence[dict[str, Any]], time: float) -> int | None:
-    """Return the number still under observation at the end of a life-table interval."""
+def _observed_at_interval_end(records: Sequence[dict[str, Any]], time: float) -> int | None:
+    """Return how many people are still observed at the end of a life-table interval; None if none ends at `time`."""
     if not time:
         return int(records[0]["at_risk"])
     return next((record["watched"] for record in records if record["time"] == time), None)
 
 
 def _at_risk(records: Sequence[dict[str, Any]], time: float) -> int:
-    """Return the number at risk at a given time."""
+    """Return how many people are at risk at a given time on a survival curve; 0 after its end."""
     return next((record["at_risk"] for record in records if record["time"] >= time), 0)

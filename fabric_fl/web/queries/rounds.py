@@ -130,20 +130,20 @@ class RoundReport:
 
 
 def round_lines(reading: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> tuple[RoundLine, ...]:
-    """Return a task's newest rounds, or the newest before one of them."""
+    """Return summaries of a task's newest rounds, or of the newest before the round `before`."""
     start, end = key_range(Round, task)
     lines = reading.newest(start, Round.key_of(task, before) if before else end, limit)
-    return tuple(_line(reading, task, _current_round(reading, line)) for line in lines)
+    return tuple(_round_summary(reading, task, _current_round(reading, line)) for line in lines)
 
 
 def _current_round(reading: Snapshot, record: dict[str, Any]) -> Round:
-    """Return a round as the contract reports it: a record that says open is sealed once all updates are in."""
+    """Decode a round's ledger record with its up-to-date status: an open round is sealed once all updates are in."""
     round_ = typed(Round, record)
     return mirrored_ledger(reading).status(round_.task).round if round_.status == OPEN else round_
 
 
 def round_report(reading: Snapshot, task: str, number: int) -> RoundReport:
-    """Return the full report of a round.
+    """Return the details of one round: each organisation's update, result and payment, and the transactions.
 
     Raises:
         LedgerRefused: There is no such task or round.
@@ -172,7 +172,7 @@ def round_report(reading: Snapshot, task: str, number: int) -> RoundReport:
         task=task,
         number=number,
         status=round_.status,
-        parts=_parts(reading, specification, round_, committed, settled, attestations),
+        parts=_organisation_parts(reading, specification, round_, committed, settled, attestations),
         results=results,
         votes=tuple(json_under(reading, Vote, task, number)),
         transactions=tuple(
@@ -184,11 +184,11 @@ def round_report(reading: Snapshot, task: str, number: int) -> RoundReport:
         model=model,
         settlement=settlement,
         last=last[0]["number"],
-        refusals=tuple(refusal.reason for refusal in refusals(number, _refused(round_, committed))),
+        refusals=tuple(refusal.reason for refusal in refusals(number, _refusal_codes(round_, committed))),
     )
 
 
-def _parts(
+def _organisation_parts(
     reading: Snapshot,
     specification: Task,
     round_: Round,
@@ -196,6 +196,7 @@ def _parts(
     settlement: Settlement | None,
     attestations: dict[str, Attestation],
 ) -> tuple[Part, ...]:
+    """Return what each organisation did in a round: its update, its recomputed result, its score and its payment."""
     task, number = round_.task, round_.number
     updates = {update.participant: update for update in records_under(reading, Update, task, number)}
     reveals = {reveal.participant: reveal for reveal in records_under(reading, Reveal, task, number)}
@@ -210,7 +211,7 @@ def _parts(
             update=update.commitment if update else None,
             digest=reveal.digest if reveal else None,
             examples=reveal.num_examples if reveal else None,
-            outcome=_outcome(participant, round_, model),
+            outcome=_update_outcome(participant, round_, model),
             result=attestation.result if attestation else None,
             agrees=attestation.result == model.result if model and attestation else None,
             score=round_scores.get(participant, RoundScore()).mark,
@@ -222,12 +223,14 @@ def _parts(
     return tuple(map(part, dict.fromkeys((*round_.selected, *round_.validators, *attestations))))
 
 
-def _refused(round_: Round, model: Model | None) -> dict[str, str]:
+def _refusal_codes(round_: Round, model: Model | None) -> dict[str, str]:
+    """Return, by MSP ID, the error code of each update that was rejected in a round."""
     return {**round_.refused, **(model.refused if model else {})}
 
 
-def _outcome(msp_id: str, round_: Round, model: Model | None) -> str:
-    refused = _refused(round_, model)
+def _update_outcome(msp_id: str, round_: Round, model: Model | None) -> str:
+    """Return what became of an organisation's update in a round: "included", "refused: CODE", "missed" or ""."""
+    refused = _refusal_codes(round_, model)
     if msp_id in refused:
         return f"refused: {refused[msp_id]}"
     if model and msp_id in model.included:
@@ -235,7 +238,8 @@ def _outcome(msp_id: str, round_: Round, model: Model | None) -> str:
     return "missed" if msp_id in round_.missed else ""
 
 
-def _line(reading: Snapshot, task: str, round_: Round) -> RoundLine:
+def _round_summary(reading: Snapshot, task: str, round_: Round) -> RoundLine:
+    """Return one round's row for a list: its status, trainers, metrics, duration and validators' results."""
     number = round_.number
     model = find_record(reading, Model, task, round_.j) if round_.status == COMMITTED else None
     settlement = find_record(reading, Settlement, task, number)
@@ -255,11 +259,12 @@ def _line(reading: Snapshot, task: str, round_: Round) -> RoundLine:
         metrics=dict(settlement.metrics) if settlement else {},
         ended_ms=last,
         seconds=(last - first) / 1000 if last and first else None,
-        checks={} if model is None else _checks(reading, round_, model),
+        checks={} if model is None else _validator_agreement(reading, round_, model),
     )
 
 
-def _checks(reading: Snapshot, round_: Round, model: Model) -> dict[str, bool | None]:
+def _validator_agreement(reading: Snapshot, round_: Round, model: Model) -> dict[str, bool | None]:
+    """Return, by MSP ID, whether each validator recomputed a round's committed result; None if it gave no result."""
     results = {
         attestation["organisation"]: attestation["result"] == model.result
         for attestation in json_under(reading, Attestation, round_.task, round_.number)

@@ -1,4 +1,4 @@
-"""Cache what follows from settled rounds: a page refreshes at every transaction, and few of them settle a round."""
+"""A decorator that caches a query about a task until another of its rounds is settled (scored and paid)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ _TASKS = 32
 
 
 def until_next_settlement(compute: Callable[[Snapshot, str], T]) -> Callable[[Snapshot, str], T]:
-    """Cache a function of a copy and a task's ID, which may read only the task and the records of its settled rounds.
+    """Decorate a query `compute(snapshot, task)` so that its result is cached until the task settles a round.
+
+    The query may read only the task and the records of its settled rounds.
 
     The cached function raises `LedgerRefused` if there is no such task. Callers must not change its result.
     """

@@ -98,7 +98,7 @@ class TaskReport:
 
 
 def task_list(reading: Snapshot, before: int | None = None, limit: int = PAGE) -> TaskList:
-    """Return the tasks that were created last, or last before a block."""
+    """Return one page of task summaries, the newest first; with `before`, of tasks created before that block."""
     created = reading.rows(
         "SELECT block, task, time_ms FROM call WHERE function = 'tasks:Create' AND block < ?"
         " ORDER BY block DESC, position DESC LIMIT ?",
@@ -107,7 +107,7 @@ def task_list(reading: Snapshot, before: int | None = None, limit: int = PAGE) -
     shown = created[:limit]
     if len(created) > limit:  # a block is never divided between two pages
         shown = [curve for curve in shown if curve[0] != created[limit][0]] or shown
-    lines = tuple(_line(reading, task, time_ms) for _, task, time_ms in shown)
+    lines = tuple(_task_summary(reading, task, time_ms) for _, task, time_ms in shown)
     return TaskList(lines, shown[-1][0] if len(created) > len(shown) else None)
 
 
@@ -125,7 +125,7 @@ def task_report(
     *,
     with_curves: bool = True,
 ) -> TaskReport:
-    """Return how a task is doing, with its newest rounds, or the newest before one of them.
+    """Return a task's status, what it waits for, its estimated time left, its metrics and one page of its rounds.
 
     Only the JSON API needs its curves; pages draw `measurements`.
 
@@ -152,7 +152,7 @@ def task_report(
 
 
 def curves(reading: Snapshot, task: str) -> tuple[Curve, ...]:
-    """Return each metric over the rounds: the median, then the organisations' own, of those who shared most."""
+    """Return a task's metric curves over rounds: the median, and those of up to 16 validators with the most values."""
     series = reading.rows(
         "SELECT name, msp_id, count(*), max(round) FROM metric WHERE task = ? GROUP BY name, msp_id"
         " ORDER BY name, msp_id != '', count(*) DESC, msp_id",
@@ -164,13 +164,14 @@ def curves(reading: Snapshot, task: str) -> tuple[Curve, ...]:
         if len(of_metric) <= _LINES:
             of_metric.append((msp_id, count))
     return tuple(
-        Curve(name, msp_id, _points(reading, task, name, msp_id, count))
+        Curve(name, msp_id, _curve_points(reading, task, name, msp_id, count))
         for name, lines in chosen.items()
         for msp_id, count in lines
     )
 
 
-def _points(reading: Snapshot, task: str, name: str, msp_id: str, count: int) -> tuple[tuple[int, int], ...]:
+def _curve_points(reading: Snapshot, task: str, name: str, msp_id: str, count: int) -> tuple[tuple[int, int], ...]:
+    """Return (round, value) for one validator's metric, or the median, thinned out to at most 400 points."""
     every = -(-count // _MAX_POINTS)
     rows = reading.rows(
         "SELECT round, value FROM metric WHERE task = ? AND name = ? AND msp_id = ? ORDER BY round", task, name, msp_id
@@ -179,7 +180,8 @@ def _points(reading: Snapshot, task: str, name: str, msp_id: str, count: int) ->
     return tuple((round_, value) for round_, value in rows[::-1][::every][::-1])
 
 
-def _line(reading: Snapshot, task: str, created_ms: int) -> TaskLine:
+def _task_summary(reading: Snapshot, task: str, created_ms: int) -> TaskLine:
+    """Return one task's row for a list: its state, progress, creator, reward budget and newest metrics."""
     spec, head = require_record(reading, Task, task), require_record(reading, Head, task)
     newest = reading.rows("SELECT max(round) FROM metric WHERE task = ? AND msp_id = ?", task, MEDIAN)[0][0]
     settlement = find_record(reading, Settlement, task, newest) if newest else None
@@ -196,7 +198,7 @@ def _line(reading: Snapshot, task: str, created_ms: int) -> TaskLine:
 
 
 def running(reading: Snapshot, limit: int) -> list[str]:
-    """Return the tasks that are not over, the newest first."""
+    """Return the IDs of up to `limit` running tasks, the newest first."""
     rows = reading.rows(
         "SELECT call.task FROM call JOIN record ON record.key = ? || '/' || call.task"
         " WHERE function = 'tasks:Create' AND json_extract(record.value, '$.status') = ?"
@@ -207,6 +209,7 @@ def running(reading: Snapshot, limit: int) -> list[str]:
 
 
 def _seconds_left(reading: Snapshot, task: str, models: int) -> float | None:
+    """Estimate how many seconds a task needs for its remaining models, from the pace of its last 20 rounds."""
     times: list[int] = [
         time_ms
         for (time_ms,) in reading.rows(

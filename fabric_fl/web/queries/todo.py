@@ -17,7 +17,7 @@ __all__ = ["Duty", "Step", "command_line", "duties", "steps"]
 
 
 def steps(reading: Snapshot, caller: Caller) -> tuple[Step, ...]:
-    """Return the recommended next steps, each with its actor, reason and command."""
+    """Return what organisations should do next on the network, each step with who acts, why, and the command."""
 
     def quiet_s(task: str) -> float | None:
         ((last,),) = reading.rows(  # of the newest round: a task may have thousands
@@ -30,7 +30,7 @@ def steps(reading: Snapshot, caller: Caller) -> tuple[Step, ...]:
 
 
 def duties(reading: Snapshot, caller: Caller) -> tuple[Duty, ...]:
-    """Return what the caller's organisation is to do: first what a person decides."""
+    """Return the pending actions of the caller's organisation, beginning with those that need a person's decision."""
     ledger, me = mirrored_ledger(reading, caller), caller.msp_id
     declined = {(decline.task, decline.participant) for decline in ledger.records(Decline)}
     actions = actions_to_offer(ledger.todo(), me, who_left(ledger), declined)

@@ -52,7 +52,7 @@ class FormFields:
         self._fields = fields
 
     def text(self, name: str) -> str:
-        """Return a field that must be filled in.
+        """Return the text of a required form field, without surrounding spaces.
 
         Raises:
             FabricFLError: The field is empty.
@@ -64,7 +64,7 @@ class FormFields:
         return text
 
     def verbatim(self, name: str) -> str:
-        """Return a field with the spaces around it, for a text that must equal one on the ledger."""
+        """Return a form field without stripping spaces, for a text that must exactly equal one on the ledger."""
         return self._fields.get(name, "")
 
     def optional(self, name: str) -> str | None:
@@ -98,11 +98,11 @@ class FormFields:
         return text.upper()
 
     def several(self, name: str) -> tuple[str, ...]:
-        """Return everything that was ticked, or is named with spaces between."""
+        """Return the values of a form field with several values: ticked checkboxes, or words separated by spaces."""
         return tuple(self._fields.get(name, "").split())
 
     def ticked(self, name: str) -> bool:
-        """Return whether a box was ticked."""
+        """Return whether the checkbox with this name was ticked."""
         return bool(self._fields.get(name))
 
 
@@ -147,7 +147,7 @@ def members_of(organisation: Organisation, *, signs: bool = True) -> Members:
 
 
 def _admit(members: Members, who: str, words: str, *, inside: bool) -> ActionResult[Motion]:
-    """Agree that a newcomer joins.
+    """Vote to admit a new organisation, if the user has confirmed that its six verification words match.
 
     Args:
         members: Manages the network's membership.
@@ -172,32 +172,34 @@ def _admit(members: Members, who: str, words: str, *, inside: bool) -> ActionRes
 
 
 def _dismiss(members: Members, who: str) -> ActionResult[Motion]:
-    """Vote to dismiss a member."""
+    """Vote to dismiss a member from the network, and return a message with the state of the vote."""
     motion = members.dismiss(who)
     rest = _vote_status(motion, members.question(who).needed)
     return ActionResult("Your organisation has agreed that " + called(who) + f" leaves the network. {rest}", motion)
 
 
 def _vote_status(motion: Motion, needed: int) -> str:
+    """Return a sentence that says that a motion is carried, or how many of the needed votes it has."""
     if motion.carried:
         return "That was enough: the rest happens automatically."
     return f"{len(motion.votes)} of {needed} have agreed."
 
 
 def _leave(own: Organisation) -> ActionResult[Participant]:
-    """End the participation for good, and ask the others to take the organisation off the channel."""
+    """Withdraw this organisation from the consortium permanently, and vote for its removal from the channel."""
     if own.members is not None:
         own.members.leave()
     return actions.withdraw(own.connected.ledger, own.connected.msp_id, own.private, OWN_STORE)
 
 
-def _wallet(own: Organisation) -> Wallet:
+def _wallet_of(own: Organisation) -> Wallet:
+    """Return the `Wallet` through which an organisation spends its tokens."""
     return Wallet(own.connected.ledger, own.connected.msp_id)
 
 
 _TRADING: Mapping[str, Callable[[Organisation, FormFields], ActionResult[Any]]] = {
     "transfer": lambda own, form: trading.transfer(
-        _wallet(own), form.text("to"), form.number("amount"), form.text("request_id")
+        _wallet_of(own), form.text("to"), form.number("amount"), form.text("request_id")
     ),
     "publish_prices": lambda own, form: trading.publish_prices(
         own.connected.ledger,
@@ -206,7 +208,7 @@ _TRADING: Mapping[str, Callable[[Organisation, FormFields], ActionResult[Any]]] 
         form.text("request_id"),
     ),
     "place_order": lambda own, form: trading.place_order(
-        _wallet(own),
+        _wallet_of(own),
         form.text("provider"),
         form.text("service"),
         form.number("quantity"),
@@ -219,7 +221,7 @@ _TRADING: Mapping[str, Callable[[Organisation, FormFields], ActionResult[Any]]] 
         own.connected.ledger, form.text("buyer"), form.text("order")
     ),
     "make_offer": lambda own, form: trading.make_offer(
-        _wallet(own),
+        _wallet_of(own),
         form.number("amount"),
         to_minor_units(form.text("price"), form.currency("currency")),
         form.currency("currency"),
@@ -328,7 +330,7 @@ class Outcomes:
         self._lock = threading.Lock()
 
     def keep(self, done: ActionResult[Any]) -> str:
-        """Store an outcome, and return the random key by which the next page finds it."""
+        """Store an action's result as a flash message, and return the random key by which the next page finds it."""
         key = secrets.token_urlsafe(12)
         with self._lock:
             self._kept[key] = done
@@ -337,12 +339,15 @@ class Outcomes:
         return key
 
     def of(self, request: Request) -> ActionResult[Any] | None:
-        """Return the outcome named by the request's `done` parameter; None if there is none, or it was evicted."""
+        """Return the flash message whose key is the request's `done` parameter; None if it is unknown or evicted."""
         return self._kept.get(request.query_params.get("done", ""))
 
 
 def may_decide(request: Request, organisation: Organisation | None, decision: str) -> bool:
-    """Return whether the request's user can make a decision on this server."""
+    """Return whether the request's user has the role for a named action, such as "vote", and the server can sign it.
+
+    Taking part in a task needs only the role of data manager.
+    """
     if decision == _PART:
         return DATA_MANAGER in request_roles(request)
     known = DECISIONS.get(decision)
@@ -368,11 +373,11 @@ class Buttons:
         self._users = users
 
     def routes(self) -> list[Route]:
-        """Return a route for each decision."""
+        """Return a POST route /decide/NAME for each action that a button can trigger, such as voting or paying."""
         return [self.route(f"/decide/{name}", decision) for name, decision in DECISIONS.items()]
 
     def route(self, path: str, decision: Decision, *, signs: bool = True) -> Route:
-        """Return the POST route of one decision.
+        """Return a POST route that checks the user's role, performs one button's action, logs it and redirects.
 
         Args:
             path: The route's path.
@@ -402,7 +407,7 @@ class Buttons:
 
 
 def _return_url(page: str, outcome_key: str) -> str:
-    """Return the local URL of the form's page, with the key of the outcome to show there."""
+    """Return the local URL to redirect to after a form, with the key of its flash message as the parameter `done`."""
     parts = urlsplit(page)
     path = "/" + parts.path.lstrip("/\\")  # always a local path, which prevents an open redirect
     query = [(name, value) for name, value in parse_qsl(parts.query) if name != "done"]

@@ -46,13 +46,13 @@ class Contact:
 
 
 def agreement_of(task: Task) -> Agreement:
-    """Return what the organisations of a task agreed to."""
+    """Return a task's trainers, its plan in sentences, and its specification, for display on its page."""
     terms = terms_of(task.data)
     return Agreement(task.trainers, () if terms is None or terms.plan is None else plan_clauses(task), task.to_json())
 
 
 def contacts(ledger: FLLedger, msp_ids: Iterable[str]) -> tuple[Contact, ...]:
-    """Return whom to call in each of these organisations."""
+    """Return the contact details that each of these organisations has published on the ledger."""
     published = {participant.msp_id: participant.contact for participant in ledger.participants()}
     texts = {msp_id: published.get(msp_id) or "" for msp_id in msp_ids}
     return tuple(Contact(msp_id, text, next(iter(_EMAIL.findall(text)), "")) for msp_id, text in texts.items())

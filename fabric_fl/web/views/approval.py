@@ -109,13 +109,13 @@ def approval_routes(
             has_ended=service.has_ended(task),
             is_decided=approval_request is not None
             and (approvals.is_decided(approval_request) or approvals.consent_to(approval_request).allows),
-            changes=_changes(approval_request, before),
+            changes=_changes_since_approval(approval_request, before),
             before=before,
             is_approver=APPROVER in request_roles(request),
             objection=None
             if approval_request is None
             else approvals.objection(approval_request, who.actor, _login_method(who)),
-            signing=_signing(authenticator, who, approval_request),
+            signing=_passkey_challenges(authenticator, who, approval_request),
         )
         return pages.show(request, shown)
 
@@ -173,11 +173,15 @@ def render_for_paper(approval_request: ApprovalRequest) -> str:
 
 
 def _login_method(who: Person) -> str:
+    """Return how a user has logged in, with a passkey or a certificate, in the words that a decision records."""
     return BY_PASSKEY if who.id else BY_CERTIFICATE
 
 
-def _changes(approval_request: ApprovalRequest | None, before: Decision | None) -> tuple[str, ...]:
-    """Return what a newer export of the table changes, if plan and column matching are still those approved."""
+def _changes_since_approval(approval_request: ApprovalRequest | None, before: Decision | None) -> tuple[str, ...]:
+    """Return sentences on how a newly requested table differs from the last approved one.
+
+    The result is empty unless the plan and the column mapping are still those that were approved.
+    """
     if approval_request is None or before is None or before.asked.digest == approval_request.digest:
         return ()
     old, new = before.asked.basis, approval_request.basis
@@ -188,7 +192,10 @@ def _changes(approval_request: ApprovalRequest | None, before: Decision | None) 
     )
 
 
-def _signing(authenticator: Authenticator, who: Person, approval_request: ApprovalRequest | None) -> PasskeyChallenges:
+def _passkey_challenges(
+    authenticator: Authenticator, who: Person, approval_request: ApprovalRequest | None
+) -> PasskeyChallenges:
+    """Return the WebAuthn challenges with which a user's passkey can sign an approval; empty without a passkey."""
     if not who.id or approval_request is None:
         return PasskeyChallenges()
     number = authenticator.approval_nonce()

@@ -82,10 +82,11 @@ class Recomputations:
         self._found: dict[str, Recomputation] = {}
 
     def of(self, task: str) -> Recomputation | None:
+        """Return the progress of a task's latest recomputation of rounds; None if there has been none."""
         return self._found.get(task)
 
     def start(self, task: str, number: int | None, rounds: int) -> None:
-        """Start a recomputation, unless the same one is already running.
+        """Start recomputing one or all rounds of a task in a background thread, unless that is already running.
 
         Raises:
             FabricFLError: A different recomputation is running.
@@ -102,25 +103,27 @@ class Recomputations:
                 del self._found[next(iter(self._found))]
             self._found[task] = Recomputation(task, number, rounds)
         self._begun()
-        threading.Thread(target=self._run, args=(task, number), name="proof", daemon=True).start()
+        threading.Thread(target=self._recompute_rounds, args=(task, number), name="proof", daemon=True).start()
 
-    def _run(self, task: str, number: int | None) -> None:
+    def _recompute_rounds(self, task: str, number: int | None) -> None:
+        """Recompute one or all rounds of a task, and record each round's result, or the error, for the page."""
         problem = ""
         try:
             for round_ in self._organisation.recompute(task, number):
-                self._put(task, done=(*self._found[task].done, round_))
+                self._update_progress(task, done=(*self._found[task].done, round_))
         except Exception as error:  # noqa: BLE001 -- shown on the page
             _log.warning("%s cannot be recomputed", task, exc_info=not isinstance(error, FabricFLError))
             problem = str(error)
-        self._put(task, running=False, problem=problem)
+        self._update_progress(task, running=False, problem=problem)
 
-    def _put(self, task: str, **changes: Any) -> None:
+    def _update_progress(self, task: str, **changes: Any) -> None:
+        """Change fields of a task's recomputation, and notify the open pages."""
         self._found[task] = replace(self._found[task], **changes)
         self._changed()
 
 
 def proof_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
-    """Return the routes that show and start a recomputation, and that download the export."""
+    """Return the routes that audit a task by recomputing its rounds, and that download its export for an auditor."""
     recomputations = Recomputations(
         organisation, service.changes.notify, lambda: service.changes.notify(immediately=True)
     )

@@ -66,7 +66,7 @@ class RiskCalculator:
 
 
 def risk_calculator(ledger: FLLedger, task: Task, model: Model, blob: ModelBlob) -> RiskCalculator:
-    """Return the calculator that a committed model makes.
+    """Build the calculator that predicts one person's outcome with a committed model, with its warnings.
 
     Args:
         ledger: The ledger, or a copy of it.
@@ -96,7 +96,7 @@ def risk_calculator(ledger: FLLedger, task: Task, model: Model, blob: ModelBlob)
 
 
 def current_calculator(ledger: FLLedger, organisation: Organisation, task: Task) -> RiskCalculator:
-    """Return the calculator of the model that people should use.
+    """Build the risk calculator for a task's recommended model: the best one, or else the newest.
 
     Raises:
         StudyError: There is none (FL-CALCULATOR); the message says why.
@@ -122,7 +122,7 @@ class CalculatorPage(NonRefreshingPage):
 
 
 def calculator_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
-    """Return the page with a task's calculator, and the file."""
+    """Return the routes that show a task's risk calculator, and that download it as a standalone HTML file."""
 
     def made(snapshot: Snapshot, name: str) -> RiskCalculator:
         ledger = mirrored_ledger(snapshot)

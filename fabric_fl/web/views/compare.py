@@ -36,7 +36,7 @@ class ComparePage(Page):
 
 
 def compare_page(view: View, names: Sequence[str]) -> ComparePage:
-    """Return the comparison of training tasks, by their IDs.
+    """Return the page that compares the metric curves and the settings of the training tasks with these IDs.
 
     Raises:
         LedgerRefused: One of them does not exist.
@@ -54,30 +54,32 @@ def compare_page(view: View, names: Sequence[str]) -> ComparePage:
     return ComparePage(
         tasks=tuple(summary(view, name) for name in names),
         plots=tuple(comparison_plots({name: measurements(view.snapshot, name) for name in names})),
-        differences=_differences([dict(_settings(task.to_json())) for task in tasks]),
+        differences=_differing_settings([dict(_flatten_settings(task.to_json())) for task in tasks]),
     )
 
 
-def _settings(record: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+def _flatten_settings(record: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
     """Yield each field of a record under its dotted name, such as `training.learning_rate`."""
     for name, value in record.items():
         if isinstance(value, Mapping):
-            yield from _settings(value, f"{prefix}{name}.")
+            yield from _flatten_settings(value, f"{prefix}{name}.")
         else:
             yield f"{prefix}{name}", value
 
 
-def _differences(tasks: Sequence[Mapping[str, Any]]) -> dict[str, tuple[str, ...]]:
+def _differing_settings(tasks: Sequence[Mapping[str, Any]]) -> dict[str, tuple[str, ...]]:
+    """Return, for each setting in which some tasks differ, its value in each task as text."""
     differences = {}
     for name in sorted({name for task in tasks for name in task} - {"id"}):
         values = [task.get(name) for task in tasks]
         variants = [value for index, value in enumerate(values) if value not in values[:index]]
         if len(variants) > 1:
-            differences[name] = tuple(_text(value, variants.index(value) + 1) for value in values)
+            differences[name] = tuple(_format_setting(value, variants.index(value) + 1) for value in values)
     return differences
 
 
-def _text(value: Any, variant: int) -> str:
+def _format_setting(value: Any, variant: int) -> str:
+    """Format a task's setting for a table cell; a value that is too long is shown as "variant N"."""
     if value is None:
         return NOTHING
     if isinstance(value, list | tuple):

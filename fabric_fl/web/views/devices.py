@@ -56,16 +56,20 @@ class DevicesPage(Page):
 
 
 def device_route(pages: Pages, organisation: Organisation) -> Route:
-    """Return the route /devices. It is not cached, because devices' contacts do not change the ledger."""
+    """Return the route /devices, which lists the organisation's training devices and their state.
+
+    It is not cached, because a device's contact does not change the ledger.
+    """
 
     def show(request: Request) -> Response:
-        return pages.show(request, _page(organisation.devices(), time.time()))
+        return pages.show(request, _devices_page(organisation.devices(), time.time()))
 
     return Route("/devices", show)
 
 
-def _page(registered: Devices, now: float) -> DevicesPage:
-    devices, last = [_shown(device, now) for device in registered.all], registered.last
+def _devices_page(registered: Devices, now: float) -> DevicesPage:
+    """Build the page that lists the organisation's devices, beginning with those that have a problem or are silent."""
+    devices, last = [_device_row(device, now) for device in registered.all], registered.last
     needy = sorted((device for device in devices if device.state != "ready"), key=lambda device: device.state)
     return DevicesPage(
         devices=[*needy, *(device for device in devices if device.state == "ready")][:_SHOWN],
@@ -78,7 +82,8 @@ def _page(registered: Devices, now: float) -> DevicesPage:
     )
 
 
-def _shown(device: Device, now: float) -> ShownDevice:
+def _device_row(device: Device, now: float) -> ShownDevice:
+    """Return a device's row for the list: its state (ready, silent or problem), last contact and share of the data."""
     state = "silent" if device.silent(now) else "problem" if device.problem else "ready"
     remedy = REMEDIES.get(device.problem or "", "")
     called = ago(device.seen, now)

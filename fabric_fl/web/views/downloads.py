@@ -27,7 +27,7 @@ from fl_chaincode.records import Participant, Settlement, Task
 
 
 def pay_tables(service: Service) -> list[Route]:
-    """Return the addresses of a task's scores and payments as CSV and as a workbook."""
+    """Return the routes that download a task's scores and payments as CSV and as an Excel workbook."""
 
     def rows(task: str) -> Iterator[list[tuple[object, ...]]]:
         with service.snapshot() as snapshot:
@@ -37,7 +37,13 @@ def pay_tables(service: Service) -> list[Route]:
             for settled in records_under(snapshot, Settlement, task):
                 scores = {who: work.mark for who, work in scores_of_round(record, settled).items()}
                 yield [
-                    (settled.round, who, names.get(who, ""), _decimal(scores.get(who)), settled.payments.get(who, 0))
+                    (
+                        settled.round,
+                        who,
+                        names.get(who, ""),
+                        _score_as_decimal(scores.get(who)),
+                        settled.payments.get(who, 0),
+                    )
                     for who in sorted({*scores, *settled.payments})
                 ]
 
@@ -61,12 +67,13 @@ def pay_tables(service: Service) -> list[Route]:
     return [Route("/tasks/{task}/pay.csv", as_csv), Route("/tasks/{task}/pay.xlsx", as_workbook)]
 
 
-def _decimal(score: int | None) -> Decimal | str:
+def _score_as_decimal(score: int | None) -> Decimal | str:
+    """Convert a score in millionths to a `Decimal` for a spreadsheet; "" for None."""
     return "" if score is None else Decimal(score).scaleb(-6)
 
 
 def model_route(service: Service, organisation: Organisation) -> Route:
-    """Return the address of a task's best model; the newest where nobody has measured a loss."""
+    """Return the route that downloads a task's best model, or its newest if no loss was measured."""
 
     def model(name: str) -> Response:
         with service.snapshot() as snapshot:
@@ -83,7 +90,7 @@ def model_route(service: Service, organisation: Organisation) -> Route:
 
 
 def paper_route(organisation: Organisation) -> Route:
-    """Return the address of the files that `fabric-fl paper` writes, as one ZIP file."""
+    """Return the route that downloads an analysis's manuscript, tables and figures as one ZIP file."""
 
     def download(request: Request) -> Response:
         name, own = request.path_params["task"], organisation.connected

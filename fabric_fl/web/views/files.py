@@ -18,7 +18,10 @@ _STATUS = {"FL-FILE-SIZE": 413, "FL-FILE-BUSY": 409, "FL-FILE-FULL": 507}
 
 
 def files_route(workspace: Workspace) -> Route:
-    """Return the route that receives tables. The middleware has already checked session and CSRF token."""
+    """Return the route `PUT /files`, which streams a user's table into the workspace.
+
+    The middleware has already checked the session and the CSRF token.
+    """
     files = TableStore(workspace)
 
     async def take(request: Request) -> Response:

@@ -92,7 +92,7 @@ class ClosingReport:
 
     @property
     def pictures(self) -> Pictures | None:
-        """Return the tables and pictures of an analysis, as its page has them; None for other kinds."""
+        """The tables and charts of an analysis's result; None if the task is not an analysis."""
         if self.table is None:
             return None
         return pictures(analysis_in(self.task), self.table, self.answer or Headline(""), self.curves)
@@ -108,7 +108,7 @@ class ClosingReport:
         return sum(payment.total for payment in self.payments.values())
 
     def to_html(self, command: str) -> str:
-        """Return the report as one page that needs nothing else and prints well.
+        """Return the report as a self-contained, printable HTML page.
 
         For an analysis, it embeds the committed totals, from which the browser recomputes the result.
 
@@ -174,7 +174,7 @@ def closing_report(
     findings: Findings | None = None,
     measured: Mapping[int, RoundMetrics] | None = None,
 ) -> ClosingReport:
-    """Return the report of a task, for the command and for the page.
+    """Build a task's final report from the ledger: its question, result, contributions, payments and warnings.
 
     Args:
         ledger: The ledger, or a copy of it.
@@ -226,8 +226,8 @@ def closing_report(
         table=table,
         own=own,
         benefit=benefit.title if benefit else why_no_benefit(ledger, record),
-        began=_day(began_ms),
-        ended=_day(ended_ms),
+        began=_utc_date_from_ms(began_ms),
+        ended=_utc_date_from_ms(ended_ms),
         revoked=tuple(named(warning, names, ids=False) for warning in warnings_about(ledger, task)),
         sums=None if table is None or model is None else _committed_sums(record, model, table),
         curves=curves,
@@ -239,7 +239,7 @@ def closing_report(
 
 
 def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> CommittedTotals | None:
-    """Return what a browser needs to recompute an analysis from its newest model; None if it cannot."""
+    """Return an analysis's model bytes and metadata, from which a browser can recompute its results; else None."""
     from fabric_fl.aggregation import encode
     from fabric_fl.analyses.browser_data import recomputation_metadata
     from fabric_fl.analyses.jobs.model_kind import committed_numbers, study_of
@@ -250,5 +250,5 @@ def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> CommittedTota
     return None if study is None else CommittedTotals(encode(blob), study)
 
 
-def _day(time_ms: int | None) -> datetime.date | None:
+def _utc_date_from_ms(time_ms: int | None) -> datetime.date | None:
     return None if time_ms is None else datetime.datetime.fromtimestamp(time_ms / 1000, datetime.UTC).date()

@@ -1,4 +1,4 @@
-"""The home page: training tasks if there are any, what waits for the reader, tokens, and questions about tables."""
+"""The home page: recent training tasks, the user's pending actions, the token balance, and the latest analyses."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ class HomePage(Page):
 def home_route(
     service: Service, pages: Pages, organisation: Organisation, workspace: Workspace | None, jobs: JobStore | None
 ) -> Route:
-    """Return the address of the first page. It leads the administrator of a new organisation to the first start."""
+    """Return the route of the home page. It redirects a new organisation's administrator to the set-up page."""
     me = service.caller.msp_id
 
     def is_for_reader(request: Request, step: Step, own: OwnWork) -> bool:
@@ -142,16 +142,16 @@ def home_route(
         )
         can_start = workspace is not None and is_administered and UserStore(workspace).is_new
         with service.snapshot() as snapshot:
-            if is_administered and organisation.signs and _is_beginning(snapshot, me, has_people=not can_start):
+            if is_administered and organisation.signs and _needs_first_setup(snapshot, me, has_people=not can_start):
                 return RedirectResponse("/start", 303)
             it = queries.overview(snapshot, service.caller, service.following, service.findings)
             steps, own = queries.steps(snapshot, service.caller), own_work(workspace, jobs)
             mine = [step for step in steps if me in step.who and is_for_reader(request, step, own)]
-            questions = {step.task: _question(snapshot, step.task) for step in mine if step.task}
+            questions = {step.task: _question_text(snapshot, step.task) for step in mine if step.task}
             view, trained = View(snapshot, service.caller, pages.results, roles, own), training_tasks(snapshot)
-            analyses = [task for task in it.tasks if task.id not in trained and _asks(snapshot, task.id)]
+            analyses = [task for task in it.tasks if task.id not in trained and _is_not_follow_up(snapshot, task.id)]
             page = HomePage(
-                trainings=[_card(view, name) for name in trained[:_SHOWN]],
+                trainings=[_training_card(view, name) for name in trained[:_SHOWN]],
                 more_trainings=len(trained[_SHOWN:]),
                 balance=view.ledger.balance(me),
                 payments=latest_payments(snapshot, me, _SHOWN),
@@ -163,10 +163,12 @@ def home_route(
                 mine=sorted(mine, key=lambda step: not step.must),
                 questions={task: question for task, question in questions.items() if question != task},
                 newcomers=newcomers(snapshot, organisation) if ADMINISTRATOR in roles else Newcomers((), {}),
-                to_approve=_waiting(approver, snapshot) if approver else [],
-                refusals=[] if workspace is None or who is None else _refusals(workspace, snapshot, it, who.actor),
-                running=[(task, _question(snapshot, task.id)) for task in analyses[:_SHOWN]],
-                newest=_newest(snapshot, pages, trained),
+                to_approve=_pending_approval_requests(approver, snapshot) if approver else [],
+                refusals=[]
+                if workspace is None or who is None
+                else _declined_requests(workspace, snapshot, it, who.actor),
+                running=[(task, _question_text(snapshot, task.id)) for task in analyses[:_SHOWN]],
+                newest=_latest_result(snapshot, pages, trained),
                 notices=UserStore(approver).notices() if approver else [],
                 ending=Approvals(approver).ending_proposed_by() if approver else None,
             )
@@ -175,15 +177,16 @@ def home_route(
     return Route("/", show)
 
 
-def _card(view: View, name: str) -> TrainingCard:
+def _training_card(view: View, name: str) -> TrainingCard:
+    """Return the home page's card for a training task: its summary, ranked contributions and bad updates."""
     scored = queries.recent_contributions(view.snapshot, name)
     values = [(who, total.contribution) for who, total in scored.totals.items() if total.contribution is not None]
     ranked = dict(sorted(values, key=lambda item: -item[1]))
     return TrainingCard(summary(view, name), ranked, scored.unscored, recent_findings(view.snapshot, name))
 
 
-def _is_beginning(snapshot: Snapshot, me: str, *, has_people: bool) -> bool:
-    """Return whether an organisation has no name yet, or has neither people nor a part in any task."""
+def _needs_first_setup(snapshot: Snapshot, me: str, *, has_people: bool) -> bool:
+    """Return whether an organisation has not registered, or has neither set up its users nor any part in a task."""
     if find_record(snapshot, Participant, me) is None:
         return True
     return not has_people and not any(
@@ -192,19 +195,19 @@ def _is_beginning(snapshot: Snapshot, me: str, *, has_people: bool) -> bool:
 
 
 def _unsent_drafts(workspace: Workspace, who: Actor) -> list[Draft]:
-    """Return up to three of a user's unsent questions."""
+    """Return up to three draft questions that a user has begun and not yet sent to the other organisations."""
     return [draft for draft in Drafts(workspace).all() if draft.owner.is_same(who) and not draft.task][:3]
 
 
-def _waiting(workspace: Workspace, snapshot: Snapshot) -> list[approvals.ApprovalRequest]:
-    """Return the requests for approval whose question is still open."""
+def _pending_approval_requests(workspace: Workspace, snapshot: Snapshot) -> list[approvals.ApprovalRequest]:
+    """Return the approval requests that await a decision, for questions that have not ended."""
     return [
         request for request in Approvals(workspace).pending_requests() if not queries.has_ended(snapshot, request.task)
     ]
 
 
-def _refusals(workspace: Workspace, snapshot: Snapshot, it: queries.Overview, who: Actor) -> list[Decision]:
-    """Return colleagues' decisions to decline a user's requests, for questions that are still open."""
+def _declined_requests(workspace: Workspace, snapshot: Snapshot, it: queries.Overview, who: Actor) -> list[Decision]:
+    """Return the decisions in which a colleague has declined this user's approval request for a running task."""
     running = {queries.counts_for(snapshot, task.id) or task.id for task in it.tasks}
     decided = Approvals(workspace)
     refusals = filter(None, map(decided.refusal, sorted(running)))
@@ -212,20 +215,20 @@ def _refusals(workspace: Workspace, snapshot: Snapshot, it: queries.Overview, wh
     return [no for no in latest if no.asked.involves(who) and no.who != who.name]
 
 
-def _asks(snapshot: Snapshot, task: str) -> bool:
-    """Return whether a task is a question's own, and not a follow-up such as its benefit or curves."""
+def _is_not_follow_up(snapshot: Snapshot, task: str) -> bool:
+    """Return whether a task is a main task or its initial counts, and not a follow-up such as survival curves."""
     return not follows_result(require_record(snapshot, Task, task))
 
 
-def _question(snapshot: Snapshot, task: str) -> str:
-    """Return a task's question in words, also during the initial counts; its name if it has no plan."""
+def _question_text(snapshot: Snapshot, task: str) -> str:
+    """Return the question that a task's plan asks, in words; the task's name if it has no plan."""
     question = Question.of(mirrored_ledger(snapshot), task)
     terms = terms_of(question.current.data) if question.exists else None
     return question.name if terms is None or terms.plan is None else terms.plan.question
 
 
-def _newest(snapshot: Snapshot, pages: Pages, trained: Sequence[str]) -> QuestionResult | None:
-    """Return the newest question that has a valid result, and is none of these training tasks."""
+def _latest_result(snapshot: Snapshot, pages: Pages, trained: Sequence[str]) -> QuestionResult | None:
+    """Return the newest ended question that has a valid result, except the tasks in `trained`; None without one."""
     ledger = mirrored_ledger(snapshot)
     validities = Validities(ledger)
     for line in queries.as_people_see(snapshot, queries.task_list(snapshot, limit=_TASKS_SEARCHED).tasks):
@@ -233,5 +236,5 @@ def _newest(snapshot: Snapshot, pages: Pages, trained: Sequence[str]) -> Questio
         if head is not None and head.j and validities.of(Question.of(ledger, line.id)).is_valid:
             answer = pages.headline(snapshot, line.id)
             if answer is not None:
-                return QuestionResult(line.id, _question(snapshot, line.id), answer)
+                return QuestionResult(line.id, _question_text(snapshot, line.id), answer)
     return None

@@ -1,4 +1,4 @@
-"""`/members/invite` and `/members/asks/…`: one file invites a new organisation, and each member says yes or no.
+"""Pages on which an administrator invites a new organisation, and members vote on its request to join.
 
 `fabric_fl.network` performs the membership changes, through the `Members` protocol of `backend`.
 """
@@ -55,7 +55,7 @@ class JoinRequestPage(NonRefreshingPage):
     """The organisation concerned, and the votes so far."""
 
 
-async def _sent(request: Request) -> dict[str, str]:
+async def _posted_form_fields(request: Request) -> dict[str, str]:
     fields = parse_qs((await request.body()).decode("utf-8", "replace"), max_num_fields=10)
     return {name: values[0] for name, values in fields.items()}
 
@@ -78,7 +78,7 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
         return JoinRequestPage(it=members_of(organisation, signs=False).question(request.path_params["who"]))
 
     async def invite(request: Request) -> Response:
-        sent = await _sent(request)
+        sent = await _posted_form_fields(request)
         guest = sent.get("guest", "").strip()
         members = members_of(organisation)
         task = sent.get("task", "")
@@ -94,7 +94,7 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
         return Response(invitation.to_bytes(), media_type="application/octet-stream", headers=headers)
 
     async def take(request: Request) -> Response:
-        content = (await _sent(request)).get("content", "")
+        content = (await _posted_form_fields(request)).get("content", "")
         question = await run_in_threadpool(members_of(organisation).receive_request, content[:_MAX_REQUEST_BYTES])
         return RedirectResponse(f"/members/asks/{quote(question.motion_id)}", 303)
 

@@ -70,7 +70,7 @@ def data_routes(
     workspace: Workspace | None,
     jobs: JobStore | None = None,
 ) -> list[Route]:
-    """Return the routes of the page, and of its buttons that declare or delete a table, or erase a patient."""
+    """Return the routes of the page /data, and of its buttons that declare or delete a table, or erase a patient."""
     me = service.caller.msp_id
     files = None if workspace is None else TableStore(workspace)
 
@@ -159,7 +159,7 @@ def data_routes(
 
 
 def _disclosure_times(snapshot: Snapshot, me: str) -> Mapping[tuple[str, str], Span]:
-    """Return the times of the organisation's first and last disclosing call, by task and function."""
+    """Return when the organisation first and last sent data-derived values, by task and contract function."""
     query = "SELECT task, function, min(time_ms), max(time_ms) FROM call WHERE msp_id = ? GROUP BY task, function"
     disclosing = {function for functions in CALLS.values() for function in functions}
     return {

@@ -114,7 +114,10 @@ class LeavePage(Page):
 
 
 def newcomers(snapshot: Snapshot, organisation: Organisation) -> Newcomers:
-    """Return who asks to join. If the ledger cannot be reached, open votes name them by their MSP IDs only."""
+    """Return the organisations that ask to join: requests without a vote yet, and names for those being voted on.
+
+    The result is empty if the server cannot sign, or the ledger cannot be reached.
+    """
     motions, members = [*records_under(snapshot, Motion)], organisation.members
     voted = [each.request_id for each in motions if each.kind == ADMIT and each.votes and not each.carried]
     with suppress(FabricFLError):
@@ -125,7 +128,7 @@ def newcomers(snapshot: Snapshot, organisation: Organisation) -> Newcomers:
 
 
 def member_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
-    """Return the page of all members, also under its earlier address, and the one on which an organisation leaves."""
+    """Return the routes of the list of members, of each member's page, and of the page for leaving the consortium."""
     me = service.caller.msp_id
 
     def members(snapshot: Snapshot, _: Request) -> Page:
@@ -135,13 +138,13 @@ def member_routes(service: Service, pages: Pages, organisation: Organisation) ->
             it=it,
             own=own,
             newcomers=newcomers(snapshot, organisation),
-            votes=[_vote(motion, me, it.majority) for motion in it.motions],
+            votes=[_open_vote(motion, me, it.majority) for motion in it.motions],
             may_vote=own is not None and own.member and own.status == ACTIVE,
         )
 
     def member(snapshot: Snapshot, request: Request) -> Page:
         it = queries.member(snapshot, request.path_params["msp_id"])
-        return MemberPage(it=it, proposals=() if it.msp_id == me else tuple(_proposals(it)))
+        return MemberPage(it=it, proposals=() if it.msp_id == me else tuple(_possible_motions(it)))
 
     def leave(snapshot: Snapshot, _: Request) -> Page:
         ledger = mirrored_ledger(snapshot, service.caller)
@@ -164,8 +167,8 @@ def member_routes(service: Service, pages: Pages, organisation: Organisation) ->
     ]
 
 
-def _vote(motion: dict[str, Any], me: str, majority: int) -> OpenVote:
-    """Return an open motion as a question, with the buttons to vote or to withdraw the vote."""
+def _open_vote(motion: dict[str, Any], me: str, majority: int) -> OpenVote:
+    """Describe an open motion for the members page: its question, its votes, and buttons to vote or retract."""
     kind, subject, request = motion["kind"], motion["subject"], motion["request_id"]
     against = motion.get("against", ())
     command, buttons = vote(kind, subject, request)
@@ -182,8 +185,8 @@ def _vote(motion: dict[str, Any], me: str, majority: int) -> OpenVote:
     )
 
 
-def _proposals(member: queries.Member) -> Iterator[tuple[str, Button]]:
-    """Yield what the others can be asked to vote on about an organisation, with the button that begins the vote."""
+def _possible_motions(member: queries.Member) -> Iterator[tuple[str, Button]]:
+    """Yield each motion that can be proposed about an organisation, such as to suspend it, with its button."""
     if member.status == WITHDRAWN:
         return
     kinds = [REMOVE if member.member else ADD]

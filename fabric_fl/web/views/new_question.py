@@ -1,4 +1,4 @@
-"""`/ask`: an analyst adds a table, completes a question about it, and sends its plan to other organisations."""
+"""`/ask`: pages on which an analyst adds a table, drafts an analysis of it, and invites other organisations to it."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ def ask_routes(
     workspace: Workspace,
     job_services: JobServices | None = None,
 ) -> list[Route]:
-    """Return the routes on which a question is drafted and sent.
+    """Return the routes under /ask, on which an analyst drafts an analysis and sends it to other organisations.
 
     Args:
         service: Shared state, with the copy of the ledger.
@@ -159,46 +159,49 @@ class _QuestionHandlers:
         self._read = AsyncLRUCache(_CACHE_SIZE)
 
     def start(self, request: Request) -> Response:
-        """Show the field for a table."""
+        """Show the first page of a new or corrected question, on which the analyst chooses a table file."""
         replaces = request.query_params.get("replaces", "")
-        earlier = queries.question(self._to_correct(replaces)[1]) if replaces else ""
+        earlier = queries.question(self._task_to_correct(replaces)[1]) if replaces else ""
         return self._pages.show(request, BeginPage(replaces=replaces, earlier=earlier))
 
     async def begin(self, request: Request) -> Response:
-        """Begin a question about a table that has arrived. A correction begins as the earlier question."""
+        """Create a draft question for the table that was just added, and redirect to its form.
+
+        A correction starts with the answers and the organisations of the question that it replaces.
+        """
         who, replaces = logged_in(request).actor, request.query_params.get("replaces", "")
         file = self._files.of(who, form(await request.body()).get("file", ""))
-        initial, invited = self._initial_form(replaces), self._to_correct(replaces)[0].trainers if replaces else ()
+        initial, invited = self._initial_form(replaces), self._task_to_correct(replaces)[0].trainers if replaces else ()
         draft = self._drafts.create(file.id, file.name, who, initial)
         self._drafts.save(replace(draft, asked=tuple(invited)))
         return RedirectResponse(f"/ask/{draft.id}", 303)
 
     async def show(self, request: Request) -> Response:
-        """Show the question with its blanks, and the columns as they were understood."""
+        """Show the form of a draft question, with the table's columns as they were interpreted."""
         draft = self._own_draft(request)
         if draft.task:
             return RedirectResponse(f"/tasks/{draft.task}", 303)
-        understood, problem = await self._try_understanding(draft)
+        understood, problem = await self._try_interpret_draft(draft)
         is_missing = "missing" in request.query_params
         page = AskPage(draft=draft, understood=understood, problem=problem, is_missing=is_missing)
         return await run_in_threadpool(self._pages.show, request, page)
 
     async def save(self, request: Request) -> Response:
-        """Store the analyst's answers in the draft."""
+        """Save the posted form in the analyst's draft question, and redirect to the form or on to the plan."""
         fields = form(await request.body())
-        shown = (await self._try_understanding(self._own_draft(request)))[0]
+        shown = (await self._try_interpret_draft(self._own_draft(request)))[0]
         draft = self._own_draft(request)  # another form may have been stored meanwhile
         if not draft.task:
             self._drafts.save(replace(draft, said=draft.said.with_form(fields, shown.form if shown else draft.said)))
         return RedirectResponse(f"/ask/{draft.id}{'/plan' if fields.get('next') else ''}", 303)
 
     async def change_file(self, request: Request) -> Response:
-        """Put another table in the place of a question's. The answers stay if it has the same headers."""
+        """Replace a draft question's table. The form's answers are kept if the new table has the same headers."""
         old = self._own_draft(request)
         file = self._files.of(old.owner, form(await request.body()).get("file", ""))
         if not old.task and file.id != old.file:
             new = replace(old, file=file.id, name=file.name)
-            before, after = (await self._try_understanding(old))[0], (await self._try_understanding(new))[0]
+            before, after = (await self._try_interpret_draft(old))[0], (await self._try_interpret_draft(new))[0]
             if before is None or after is None or before.look.headers != after.look.headers:
                 new = replace(new, said=self._initial_form(old.said.replaces))
             self._drafts.save(new)
@@ -206,22 +209,22 @@ class _QuestionHandlers:
         return RedirectResponse(f"/ask/{old.id}", 303)
 
     async def plan(self, request: Request) -> Response:
-        """Show the plan in sentences, whom to ask, and what would stop the question later."""
+        """Show a draft's analysis plan for review, with the organisations to invite and any error from a dry run."""
         draft = self._own_draft(request)
-        understood = None if draft.task else (await self._try_understanding(draft))[0]
+        understood = None if draft.task else (await self._try_interpret_draft(draft))[0]
         if understood is None or not understood.schema:
             return RedirectResponse(f"/ask/{draft.id}?missing", 303)
         with self._service.snapshot() as snapshot:
             known = [each for each in queries.members(snapshot).participants if each.status == ACTIVE]
         draft = self._with_defaults(draft, [participant.msp_id for participant in known])
-        made, verdict = await self._checked(draft, understood)
-        record, replaces = self._record(made), draft.said.replaces
+        made, verdict = await self._build_and_dry_run(draft, understood)
+        record, replaces = self._as_task_record(made), draft.said.replaces
         page = PlanPage(
             draft=draft,
             participants=known,
             lacking=max(0, MIN_GROUP_SIZE - max(1, len(known))),
             sentences=plan_clauses(record),
-            dropped=dropped_clauses(self._to_correct(replaces)[0], record) if replaces else (),
+            dropped=dropped_clauses(self._task_to_correct(replaces)[0], record) if replaces else (),
             leaving=disclosed_by_plan(DataSpec.from_text(made.spec["data"])),
             verdict=verdict,
             file=str(self._drafts.folder(draft.id) / "task.yaml"),
@@ -229,44 +232,47 @@ class _QuestionHandlers:
         return await run_in_threadpool(self._pages.show, request, page)
 
     async def sent(self, request: Request) -> Response:
-        """Store the invited organisations, last day and message, and send the question if Send was pressed."""
+        """Save a draft's invited organisations, deadline and message, and create its task if Send was pressed."""
         draft, fields = self._own_draft(request), form(await request.body())
         invited = tuple(name.removeprefix("ask:") for name in fields if name.startswith("ask:"))
         own = self._service.caller.msp_id
         draft = replace(
             draft,
             asked=(own, *(msp_id for msp_id in invited if msp_id != own)),
-            until=_day(fields.get("until", "")),
+            until=_iso_date_or_empty(fields.get("until", "")),
             message=fields.get("message", "").replace("\r\n", "\n").strip()[:2000],
         )
         self._drafts.save(draft)
         if not fields.get("send"):
             return RedirectResponse(f"/ask/{draft.id}/plan", 303)
-        task = draft.task or await self._send(draft)  # the button may be pressed twice
+        task = draft.task or await self._check_and_send(draft)  # the button may be pressed twice
         goes_on = self._job_services is not None and DATA_MANAGER in request_roles(request)  # with the same table
         return RedirectResponse(f"/tasks/{task}{'/part' if goes_on else ''}", 303)
 
     async def forget(self, request: Request) -> Response:
-        """Delete an unsent question and its table."""
+        """Delete a draft question that has not been sent, and its table."""
         draft = self._own_draft(request)
         if not draft.task:
             self._files.delete(draft.file)
             self._drafts.delete(draft.id)
         return RedirectResponse("/", 303)
 
-    async def _send(self, draft: Draft) -> str:
-        """Send a question if nothing would stop it later; return the name by which people know it."""
+    async def _check_and_send(self, draft: Draft) -> str:
+        """Check a draft question with a dry run, create its task on the ledger, and return the question's name."""
         require_signing(self._organisation)
-        understood = await self._understand(draft)
+        understood = await self._interpret_draft(draft)
         if not understood.schema:
             raise FabricFLError("the question has changed, and needs an answer", remedy="Go back to the question.")
-        made, verdict = await self._checked(draft, understood)
+        made, verdict = await self._build_and_dry_run(draft, understood)
         if not verdict.accepted:
             raise FabricFLError(verdict.message, code=verdict.code, remedy=verdict.remedy)
-        return await run_in_threadpool(self._create, draft, made, understood.reading)
+        return await run_in_threadpool(self._create_task, draft, made, understood.reading)
 
-    def _create(self, draft: Draft, made: TaskDraft, reading: ReadingOptions) -> str:
-        """Create the task, or the one with its initial counts."""
+    def _create_task(self, draft: Draft, made: TaskDraft, reading: ReadingOptions) -> str:
+        """Create a draft's task, or first that of its initial counts, on the ledger, and return the question's name.
+
+        The analyst's table and its parsing options are saved as the organisation's choice for taking part.
+        """
         # stored first, so that `resume_sent_questions` can resume after a crash
         self._drafts.save(replace(draft, task=made.spec["id"]))
         try:
@@ -280,11 +286,11 @@ class _QuestionHandlers:
         return name_of(task)
 
     def _own_draft(self, request: Request) -> Draft:
-        """Return the question that an address names, only to the analyst who writes it."""
+        """Return the draft question whose ID is in the request's URL; raise unless the logged-in user wrote it."""
         return self._drafts.of(logged_in(request).actor, request.path_params["draft"])
 
-    def _to_correct(self, name: str) -> tuple[Task, DataSpec]:
-        """Return a question that this organisation can correct.
+    def _task_to_correct(self, name: str) -> tuple[Task, DataSpec]:
+        """Return the task and data specification of an earlier question that this organisation wants to replace.
 
         Raises:
             FabricFLError: There is no such question, or another organisation has asked it.
@@ -298,10 +304,12 @@ class _QuestionHandlers:
         return task, terms
 
     def _initial_form(self, replaces: str) -> QuestionForm:
-        initial = QuestionForm.correcting(replaces, self._to_correct(replaces)[1]) if replaces else QuestionForm()
+        """Return the starting values of a question's form: blank, or those of the question that it `replaces`."""
+        initial = QuestionForm.correcting(replaces, self._task_to_correct(replaces)[1]) if replaces else QuestionForm()
         return replace(initial, reading=ReadingOptions(missing=self._choices.missing_words))
 
-    async def _understand(self, draft: Draft) -> InterpretedQuestion:
+    async def _interpret_draft(self, draft: Draft) -> InterpretedQuestion:
+        """Read a draft's table in a subprocess, and return the schema and question that follow from its form."""
         file, history = self._files.find(draft.file), None
         if self._job_services is not None:
             with self._service.snapshot() as snapshot:
@@ -310,20 +318,20 @@ class _QuestionHandlers:
         understood: InterpretedQuestion = await self._read.get((file.id, repr(draft.said), repr(history)), read)
         return understood
 
-    async def _try_understanding(self, draft: Draft) -> tuple[InterpretedQuestion | None, TableError | None]:
-        """Return how a question is understood, or why its table cannot be read."""
+    async def _try_interpret_draft(self, draft: Draft) -> tuple[InterpretedQuestion | None, TableError | None]:
+        """Return (the draft's table and form as interpreted, None), or (None, error) if the table cannot be read."""
         try:
-            return await self._understand(draft), None
+            return await self._interpret_draft(draft), None
         except TableError as error:
             return None, self._files.find(draft.file).page_error(error)
 
-    async def _checked(self, draft: Draft, understood: InterpretedQuestion) -> tuple[TaskDraft, Verdict]:
-        """Return the task, and whether the contract accepts it and the analyst's own table passes a dry run."""
+    async def _build_and_dry_run(self, draft: Draft, understood: InterpretedQuestion) -> tuple[TaskDraft, Verdict]:
+        """Build a draft question's task; return it with the verdict of dry runs on the contract and the local table."""
 
         def judged() -> tuple[TaskDraft, Verdict]:
             with self._service.snapshot() as snapshot:
                 made = self._task_draft(snapshot, draft, understood)
-                return made, self._verdict(snapshot, draft, made)
+                return made, self._dry_run_creation(snapshot, draft, made)
 
         made, verdict = await run_in_threadpool(judged)
         if not verdict.accepted or self._job_services is None:
@@ -332,7 +340,7 @@ class _QuestionHandlers:
         key = (draft.file, repr(draft.said), len(draft.asked), self._service.changes.number)
         try:
             await self._read.get(
-                key, partial(self._job_services.rehearse, self._record(made), file, understood.reading)
+                key, partial(self._job_services.rehearse, self._as_task_record(made), file, understood.reading)
             )
         except TableError as error:
             named = file.page_error(error)
@@ -340,7 +348,8 @@ class _QuestionHandlers:
             return made, Verdict(False, False, named.code, message, named.remedy)
         return made, verdict
 
-    def _record(self, made: TaskDraft) -> Task:
+    def _as_task_record(self, made: TaskDraft) -> Task:
+        """Return the `Task` record that a task draft would become, with this organisation as its creator."""
         return Task.from_json({**made.spec, "sponsor": self._service.caller.msp_id})
 
     def _with_defaults(self, draft: Draft, active: list[str]) -> Draft:
@@ -354,7 +363,7 @@ class _QuestionHandlers:
         return replace(draft, asked=invited, until=until)
 
     def _task_draft(self, snapshot: Snapshot, draft: Draft, understood: InterpretedQuestion) -> TaskDraft:
-        """Write the task's files, and read them as the command line does."""
+        """Write a draft question's task file and schema file, and parse them into a `TaskDraft`."""
 
         def is_taken(name: str) -> bool:
             return Question(mirrored_ledger(snapshot), name).exists
@@ -362,7 +371,8 @@ class _QuestionHandlers:
         text = task_file(understood, draft.asked, is_taken, until=draft.until, message=draft.message)
         return read_task_file(self._drafts.write_task(draft, text, understood.schema))
 
-    def _verdict(self, snapshot: Snapshot, draft: Draft, made: TaskDraft) -> Verdict:
+    def _dry_run_creation(self, snapshot: Snapshot, draft: Draft, made: TaskDraft) -> Verdict:
+        """Return whether a question's task could be created: it has enough trainers, and the contract accepts it."""
         if len(draft.asked) < MIN_GROUP_SIZE:
             few = f"only {in_words(len(draft.asked))} would take part, and each could work out another's totals"
             remedy = f"Choose at least {in_words(MIN_GROUP_SIZE)} organisations, including your own."
@@ -380,22 +390,22 @@ def resume_sent_questions(service: Service, workspace: Workspace, organisation: 
     """
     drafts = Drafts(workspace)
     for draft in drafts.all():
-        if draft.task and _is_missing(service, draft.task):
+        if draft.task and _is_task_still_to_create(service, draft.task):
             try:
                 organisation.create(read_task_file(drafts.folder(draft.id) / "task.yaml"))
             except FabricFLError as error:
                 logger.warning("%s is not created: %s", draft.task, error)
 
 
-def _is_missing(service: Service, task: str) -> bool:
-    """Return whether an open question still lacks its task, once the copy of the ledger is made."""
+def _is_task_still_to_create(service: Service, task: str) -> bool:
+    """Return whether a sent question has no main task yet and has not ended; wait until the ledger copy is ready."""
     while True:
         with suppress(CopyMissing), service.snapshot() as snapshot:
             return find_json(snapshot, Task, task) is None and not has_ended(snapshot, task)
         time.sleep(_POLL_SECONDS)
 
 
-def _day(text: str) -> str:
+def _iso_date_or_empty(text: str) -> str:
     """Return a date in ISO format; "" if the text is not a valid date."""
     try:
         return datetime.date.fromisoformat(text.strip()).isoformat()

@@ -85,11 +85,11 @@ class NewTaskPage(NonRefreshingPage):
 
 
 def creation_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
-    """Return the form, its files for the command line, and the address that creates a task."""
+    """Return the routes of the new-task form: show it, draft columns, download the task's files, and create it."""
 
     def draft(snapshot: Snapshot, sent: QueryParams, *, whole: bool) -> tuple[dict[str, Any], TaskDraft]:
         """Return the form's fields, filled in, and the task that they describe."""
-        filled = _filled(snapshot, sent)
+        filled = _form_values(snapshot, sent)
         if filled["table"] and not filled["columns"].strip():
             remedy = "Choose it under “Column to predict”."
             raise FabricFLError("the column to predict is missing", code="FL-TASK-FORM", remedy=remedy)
@@ -111,7 +111,7 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
                 verdict = dry_run(snapshot, service.caller, made.spec)
                 spec = {"stop": None, "purpose": None} | made.spec
             except FabricFLError as error:  # the model could not be built
-                filled, spec, problem = _filled(snapshot, sent), None, error
+                filled, spec, problem = _form_values(snapshot, sent), None, error
                 verdict = Verdict(False, False, error.code, error.message, error.remedy)
             listed = members(snapshot).participants
             page = NewTaskPage(
@@ -123,14 +123,14 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
                 started=bool(filled["id"]),
                 verdict=verdict,
                 spec=spec if verdict.accepted and problem is None else None,
-                may_create=_may_create(request, organisation),
+                may_create=_may_create_task(request, organisation),
             )
         return pages.show(request, page)
 
     def files(request: Request) -> Response:
         with service.snapshot() as snapshot:
             _, made = draft(snapshot, request.query_params, whole=True)
-            _refuse(dry_run(snapshot, service.caller, made.spec))
+            _raise_if_rejected(dry_run(snapshot, service.caller, made.spec))
         headers = {"Content-Disposition": f'attachment; filename="{made.spec["id"]}.zip"'}
         return Response(to_zip(made), media_type="application/zip", headers=headers)
 
@@ -142,7 +142,7 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
         def created() -> Task:
             with service.snapshot() as snapshot:
                 _, made = draft(snapshot, sent, whole=True)
-                _refuse(dry_run(snapshot, service.caller, made.spec))
+                _raise_if_rejected(dry_run(snapshot, service.caller, made.spec))
             task = organisation.create(made)
             service.await_copy(task)
             return task
@@ -157,17 +157,19 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
     ]
 
 
-def _may_create(request: Request, organisation: Organisation) -> bool:
+def _may_create_task(request: Request, organisation: Organisation) -> bool:
+    """Return whether the request's user is an analyst, and this server can sign for the organisation."""
     return organisation.signs and ANALYST in request_roles(request)
 
 
-def _refuse(verdict: Verdict) -> None:
+def _raise_if_rejected(verdict: Verdict) -> None:
+    """Raise the error of a dry run of creating a task, if the task was rejected."""
     if not verdict.accepted:
         raise FabricFLError(verdict.message, code=verdict.code, remedy=verdict.remedy)
 
 
-def _filled(snapshot: Snapshot, sent: QueryParams) -> dict[str, Any]:
-    """Return every field of the form: the value that was sent, or else the template's."""
+def _form_values(snapshot: Snapshot, sent: QueryParams) -> dict[str, Any]:
+    """Return all values of the new-task form: those submitted, or else those of the copied task or the defaults."""
     template = sent.get("template", TABLE)
     like = find_json(snapshot, Task, template) if template not in (TABLE, IMAGES) else None
     active = [
@@ -191,15 +193,18 @@ def _filled(snapshot: Snapshot, sent: QueryParams) -> dict[str, Any]:
     elif like is None and len(active) >= MIN_GROUP_SIZE:
         fields["groups"] = "1"
     fields |= given
-    fields |= _masking(sent.get("updates"), fields["groups"].strip(), fields["parts"].strip())
+    fields |= _masking_fields(sent.get("updates"), fields["groups"].strip(), fields["parts"].strip())
     trainers, validators = len(fields["trainers"]), len(fields["validators"])
     together = trainers if fields["groups"] else min(2, trainers)
     numbers = {"q": validators // 2 + 1, "k": trainers, "min_updates": together}
     return {**{name: str(number) for name, number in numbers.items()}, **fields}
 
 
-def _masking(choice: str | None, groups: str, parts: str) -> dict[str, str]:
-    """Return the fields about masks. A request without the choice means what its other fields or the template say."""
+def _masking_fields(choice: str | None, groups: str, parts: str) -> dict[str, str]:
+    """Translate the form's choice of masked, grouped or scored updates into the fields `groups` and `parts`.
+
+    Without a choice, it is inferred from those two fields.
+    """
     is_one = parts in ("", "1")
     if choice == _MASKED:
         return {"updates": choice, "groups": "1", "parts": "1"}

@@ -31,45 +31,57 @@ class Invited(Protocol):
     """The fields of an invitation that the page shows."""
 
     @property
-    def guest(self) -> str: ...
+    def guest(self) -> str:
+        """The name of the organisation that is invited to join the network."""
+        ...
 
     @property
-    def host(self) -> str: ...
+    def host(self) -> str:
+        """The name of the member that has sent the invitation."""
+        ...
 
     @property
-    def contact(self) -> str: ...
+    def contact(self) -> str:
+        """The contact details of the member that has sent the invitation."""
+        ...
 
     @property
-    def model(self) -> str: ...
+    def model(self) -> str:
+        """A model that the invited organisation can try on its own data, in base64; "" if there is none."""
+        ...
 
 
 class Joining(Protocol):
     """The state of a newcomer's joining, and the actions that the page offers."""
 
     @property
-    def invitation(self) -> Invited | None: ...
+    def invitation(self) -> Invited | None:
+        """The invitation to join the network; None until the user has added its file."""
+        ...
 
     @property
     def needs(self) -> Sequence[str]:
-        """Return which of `host` and `blobs` the newcomer must name."""
+        """Which addresses the joining organisation must enter: `host` for its machine, `blobs` for its blob store."""
         ...
 
     @property
     def words(self) -> Sequence[str]:
-        """Return the six words; none before it has asked."""
+        """Six words derived from the request to join, to compare with a member by phone; empty before the request."""
         ...
 
     @property
     def state(self) -> str:
-        """Return new, invited, preparing, asked or member."""
+        """How far the organisation is with joining the network: new, invited, preparing, asked or member."""
         ...
 
     @property
-    def problem(self) -> str: ...
+    def problem(self) -> str:
+        """The message of an error that occurred while joining the network; "" if there was none."""
+        ...
 
     @property
     def sent(self) -> bool:
-        """Return whether the member's page has the request already."""
+        """Whether the request to join has already been delivered to the inviting member's web interface."""
         ...
 
     @property
@@ -78,11 +90,11 @@ class Joining(Protocol):
         ...
 
     def take(self, content: str) -> None:
-        """Take an invitation."""
+        """Check and save the content of an invitation file."""
         ...
 
     def tried(self, table: Path) -> str:
-        """Return how well the invitation's model does on a table."""
+        """Evaluate the model in the invitation on a local table, and return the result as text."""
         ...
 
     def ask(self, name: str, contact: str, host: str, blobs: str) -> None:
@@ -90,7 +102,7 @@ class Joining(Protocol):
         ...
 
     def request(self) -> bytes:
-        """Return the file for the member who has invited."""
+        """Return the content of the request-to-join file, which is sent to the inviting member."""
         ...
 
 
@@ -109,7 +121,7 @@ class NewcomerPage(NonRefreshingPage):
 
 
 def create_join_app(joining: Joining, token: str) -> Starlette:
-    """Return the page, at `/join/WORD`."""
+    """Return the Starlette application that guides an invited organisation through joining, at `/join/TOKEN`."""
     page = f"/join/{token}"
     templates = environment()
 

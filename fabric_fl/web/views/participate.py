@@ -1,4 +1,4 @@
-"""`/tasks/TASK/part`: a data manager matches a table to a question, and the organisation then takes part."""
+"""`/tasks/TASK/part`: the page on which a data manager maps a table's columns to a task, and starts its job."""
 
 from __future__ import annotations
 
@@ -87,12 +87,12 @@ class JobServices:
 
     @property
     def needs_approval(self) -> bool:
-        """Whether taking part needs an approval. The setting is read again each time, because it can change."""
+        """Whether the organisation needs an approval to join a task. It is read from participant.json each time."""
         is_there = (self.workspace.profile / "participant.json").exists()
         return approval_needed(self.workspace.profile) if is_there else self.settings.approval
 
     def stop(self, task: str, *, unapproved: bool = False) -> None:
-        """End a participation for good, and delete its copy of the table.
+        """Stop the organisation's job for a task permanently, and delete the stored table that it used.
 
         Args:
             task: The task's ID.
@@ -105,7 +105,7 @@ class JobServices:
         with suppress(JobError) if unapproved else nullcontext():
             self.jobs.end(task)
         if desired is not None and desired.file:
-            self._release(task, desired.file)
+            self._delete_table_if_unused(task, desired.file)
 
     def forget_ended(self, has_ended: Callable[[str], bool]) -> None:
         """Delete the tables and drafts of questions that have ended, with or without a result."""
@@ -117,14 +117,14 @@ class JobServices:
                 self.stop(desired.task)
         for task, choice in self.choices.with_tables().items():
             if has_ended(task):
-                self._release(task, choice.file)
+                self._delete_table_if_unused(task, choice.file)
         drafts = Drafts(self.workspace)
         for draft in drafts.all():
-            if draft.task and has_ended(draft.task) and self._release(draft.task, draft.file):
+            if draft.task and has_ended(draft.task) and self._delete_table_if_unused(draft.task, draft.file):
                 drafts.delete(draft.id)
 
-    def _release(self, task: str, file: str) -> bool:
-        """Delete a question's table unless a participation still reads it. Return whether it is deleted."""
+    def _delete_table_if_unused(self, task: str, file: str) -> bool:
+        """Delete a task's stored table unless an unfinished job still reads it, and return whether it was deleted."""
         if self.jobs.is_table_in_use(file):
             return False
         self.tables.delete(file)
@@ -133,7 +133,7 @@ class JobServices:
         return True
 
     def consent(self, task: str) -> Consent:
-        """Return whether the organisation may take part with what it last asked an approver about."""
+        """Return whether the organisation may join a task with the table and plan of its latest approval request."""
         request = self.approvals.latest_request(task)
         return self.approvals.consent(
             task,
@@ -142,12 +142,12 @@ class JobServices:
         )
 
     def rehearse(self, task: Task, file: StoredTable, reading: ReadingOptions) -> tuple[str, ...]:
-        """Run the organisation's own part without sending anything. Return what it should know before it joins.
+        """Dry-run a task on a stored table without sending anything, and return warnings to read before joining.
 
         Raises:
             TableError: `participant run` would stop with this error.
         """
-        preview = _examined(task, self.run_inputs(task.to_json(), TABLE, file, reading)).preview
+        preview = _examine_in_subprocess(task, self.run_inputs(task.to_json(), TABLE, file, reading)).preview
         if preview is not None and preview.obstacle is not None:
             message, code, remedy = preview.obstacle
             raise TableError(message, code=code, remedy=remedy)
@@ -156,7 +156,7 @@ class JobServices:
     def run_inputs(
         self, task: Mapping[str, Any], brings: str, file: StoredTable | None, reading: ReadingOptions
     ) -> RunInputs:
-        """Return the data and settings with which the organisation would take part, for dry run, approval and job."""
+        """Return the data file, holdout and parsing options with which the organisation would run a task."""
         if file is None or brings == NOTHING:
             return RunInputs(self.settings)
         holdout: Path | float | None = None
@@ -167,12 +167,22 @@ class JobServices:
         return RunInputs(self.settings, file.path, holdout, reading, is_log=brings == LOG)
 
     def begin(self, ledger: FLLedger, task: str, inputs: RunInputs, file: StoredTable | None, by: Actor) -> None:
-        """Have the supervisor start a job. The job waits if an approval is needed, or if an approver has declined."""
+        """Have the supervisor start `participant run` for a task, and request an approval first if one is needed.
+
+        The job waits for that approval. A new one is also requested if an approver has declined before.
+        """
         require_open(ledger, task)
         if self.needs_approval or self.consent(task).answer is Answer.NO:
             hands = (*([file.owner] if file else []), *self.choices.of(task).hands)
             request_approval(
-                self.workspace, ledger, task, inputs, by, file.name if file else "", contributors=hands, read=_examined
+                self.workspace,
+                ledger,
+                task,
+                inputs,
+                by,
+                file.name if file else "",
+                contributors=hands,
+                read=_examine_in_subprocess,
             )
         words = [] if inputs.data is None else ["--log" if inputs.is_log else "--data", str(inputs.data)]
         words += [] if inputs.holdout is None else ["--holdout", str(inputs.holdout)]
@@ -181,7 +191,8 @@ class JobServices:
         self.supervisor.wake()
 
 
-def _examined(task: Task, inputs: RunInputs) -> Examination:
+def _examine_in_subprocess(task: Task, inputs: RunInputs) -> Examination:
+    """Dry-run a task on the local data in a subprocess, and return the disclosure preview and approval digests."""
     return run_in_subprocess(
         examine, task, inputs, seconds=seconds_for(inputs.data.stat().st_size if inputs.data else 0)
     )
@@ -288,7 +299,7 @@ class PartPage(Page):
 
 
 def part_routes(service: Service, pages: Pages, organisation: Organisation, job_services: JobServices) -> list[Route]:
-    """Return the page on which a data manager takes part, and what its buttons call."""
+    """Return the routes on which a data manager adds a table to a task, starts or stops its job, or declines it."""
     me = service.caller.msp_id
     looked = AsyncLRUCache(16)
 
@@ -347,7 +358,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, job_
         choice, state = job_services.choices.of(task), job_services.jobs.state(task)
         file, table, problem = (None, None, None) if state is not None or has_ended else await seen(invited, choice)
         warnings, obstacle = await rehearsed(invited, file, table)
-        approval = _approval(job_services, task, record)
+        approval = _approval_status(job_services, task, record)
         steps = [_FILE, *[_COLUMNS] * (invited.brings == TABLE), *[_APPROVAL] * (approval is not None), _RUNS]
         page = PartPage(
             live=state is not None,
@@ -368,7 +379,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, job_
             brings=invited.brings,
             command=run_command(record.to_json(), me),
             steps=steps,
-            step=_step(state, table, approval),
+            step=_current_step(state, table, approval),
             state=state,
             approval=approval,
             is_approved=job_services.approvals.current_approval(task) is not None,
@@ -451,8 +462,11 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, job_
     ]
 
 
-def _approval(job_services: JobServices, task: str, record: Task) -> Approval | None:
-    """Return how far the approval of a question is; None if the organisation needs none."""
+def _approval_status(job_services: JobServices, task: str, record: Task) -> Approval | None:
+    """Return the state of a task's approval for its page: the request, possible approvers and any refusal.
+
+    Return None if the organisation needs no approval, and no approver has declined.
+    """
     consent, approvals = job_services.consent(task), job_services.approvals
     if not job_services.needs_approval and consent.answer is not Answer.NO:
         return None
@@ -465,8 +479,8 @@ def _approval(job_services: JobServices, task: str, record: Task) -> Approval | 
     return Approval(request, approvals.approvers(request), is_outdated, is_outdated or not consent.allows, refusal)
 
 
-def _step(state: JobState | None, table: TablePreview | None, approval: Approval | None) -> str:
-    """Return the step that is open. Nothing runs while an approval is lacking."""
+def _current_step(state: JobState | None, table: TablePreview | None, approval: Approval | None) -> str:
+    """Return the step of joining a task that the page highlights: file, columns, approval or running."""
     if state is None:
         return _COLUMNS if table else _FILE
     is_stopped = (

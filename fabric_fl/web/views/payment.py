@@ -1,4 +1,4 @@
-"""`/tasks/TASK/pay/ORGANISATION`: why an organisation was paid what it was, and one row for each round."""
+"""`/tasks/TASK/pay/ORGANISATION`: the page that explains an organisation's payment in a task, round by round."""
 
 from __future__ import annotations
 
@@ -64,7 +64,9 @@ class PaymentPage(Page):
 
 
 def payment_page(snapshot: Snapshot, caller: Caller, name: str, msp_id: str, before: int | None = None) -> PaymentPage:
-    """Return the page of a payment, with the newest settled rounds or the newest before the round `before`.
+    """Return the page that explains one organisation's payment in a task, with a row for each settled round.
+
+    It shows the newest rounds, or the newest before the round `before`.
 
     Raises:
         LedgerRefused: There is no such task or organisation.
@@ -80,15 +82,18 @@ def payment_page(snapshot: Snapshot, caller: Caller, name: str, msp_id: str, bef
     return PaymentPage(
         task=name,
         msp_id=msp_id,
-        reason=tuple(_reason(task, share, ledger.head(name).j, scored, findings)),
-        rows=tuple(_rows(task, msp_id, earlier[-_ROUNDS:]))[::-1],
+        reason=tuple(_payment_explanation(task, share, ledger.head(name).j, scored, findings)),
+        rows=tuple(_payment_rows(task, msp_id, earlier[-_ROUNDS:]))[::-1],
         older=earlier[-_ROUNDS].round if len(earlier) > _ROUNDS else None,
         has_calculation=bool(settled) and task.scoring.rule != "none",
         lines=queries.explained(snapshot, caller, name, msp_id),
     )
 
 
-def _reason(task: Task, share: Share, models: int, scored: Contributions, findings: Findings) -> Iterator[str]:
+def _payment_explanation(
+    task: Task, share: Share, models: int, scored: Contributions, findings: Findings
+) -> Iterator[str]:
+    """Yield up to three sentences that say what an organisation was paid in a task, and why."""
     who = called(share.msp_id)
     if not task.budget:
         yield who + " was paid nothing, because this task has no reward budget."
@@ -105,15 +110,15 @@ def _reason(task: Task, share: Share, models: int, scored: Contributions, findin
     if not share.selected:
         yield "It was not selected to train." if share.msp_id in task.trainers else "It does not train in this task."
         return
-    yield _contribution(task, share.msp_id, scored, findings)
+    yield _contribution_sentence(task, share.msp_id, scored, findings)
     lost = [f"{count} {what}" for count, what in ((share.refused, "rejected"), (share.missed, "missed")) if count]
     if share.accepted < models or lost:
         why = f" ({', '.join(lost)})" if lost else ""
         yield f"Its updates are in {share.accepted} of {models} model{'s' * (models != 1)}{why}."
 
 
-def _contribution(task: Task, msp_id: str, scored: Contributions, findings: Findings) -> str:
-    """Return one sentence about what the others found an organisation's updates to be worth."""
+def _contribution_sentence(task: Task, msp_id: str, scored: Contributions, findings: Findings) -> str:
+    """Return a sentence with an organisation's contribution score in a task, or with the reason why it has none."""
     value = scored.totals[msp_id].contribution
     if value is None:
         return scored.unscored or "None of its updates has been scored."
@@ -127,7 +132,8 @@ def _contribution(task: Task, msp_id: str, scored: Contributions, findings: Find
     return f"{possessive} {contribution}, by the scores that the other organisations gave its updates."
 
 
-def _rows(task: Task, msp_id: str, rounds: list[ScoredRound]) -> Iterator[PaymentRow]:
+def _payment_rows(task: Task, msp_id: str, rounds: list[ScoredRound]) -> Iterator[PaymentRow]:
+    """Yield a row for each settled round, with one organisation's score, contribution and payment."""
     settlements = [scored.settlement for scored in rounds if scored.settlement is not None]
     curve = contributions(task, settlements).curves().get(msp_id, {}) if task.scoring.is_cumulative else {}
     for scored, settlement in zip(rounds, settlements, strict=True):

@@ -58,7 +58,7 @@ class SentPage(Page):
 
 
 def sent_page(view: View, question: Question) -> SentPage:
-    """Return the page of a question that has no result."""
+    """Return the page of a question that has no result yet: whom it waits for, and what the user can do."""
     line, me, task = view.line(question), view.caller.msp_id, question.current
     progress = line.progress
     steps = [step for step in queries.steps(view.snapshot, view.caller) if step.task == line.name and me in step.who]
@@ -74,14 +74,14 @@ def sent_page(view: View, question: Question) -> SentPage:
         errand=pending_action(view, line) if progress.is_open else None,
         steps=tuple(step for step in steps if step.buttons and not step.buttons[0].page),
         contacts=contacts(view.ledger, (who for who in progress.missing if who not in (me, *progress.declined))),
-        earlier_seconds=tuple(sorted(islice(_durations(view), _EARLIER))),
+        earlier_seconds=tuple(sorted(islice(_earlier_question_durations(view), _EARLIER))),
         command=run_command(task.to_json()),
         steer=task_controls(view.ledger, me, question),
     )
 
 
-def _durations(view: View) -> Iterator[float]:
-    """Yield how long each answered question took, the newest first. Only those that waited for tables count."""
+def _earlier_question_durations(view: View) -> Iterator[float]:
+    """Yield the seconds from asking to result of each finished question with initial counts, the newest first."""
     for earlier in questions(view.snapshot):
         if earlier.counts is not None and earlier.state == FINISHED:
             (created, _), (_, answered) = (

@@ -1,4 +1,4 @@
-"""What would leave an organisation for a task, on one page for its data protection officer."""
+"""Render an HTML page for a data protection officer that previews what the organisation would send for a task."""
 
 from __future__ import annotations
 
@@ -59,21 +59,21 @@ class Preview:
 
     @property
     def is_analysis(self) -> bool:
-        """Whether the task is an analysis, whose rounds only add up totals."""
+        """Whether the previewed task is a statistical analysis, or collects the initial counts for one."""
         return bool(kind_of(planned_kind(self.task)).results)
 
     @property
     def has_rounded_counts(self) -> bool:
-        """Whether its counts are randomly rounded to multiples of three."""
+        """Whether the initial counts that would be sent are randomly rounded to multiples of three."""
         if self.is_counting:
             return has_rounded_counts(self.task.id)
         return self.task.data is not None and has_rounded_counts(DataSpec.from_text(self.task.data).counted)
 
     def counted(self, column: Column) -> list[tuple[str, int]]:
-        """Return what others learn about a column, in words and numbers, without the counts that are 0."""
+        """Return the non-zero counts that would be sent for a column, each with the label of its bin or level."""
         missing, *value_counts = self.counts[column.name]
         if isinstance(column, Number):
-            names = [_cell(column, index) for index in range(CELLS)]
+            names = [_bin_label(column, index) for index in range(CELLS)]
         else:
             names = [*["rare ones together"] * column.joins_rare, *column.answers]
         return [
@@ -88,11 +88,12 @@ class Preview:
         return who_reads(self.task, self.organisation, self.known)
 
     def to_html(self) -> str:
-        """Return the page, which needs nothing else and prints well."""
+        """Return the disclosure preview as a self-contained, printable HTML page."""
         return environment().get_template("preview.html").render(it=replace(self, names=distinct(self.names)))
 
 
-def _cell(column: Number, index: int) -> str:
+def _bin_label(column: Number, index: int) -> str:
+    """Return the range of one histogram bin of a numeric column as text, such as "about 40 to 45 kg"."""
     low, high = Fraction(column.low), Fraction(column.high)
     start, end = (low + (high - low) * place / CELLS for place in (index, index + 1))
     unit = f" {column.unit}" if column.unit else ""

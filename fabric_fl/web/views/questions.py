@@ -1,4 +1,4 @@
-"""`/tasks`: all questions, each in one of four groups."""
+"""`/tasks`: the list of questions, grouped into waiting for the user, under way, answered, and no longer valid."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class QuestionsPage(Page):
 def questions_page(
     view: View, find: str = "", before: int | None = None, *, with_training: bool = True
 ) -> QuestionsPage:
-    """Return the open questions, and one page of those that have ended.
+    """Return the page that lists all open questions, and up to 25 of those that have ended.
 
     Args:
         view: What the reader sees.
@@ -92,15 +92,15 @@ def questions_page(
         if find.lower() not in f"{line.text} {line.patients} {line.name}".lower():
             continue
         if line.progress.is_open and line.validity.is_valid:
-            still_open += [_open(view, question, line)] if before is None else []
+            still_open += [_open_question_entry(view, question, line)] if before is None else []
         elif is_wanted:
             ended.append((number, question, line))
     shown = ended[:_PAGE]
-    valid = {question: line for _, question, line in shown if _is_answered(line)}
+    valid = {question: line for _, question, line in shown if _has_valid_result(line)}
     return QuestionsPage(
         yours=tuple(entry for entry in still_open if entry.errand),
         under_way=tuple(entry for entry in still_open if not entry.errand),
-        answered=_answered(view, valid),
+        answered=_answered_question_entries(view, valid),
         invalid=tuple(Entry(line) for _, question, line in shown if question not in valid),
         total=len(questions),
         find=find,
@@ -109,7 +109,7 @@ def questions_page(
 
 
 def pending_action(view: View, line: QuestionLine) -> PendingAction | None:
-    """Return what an open question needs from the reader; None if nothing."""
+    """Return what the user must do next for an open question, such as approve it or add a table; None if nothing."""
     name, me, own, progress = line.name, view.caller.msp_id, view.own, line.progress
     part, approval = f"/tasks/{name}/part", f"/tasks/{name}/approval"
     if name in own.to_approve:
@@ -126,7 +126,8 @@ def pending_action(view: View, line: QuestionLine) -> PendingAction | None:
     return None
 
 
-def _open(view: View, question: Question, line: QuestionLine) -> Entry:
+def _open_question_entry(view: View, question: Question, line: QuestionLine) -> Entry:
+    """Return the list entry of an open question, with the user's next action and any training progress."""
     needed, task = pending_action(view, line), question.task
     is_ours = line.validity.creator == view.caller.msp_id and ANALYST in view.roles
     if needed is None and is_ours and line.progress.stage == stages.STOPPED:
@@ -135,12 +136,16 @@ def _open(view: View, question: Question, line: QuestionLine) -> Entry:
     return Entry(line, errand=needed, models=(view.ledger.head(line.name).j, task.rounds) if task and trains else None)
 
 
-def _is_answered(line: QuestionLine) -> bool:
+def _has_valid_result(line: QuestionLine) -> bool:
+    """Return whether a question has ended with a result that was not withdrawn or replaced."""
     return line.progress.stage == stages.ANSWERED and line.validity.is_valid
 
 
-def _answered(view: View, lines: dict[Question, QuestionLine]) -> tuple[Entry, ...]:
-    """Return questions with their results. If a store fails, the list does not wait for it again and again."""
+def _answered_question_entries(view: View, lines: dict[Question, QuestionLine]) -> tuple[Entry, ...]:
+    """Return the list entries of answered questions, each with the first sentence of its result.
+
+    After one model cannot be fetched, the remaining results are left empty, so that the page does not wait again.
+    """
     entries, has_failed = [], False
     for question, line in lines.items():
         result = Result() if has_failed else view.results.of(view.snapshot, question, is_brief=True)

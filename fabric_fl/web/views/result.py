@@ -1,4 +1,4 @@
-"""The page of an analysis with a result: the result, its picture, who is in it, how sure it is, and what to do next."""
+"""The result page of a finished analysis: its headline, charts, participant flow, limitations and methods."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ class InvalidPage(Page):
 
 
 def answer_page(view: View, question: Question) -> AnswerPage:
-    """Return the page of an analysis that has ended with a model."""
+    """Return the result page of a finished analysis, with its headline, charts, limitations and methods."""
     ledger, task, organisation = view.ledger, question.current, view.results.organisation
     result, analysis = view.results.of(view.snapshot, question), analysis_in(task)
     report, headline = result.report, result.headline

@@ -1,4 +1,4 @@
-"""`/start`: three steps in which an administrator prepares the organisation for its first question."""
+"""`/start`: an administrator registers the organisation's name, invites colleagues, and sees who else has joined."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class StartPage(NonRefreshingPage):
 
 
 def start_routes(service: Service, pages: Pages, rules: AccessRules, workspace: Workspace) -> list[Route]:
-    """Return the page of the first start, and the address of its second step."""
+    """Return the routes that show a new organisation's set-up page, and that invite its first colleagues."""
     users, me = UserStore(workspace), service.caller.msp_id
 
     def show(
@@ -98,7 +98,7 @@ def start_routes(service: Service, pages: Pages, rules: AccessRules, workspace: 
     def let_in(form: Mapping[str, str], by: Actor, origin: str) -> dict[str, str]:
         """Let in the people that the form names, and return their links."""
         is_approved = form.get("approval") != "no"
-        invited = [users.invite(name, roles, by) for name, roles in _people(form, is_approved=is_approved)]
+        invited = [users.invite(name, roles, by) for name, roles in _people_from_form(form, is_approved=is_approved)]
         if is_approved:
             Approvals(workspace).require_approvals(by)
         users.mark_set_up()
@@ -120,8 +120,8 @@ def start_routes(service: Service, pages: Pages, rules: AccessRules, workspace: 
     ]
 
 
-def _people(form: Mapping[str, str], *, is_approved: bool) -> list[tuple[str, list[str]]]:
-    """Return each person that the form names, with their roles.
+def _people_from_form(form: Mapping[str, str], *, is_approved: bool) -> list[tuple[str, list[str]]]:
+    """Return the name and the roles of each colleague whom the set-up form invites.
 
     Raises:
         PeopleError: A name is invalid, or the approver is missing or is not a second person.

@@ -1,4 +1,4 @@
-"""What an organisation can change about a question: its end, who continues it, and who checks it."""
+"""Decide which controls a task's page offers: cancel, withdraw, continue as a new task, or elect validators."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class TaskControls:
 
 
 def task_controls(ledger: FLLedger, me: str, question: Question) -> TaskControls:
-    """Return what an organisation can change about a question."""
+    """Return which controls an organisation gets on a question's page: cancel, withdraw, continue, elect validators."""
     task = question.current
     status, kind, is_ours = ledger.status(task.id), kind_of(task.model.kind), task.sponsor == me
     has_result = question.task is not None and status.head.j > 0 and (status.finished or not kind.results)
@@ -68,7 +68,7 @@ def task_controls(ledger: FLLedger, me: str, question: Question) -> TaskControls
         is_masked=task.masking is not None,
         trainers=task.trainers,
         others=active,
-        checking=tuple(who for who in _members(ledger) if who in active) if elects and question.task else (),
+        checking=tuple(who for who in _voting_members(ledger) if who in active) if elects and question.task else (),
         checks=status.round.validators,
         q=status.round.q,
     )
@@ -80,7 +80,8 @@ def _can_continue(status: TaskStatus) -> bool:
     return kind.continues or bool(status.head.j and kind.results and task.adds_up and task.crossing is None)
 
 
-def _members(ledger: FLLedger) -> tuple[str, ...]:
+def _voting_members(ledger: FLLedger) -> tuple[str, ...]:
+    """Return the MSP IDs of the consortium's members; empty before the consortium is initialised."""
     try:
         return ledger.consortium().organisations
     except LedgerRefused:  # the consortium has not been initialised yet

@@ -1,4 +1,4 @@
-"""The pages behind a task's result: its data, rounds, payments and report."""
+"""The detail pages of a task: its data columns, rounds, payments and final report."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ class ReportPage(Page):
 
 
 def rounds_page(snapshot: Snapshot, caller: Caller, name: str, first: int | None = None) -> RoundsPage:
-    """Return the newest rounds of a task, or the newest before the round `first`.
+    """Return the page that lists a task's newest rounds, or the newest before the round `first`.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -156,17 +156,18 @@ def detail_routes(service: Service, pages: Pages) -> list[Route]:
         return HTMLResponse(text, headers={"Content-Disposition": f'attachment; filename="{task}-report.html"'})
 
     return [
-        pages.route("/tasks/{task}/data", _data),
+        pages.route("/tasks/{task}/data", _data_page),
         pages.route("/tasks/{task}/rounds", rounds),
-        pages.route("/tasks/{task}/rounds/{number:int}", _round),
-        pages.route("/tasks/{task}/pay", _pay),
+        pages.route("/tasks/{task}/rounds/{number:int}", _round_page),
+        pages.route("/tasks/{task}/pay", _payments_page),
         pages.route("/tasks/{task}/pay/{msp_id}", payment),
         pages.route("/tasks/{task}/report", report),
         Route("/tasks/{task}/report.html", report_file),
     ]
 
 
-def _data(snapshot: Snapshot, request: Request) -> Page:
+def _data_page(snapshot: Snapshot, request: Request) -> Page:
+    """Build the page that describes a task's columns, with their counts over all organisations."""
     question = Question(mirrored_ledger(snapshot), request.path_params["task"])
     terms = terms_of(question.current.data)
     if terms is None:
@@ -182,11 +183,13 @@ def _data(snapshot: Snapshot, request: Request) -> Page:
     )
 
 
-def _round(snapshot: Snapshot, request: Request) -> Page:
+def _round_page(snapshot: Snapshot, request: Request) -> Page:
+    """Build the page with the details of the round that the request's URL names."""
     return RoundPage(it=queries.round_report(snapshot, request.path_params["task"], request.path_params["number"]))
 
 
-def _pay(snapshot: Snapshot, request: Request) -> Page:
+def _payments_page(snapshot: Snapshot, request: Request) -> Page:
+    """Build the page with each organisation's contribution and payments in a task, in total and by round."""
     ledger, name = mirrored_ledger(snapshot), request.path_params["task"]
     pay = queries.pay(snapshot, name, paging_position(request), _PAID)
     totals = earnings(snapshot, ledger.task(name), pay)

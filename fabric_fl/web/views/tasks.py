@@ -1,4 +1,4 @@
-"""The lists of questions and of training tasks, and which page `/tasks/TASK` shows at each stage."""
+"""Routes for the lists of questions and training tasks, and for `/tasks/TASK`, whose page depends on its stage."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ QuestionPage = SentPage | AnswerPage | InvalidPage | TrainingPage | RoundsPage
 
 
 def question_page(view: View, name: str, *, as_it_was: bool = False, with_curves: bool = True) -> QuestionPage:
-    """Return the page of a question, or the rounds of a task that is one of its steps.
+    """Return the page for `/tasks/NAME` that fits its stage: pending, training, result, or invalid result.
+
+    A helper task, such as that of the initial counts, gets the list of its rounds.
 
     Args:
         view: What the reader sees.

@@ -1,4 +1,4 @@
-"""The forms with which an administrator uses the organisation's tokens: fill in, review, confirm.
+"""Forms with which an administrator transfers, spends or sells tokens, each with a review before it is confirmed.
 
 These pages only read. The button of a review calls the decision of the same name in `views.actions`. A review's
 address contains the ID of its request, so pressing twice, reloading or going back pays once.
@@ -95,26 +95,30 @@ class Trade:
     record: type[Record] | None = None
 
 
-def _tokens(amount: int) -> str:
+def _tokens_text(amount: int) -> str:
+    """Format an amount as "1 token" or "25 tokens"."""
     return "1 token" if amount == 1 else f"{thousands(amount)} tokens"
 
 
-def _positive(form: FormFields, name: str) -> int:
+def _positive_integer_field(form: FormFields, name: str) -> int:
+    """Return a form field as a whole number, and reject 0."""
     number = form.number(name)
     if not number:
         raise FabricFLError(f"the {name} is 0", code="FL-PAGE-FIELD", remedy="Enter at least 1.")
     return number
 
 
-def _transfer(ledger: FLLedger, _: str, form: FormFields) -> Review:
-    to, amount = ledger.participant(form.text("to")).msp_id, _positive(form, "amount")
-    question = f"Pay {_tokens(amount)} to " + called(to) + "?"
-    return Review(question, _FINAL, f"Pay {_tokens(amount)}", ("tokens", "transfer", to, amount), amount)
+def _review_transfer(ledger: FLLedger, _: str, form: FormFields) -> Review:
+    """Return the confirmation text for transferring tokens to another organisation."""
+    to, amount = ledger.participant(form.text("to")).msp_id, _positive_integer_field(form, "amount")
+    question = f"Pay {_tokens_text(amount)} to " + called(to) + "?"
+    return Review(question, _FINAL, f"Pay {_tokens_text(amount)}", ("tokens", "transfer", to, amount), amount)
 
 
-def _publish_prices(_: FLLedger, __: str, form: FormFields) -> Review:
+def _review_price_list(_: FLLedger, __: str, form: FormFields) -> Review:
+    """Return the confirmation text for publishing the organisation's prices for compute services."""
     entries, description = form.several("services"), form.optional("description") or ""
-    prices = [f"{_tokens(price)} for one {service}" for service, price in parse_prices(entries).items()]
+    prices = [f"{_tokens_text(price)} for one {service}" for service, price in parse_prices(entries).items()]
     return Review(
         f"Ask {listed(prices)}?",
         "This replaces your organisation's price list. Orders that have been placed keep their price.",
@@ -123,15 +127,16 @@ def _publish_prices(_: FLLedger, __: str, form: FormFields) -> Review:
     )
 
 
-def _place_order(ledger: FLLedger, _: str, form: FormFields) -> Review:
+def _review_new_order(ledger: FLLedger, _: str, form: FormFields) -> Review:
+    """Return the confirmation text for ordering a compute service, with its cost at the provider's listed price."""
     prices, service = ledger.prices(form.text("provider")), form.text("service")
-    quantity, job = _positive(form, "quantity"), form.text("job")
+    quantity, job = _positive_integer_field(form, "quantity"), form.text("job")
     if service not in prices.services:
         message = f"the provider no longer lists a price for {service}"
         raise FabricFLError(message, code="FL-PRICE-UNKNOWN", remedy="Choose a service on the page Tokens.")
     cost = quantity * prices.services[service]
     return Review(
-        f"Order {thousands(quantity)} {service} from " + called(prices.provider) + f" for {_tokens(cost)}?",
+        f"Order {thousands(quantity)} {service} from " + called(prices.provider) + f" for {_tokens_text(cost)}?",
         f"All members can read the job: “{job}”. The tokens are locked, and the provider gets them when you confirm "
         "that the job is done. Only the provider or a majority of the members can refund them.",
         "Place the order",
@@ -141,31 +146,38 @@ def _place_order(ledger: FLLedger, _: str, form: FormFields) -> Review:
     )
 
 
-def _confirm_order(ledger: FLLedger, me: str, form: FormFields) -> Review:
+def _review_order_payment(ledger: FLLedger, me: str, form: FormFields) -> Review:
+    """Return the confirmation text for paying the provider of a completed order of compute."""
     order = ledger.order(me, form.text("order"))
     return Review(
-        f"Pay {_tokens(order.amount)} to " + called(order.provider) + f" for {order.quantity} {order.service}?",
+        f"Pay {_tokens_text(order.amount)} to " + called(order.provider) + f" for {order.quantity} {order.service}?",
         f"You confirm that the job “{order.job}” is done. The provider gets the locked tokens. {_FINAL}",
-        f"Pay {_tokens(order.amount)}",
+        f"Pay {_tokens_text(order.amount)}",
         ("orders", "confirm", order.request_id),
     )
 
 
-def _refund_order(ledger: FLLedger, _: str, form: FormFields) -> Review:
+def _review_order_refund(ledger: FLLedger, _: str, form: FormFields) -> Review:
+    """Return the confirmation text for refunding an order of compute to its buyer."""
     order = ledger.order(form.text("buyer"), form.text("order"))
     return Review(
-        f"Return {_tokens(order.amount)} to " + called(order.buyer) + "?",
+        f"Return {_tokens_text(order.amount)} to " + called(order.buyer) + "?",
         f"Your organisation will not be paid for the job “{order.job}”. {_FINAL}",
         "Refund the order",
         ("orders", "refund", order.buyer, order.request_id),
     )
 
 
-def _make_offer(_: FLLedger, __: str, form: FormFields) -> Review:
-    amount, currency, terms = _positive(form, "amount"), form.currency("currency"), form.optional("terms") or ""
+def _review_new_offer(_: FLLedger, __: str, form: FormFields) -> Review:
+    """Return the confirmation text for offering tokens for sale for money."""
+    amount, currency, terms = (
+        _positive_integer_field(form, "amount"),
+        form.currency("currency"),
+        form.optional("terms") or "",
+    )
     price = to_minor_units(form.text("price"), currency)
     return Review(
-        f"Offer {_tokens(amount)} for {money(price, currency)} in total?",
+        f"Offer {_tokens_text(amount)} for {money(price, currency)} in total?",
         "The tokens are locked, and you can withdraw the offer until a member accepts it. The money is paid outside "
         "the ledger. The buyer gets the tokens when you confirm that it has arrived.",
         "Make the offer",
@@ -174,11 +186,14 @@ def _make_offer(_: FLLedger, __: str, form: FormFields) -> Review:
     )
 
 
-def _take_offer(ledger: FLLedger, _: str, form: FormFields) -> Review:
+def _review_offer_acceptance(ledger: FLLedger, _: str, form: FormFields) -> Review:
+    """Return the confirmation text for buying the tokens that another organisation offers."""
     offer, reference = ledger.offer(form.text("seller"), form.text("offer")), form.text("reference")
     terms = f" The seller's terms are: “{offer.terms}”." if offer.terms else ""
     return Review(
-        f"Buy {_tokens(offer.amount)} from " + called(offer.seller) + f" for {money(offer.price, offer.currency)}?",
+        f"Buy {_tokens_text(offer.amount)} from "
+        + called(offer.seller)
+        + f" for {money(offer.price, offer.currency)}?",
         f"Pay the money outside the ledger, under the reference “{reference}”.{terms} Your organisation gets the "
         "tokens when the seller confirms that the money has arrived.",
         "Accept the offer",
@@ -186,33 +201,36 @@ def _take_offer(ledger: FLLedger, _: str, form: FormFields) -> Review:
     )
 
 
-def _withdraw_offer(ledger: FLLedger, me: str, form: FormFields) -> Review:
+def _review_offer_withdrawal(ledger: FLLedger, me: str, form: FormFields) -> Review:
+    """Return the confirmation text for withdrawing the organisation's offer to sell tokens."""
     offer = ledger.offer(me, form.text("offer"))
     return Review(
-        f"Withdraw the offer of {_tokens(offer.amount)} for {money(offer.price, offer.currency)}?",
+        f"Withdraw the offer of {_tokens_text(offer.amount)} for {money(offer.price, offer.currency)}?",
         "The tokens return to your organisation's balance.",
         "Withdraw the offer",
         ("market", "withdraw", offer.request_id),
     )
 
 
-def _confirm_offer(ledger: FLLedger, me: str, form: FormFields) -> Review:
+def _review_token_release(ledger: FLLedger, me: str, form: FormFields) -> Review:
+    """Return the confirmation text for releasing sold tokens to their buyer, once the money has arrived."""
     offer = ledger.offer(me, form.text("offer"))
     if offer.buyer is None or offer.reference is None:
         raise FabricFLError("no member has accepted this offer", code="FL-OFFER-STATUS", remedy="Wait for a buyer.")
     return Review(
         f"Have you received {money(offer.price, offer.currency)} from " + called(offer.buyer) + "?",
         f"The payment's reference is “{offer.reference}”. The buyer gets the locked tokens. {_FINAL}",
-        f"Release {_tokens(offer.amount)}",
+        f"Release {_tokens_text(offer.amount)}",
         ("market", "confirm", offer.request_id, offer.reference),
         fixed={"reference": offer.reference},
     )
 
 
-def _cancel_offer(ledger: FLLedger, _: str, form: FormFields) -> Review:
+def _review_sale_cancellation(ledger: FLLedger, _: str, form: FormFields) -> Review:
+    """Return the confirmation text for asking to cancel an accepted sale of tokens."""
     offer = ledger.offer(form.text("seller"), form.text("offer"))
     return Review(
-        f"Ask to cancel the sale of {_tokens(offer.amount)} for {money(offer.price, offer.currency)}?",
+        f"Ask to cancel the sale of {_tokens_text(offer.amount)} for {money(offer.price, offer.currency)}?",
         "The tokens return to the seller when both buyer and seller have asked. The ledger returns no money.",
         "Ask to cancel",
         ("market", "cancel", offer.seller, offer.request_id),
@@ -222,10 +240,10 @@ def _cancel_offer(ledger: FLLedger, _: str, form: FormFields) -> Review:
 _AMOUNT = Field("amount", "Tokens", "number")
 _PUBLIC = "All members can read it."
 TRADES: Mapping[str, Trade] = {
-    "transfer": Trade("Transfer tokens", _transfer, (), (Field("to", "To", "member"), _AMOUNT), Transfer),
+    "transfer": Trade("Transfer tokens", _review_transfer, (), (Field("to", "To", "member"), _AMOUNT), Transfer),
     "publish_prices": Trade(
         "Publish prices",
-        _publish_prices,
+        _review_price_list,
         fields=(
             Field("services", "Prices", hint="Tokens for one unit, such as gpu-hour=3 cpu-hour=1", longest=2000),
             Field("description", "Description", hint=_PUBLIC, longest=1000, is_required=False),
@@ -234,16 +252,16 @@ TRADES: Mapping[str, Trade] = {
     ),
     "place_order": Trade(
         "Order compute",
-        _place_order,
+        _review_new_order,
         ("provider", "service"),
         (Field("quantity", "Quantity", "number"), Field("job", "Job", hint=f"What it is for. {_PUBLIC}")),
         Order,
     ),
-    "confirm_order": Trade("Pay for an order", _confirm_order, ("order",)),
-    "refund_order": Trade("Refund an order", _refund_order, ("buyer", "order")),
+    "confirm_order": Trade("Pay for an order", _review_order_payment, ("order",)),
+    "refund_order": Trade("Refund an order", _review_order_refund, ("buyer", "order")),
     "make_offer": Trade(
         "Offer tokens for money",
-        _make_offer,
+        _review_new_offer,
         fields=(
             _AMOUNT,
             Field("price", "Price", "decimal", "For all of them, such as 10.00"),
@@ -254,13 +272,13 @@ TRADES: Mapping[str, Trade] = {
     ),
     "take_offer": Trade(
         "Accept an offer",
-        _take_offer,
+        _review_offer_acceptance,
         ("seller", "offer"),
         (Field("reference", "Payment reference", hint=f"Such as an invoice number. {_PUBLIC}", longest=140),),
     ),
-    "withdraw_offer": Trade("Withdraw an offer", _withdraw_offer, ("offer",)),
-    "confirm_offer": Trade("Confirm a payment", _confirm_offer, ("offer",)),
-    "cancel_offer": Trade("Cancel a sale", _cancel_offer, ("seller", "offer")),
+    "withdraw_offer": Trade("Withdraw an offer", _review_offer_withdrawal, ("offer",)),
+    "confirm_offer": Trade("Confirm a payment", _review_token_release, ("offer",)),
+    "cancel_offer": Trade("Cancel a sale", _review_sale_cancellation, ("seller", "offer")),
 }
 """By the names of their decisions."""
 
@@ -292,7 +310,7 @@ class TradePage(NonRefreshingPage):
 
 
 def trade_route(service: Service, pages: Pages, organisation: Organisation) -> Route:
-    """Return the address of the forms and their reviews."""
+    """Return the route that shows the form for a token transfer, order or offer, and then its confirmation page."""
     me = service.caller.msp_id
 
     def show(request: Request) -> Response:
@@ -317,7 +335,7 @@ def trade_route(service: Service, pages: Pages, organisation: Organisation) -> R
             is_done = bool(trade.record and request_id and find_record(snapshot, trade.record, me, request_id))
             if is_filled and not is_done:
                 try:
-                    review = _affordable(trade.review(ledger, me, FormFields(entered)), balance)
+                    review = _require_affordable(trade.review(ledger, me, FormFields(entered)), balance)
                 except FabricFLError as error:
                     if not trade.fields:
                         raise
@@ -339,10 +357,11 @@ def trade_route(service: Service, pages: Pages, organisation: Organisation) -> R
     return Route("/tokens/{decision}", for_role(ADMINISTRATOR, show))
 
 
-def _affordable(review: Review, balance: int) -> Review:
+def _require_affordable(review: Review, balance: int) -> Review:
+    """Return the review of a token transaction unchanged; raise if it would spend more than the balance."""
     if review.spends > balance:
         raise FabricFLError(
-            f"this needs {_tokens(review.spends)}, and your organisation has {thousands(balance)}",
+            f"this needs {_tokens_text(review.spends)}, and your organisation has {thousands(balance)}",
             code="FL-TOKEN-FUNDS",
             remedy="Enter a smaller number.",
         )

@@ -137,7 +137,10 @@ class TrainingPage(Page):
 
 
 def training_page(view: View, question: Question, *, with_curves: bool = True) -> TrainingPage:
-    """Return the page of a question whose task trains a model. `with_curves` is that of `queries.task_report`."""
+    """Return the page of a training task: its progress, metrics, contributions, payments and validators' results.
+
+    `with_curves` also includes the metric curves as numbers, for the JSON API.
+    """
     reading, ledger, task = view.snapshot, view.ledger, question.current
     it = queries.task_report(reading, view.caller, task.id, limit=rounds_shown(task), with_curves=with_curves)
     result, results = queries.task_outcome(reading, it.task), view.results.of(reading, question)
@@ -161,7 +164,7 @@ def training_page(view: View, question: Question, *, with_curves: bool = True) -
 
 
 def earnings(snapshot: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
-    """Return each organisation's contribution beside its payment."""
+    """Return each organisation's contribution score and payment in a task, the highest contribution first."""
     scored = queries.recent_contributions(snapshot, task.id)
     values = {msp_id: total.contribution for msp_id, total in scored.totals.items()}
     rows = sorted(
@@ -175,6 +178,7 @@ def earnings(snapshot: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
 
 @until_next_settlement
 def _metric_plots(snapshot: Snapshot, name: str) -> tuple[Plot, ...]:
+    """Return a line chart over rounds for each metric of a training task, the main metric first."""
     task = require_record(snapshot, Task, name)
     result, known = (
         queries.task_outcome(snapshot, task.to_json()),
@@ -185,6 +189,7 @@ def _metric_plots(snapshot: Snapshot, name: str) -> tuple[Plot, ...]:
 
 @until_next_settlement
 def _contribution_plot(snapshot: Snapshot, name: str) -> Plot | None:
+    """Return a line chart of each organisation's contribution over a task's recent rounds; None with too few."""
     return contribution_plot(
         queries.recent_contributions(snapshot, name), require_record(snapshot, Task, name).trainers
     )
@@ -196,7 +201,10 @@ def rounds_shown(task: Task) -> int:
 
 
 def checks(task: str, rounds: Sequence[queries.RoundLine]) -> Checks:
-    """Return who checked these rounds, which are given with the newest first."""
+    """Return, for each validator, in which of the given rounds it recomputed the committed result or another one.
+
+    The rounds must be given with the newest first.
+    """
     committed = [line for line in reversed(rounds) if line.status == COMMITTED]
     checkers = tuple(
         Checker(

@@ -59,7 +59,10 @@ class TrainingListPage(Page):
 
 
 def training_list_page(view: View, before: int | None = None, ticked: str = "") -> TrainingListPage:
-    """Return one page of training tasks. They are numbered from the list's end, and the page begins below `before`."""
+    """Return one page of the list of training tasks, with those that are running first.
+
+    For paging, tasks are numbered from the list's end, and the page begins below the number `before`.
+    """
     names = training_tasks(view.snapshot)
     rest = names if before is None else names[max(0, len(names) - before + 1) :]
     return TrainingListPage(
@@ -72,7 +75,7 @@ def training_list_page(view: View, before: int | None = None, ticked: str = "") 
 
 
 def summary(view: View, name: str) -> TrainingSummary:
-    """Return the summary of a training task.
+    """Return a training task's entry for lists: its state, progress, main metric and the user's next action.
 
     Raises:
         LedgerRefused: There is no such task.

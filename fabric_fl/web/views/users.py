@@ -91,33 +91,39 @@ def people_routes(
     async def invite(request: Request) -> Response:
         sent = await posted_form(request)
         is_first = authenticator.users.is_new
-        new = await run_in_threadpool(authenticator.users.invite, sent.get("name", ""), _ticked(sent), _who(request))
+        new = await run_in_threadpool(
+            authenticator.users.invite, sent.get("name", ""), _ticked_roles(sent), _logged_in_actor(request)
+        )
         if is_first and approvals is not None and "optional" not in sent:
-            await run_in_threadpool(approvals.require_approvals, _who(request))
+            await run_in_threadpool(approvals.require_approvals, _logged_in_actor(request))
         return await run_in_threadpool(page, request, new)
 
     def invite_again(request: Request) -> Response:
-        return page(request, authenticator.users.invite_again(request.path_params["colleague"], _who(request)))
+        return page(
+            request, authenticator.users.invite_again(request.path_params["colleague"], _logged_in_actor(request))
+        )
 
     async def change(request: Request) -> Response:
-        given = _ticked(await posted_form(request))
-        await run_in_threadpool(authenticator.users.set_roles, request.path_params["colleague"], given, _who(request))
+        given = _ticked_roles(await posted_form(request))
+        await run_in_threadpool(
+            authenticator.users.set_roles, request.path_params["colleague"], given, _logged_in_actor(request)
+        )
         return RedirectResponse("/people", 303)
 
     def remove(request: Request) -> Response:
-        authenticator.users.remove(request.path_params["colleague"], _who(request))
+        authenticator.users.remove(request.path_params["colleague"], _logged_in_actor(request))
         return RedirectResponse("/people", 303)
 
     async def decide(request: Request) -> Response:
         assert approvals is not None  # otherwise this route is not registered
         change = approvals.require_approvals if "needed" in await posted_form(request) else approvals.propose_ending
-        await run_in_threadpool(change, _who(request))
+        await run_in_threadpool(change, _logged_in_actor(request))
         return RedirectResponse("/people", 303)
 
     async def confirm(request: Request) -> Response:
         assert approvals is not None
         await run_in_threadpool(
-            approvals.decide_ending, _who(request), confirms="confirm" in await posted_form(request)
+            approvals.decide_ending, _logged_in_actor(request), confirms="confirm" in await posted_form(request)
         )
         return RedirectResponse("/", 303)
 
@@ -135,9 +141,11 @@ def people_routes(
     ]
 
 
-def _ticked(sent: Mapping[str, str]) -> list[str]:
+def _ticked_roles(sent: Mapping[str, str]) -> list[str]:
+    """Return the user roles whose checkboxes are ticked in a posted form."""
     return [role for role in ROLES if f"may {role}" in sent]
 
 
-def _who(request: Request) -> Actor:
+def _logged_in_actor(request: Request) -> Actor:
+    """Return the request's logged-in user as an `Actor`, under which their actions are recorded."""
     return logged_in(request).actor

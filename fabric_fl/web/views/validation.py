@@ -71,7 +71,7 @@ class CheckPage(NonRefreshingPage):
 
 
 def check_routes(service: Service, pages: Pages, organisation: Organisation, workspace: Workspace) -> list[Route]:
-    """Return the page on which a model is checked, and what its buttons call."""
+    """Return the routes on which users validate a task's model on a local table, and publish the result."""
     checks, files, choices = ValidationStore(workspace), TableStore(workspace), ChoiceStore(workspace)
 
     def model_of(name: str) -> tuple[Task, Model, str]:

@@ -3,7 +3,7 @@
 import pytest
 
 from fabric_fl.analyses.findings import Curves, Time
-from fabric_fl.web.charts.analysis_charts import _resolution, _ticks
+from fabric_fl.web.charts.analysis_charts import _few_points_note, _time_axis_labels
 
 
 def after(*months):
@@ -20,9 +20,9 @@ def after(*months):
     ],
 )
 def test_the_time_axis_has_one_unit(times, horizon, labels):
-    assert list(_ticks(times, horizon and times[horizon]).values()) == labels
+    assert list(_time_axis_labels(times, horizon and times[horizon]).values()) == labels
 
 
 def test_resolution_note_appears_only_for_curves_with_few_points():
-    assert "only two times" in _resolution(Curves(after(6, 12), ()), 10)
-    assert _resolution(Curves(after(*range(1, 20)), ()), 10) == ""
+    assert "only two times" in _few_points_note(Curves(after(6, 12), ()), 10)
+    assert _few_points_note(Curves(after(*range(1, 20)), ()), 10) == ""

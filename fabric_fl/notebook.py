@@ -226,6 +226,7 @@ def _import_pyplot() -> Any:
 
 
 def _style_axes(axes: Axes, **texts: str) -> Axes:
+    """Set a matplotlib plot's labels and title, and give it integer x ticks, a light grid and an open frame."""
     from matplotlib.ticker import MaxNLocator
 
     axes.set(**texts)

@@ -209,10 +209,12 @@ def _default_server_step_settings(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _default_aggregation_settings(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the defaults that a task's aggregation rule needs: `byzantine: 1` if it takes that option."""
     return {"byzantine": 1} if "byzantine" in RULES.get(str(given.get("rule")), ()) else {}
 
 
 def _default_stop_rule_settings(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the defaults of an early-stopping rule: the metric `loss`, and the direction that suits the metric."""
     metric = given.get("metric", "loss")
     return {"metric": metric, "direction": "min" if metric in (*ERROR_METRICS, "step") else "max"}
 

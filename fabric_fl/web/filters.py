@@ -101,7 +101,7 @@ def between(ends: tuple[int, int] | None, write: Callable[[int], str] = thousand
 
 
 def marks_between(ends: tuple[int, int] | None) -> str:
-    """Return a range of scores as text, with signs."""
+    """Format a pair (lowest, highest) of scores in millionths as a range of signed decimals."""
     return between(ends, signed)
 
 
@@ -143,5 +143,5 @@ def duration(seconds: float | None) -> str:
 
 
 def pretty(value: Any) -> str:
-    """Return a record as indented JSON."""
+    """Format a value as indented JSON with sorted keys, for display."""
     return json.dumps(value, indent=2, sort_keys=True, ensure_ascii=False)

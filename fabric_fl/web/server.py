@@ -190,6 +190,7 @@ def _normalise_public_host(host: str) -> str:
 
 
 def _is_loopback(host: str) -> bool:
+    """Return whether a host is `localhost` or a loopback IP address."""
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:

@@ -440,7 +440,7 @@ class Approvals:
         return request
 
     def is_decided(self, request: ApprovalRequest) -> bool:
-        """Return whether the latest decision is about this request."""
+        """Return whether an approver's latest decision on the task is about this very approval request."""
         newest = next(iter(self.decisions(request.task)), None)
         return newest is not None and newest.asked.digest == request.digest
 

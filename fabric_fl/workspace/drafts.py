@@ -103,7 +103,7 @@ class Drafts:
         return draft
 
     def all(self) -> list[Draft]:
-        """Return all drafts, also those that were sent, the newest first."""
+        """Return all draft questions, including those already sent to other organisations, the newest first."""
         drafts = []
         for folder in self._workspace.drafts.iterdir():
             with suppress(DraftMissing):
@@ -111,7 +111,7 @@ class Drafts:
         return sorted(drafts, key=lambda draft: (draft.since, draft.id), reverse=True)
 
     def save(self, draft: Draft) -> None:
-        """Save a draft."""
+        """Write a draft question to its JSON file in the workspace."""
         text = json.dumps(asdict(draft), ensure_ascii=False, indent=1)
         write_atomically(self.folder(draft.id) / _DRAFT, text, mode=PRIVATE)
 
@@ -123,7 +123,7 @@ class Drafts:
         return folder / TASK
 
     def delete(self, draft_id: str) -> None:
-        """Delete a draft, if it exists."""
+        """Delete a draft question and its task files, if it exists."""
         with suppress(DraftMissing):
             shutil.rmtree(self.folder(self.find(draft_id).id), ignore_errors=True)
 

@@ -186,7 +186,7 @@ def _survival_chart_layout(report: Report) -> ChartLayout:
 
 
 def height(share: float) -> float:
-    """Return the vertical position of a survival probability, from the top of the chart."""
+    """Convert a survival probability to its y coordinate in a chart of survival curves, measured from the top."""
     return round(_TOP + (CURVES_HEIGHT - _TOP - _BOTTOM) * (1 - share), 1)
 
 

@@ -68,11 +68,11 @@ class FormFields:
         return self._fields.get(name, "")
 
     def optional(self, name: str) -> str | None:
-        """Return a field, or None if it is empty."""
+        """Return the text of an optional form field, without surrounding spaces; None if it is empty."""
         return self._fields.get(name, "").strip() or None
 
     def number(self, name: str) -> int:
-        """Return a field that holds a whole number.
+        """Return a required form field as a whole number.
 
         Raises:
             FabricFLError: The field is empty or not a whole number.
@@ -86,7 +86,7 @@ class FormFields:
         return int(text)
 
     def currency(self, name: str) -> str:
-        """Return a field that holds a currency's code, in capitals.
+        """Return a form field as a three-letter currency code, in capitals.
 
         Raises:
             FabricFLError: The field is not three letters.

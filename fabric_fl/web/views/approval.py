@@ -94,7 +94,7 @@ def approval_routes(
     workspace: Workspace,
     job_services: JobServices | None = None,
 ) -> list[Route]:
-    """Return the routes of the approval page and its buttons."""
+    """Return the routes on which an approver reviews a task's disclosures, and approves, declines or withdraws."""
     approvals = Approvals(workspace)
 
     def show(request: Request) -> Response:

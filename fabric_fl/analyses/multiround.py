@@ -64,7 +64,7 @@ class MultiRoundStudy(Study):
 
     @property
     def size(self) -> int:
-        """Return how many numbers the model has."""
+        """Return the length of the model's vector, which holds the digits of the shared state and of the totals."""
         return _DIGITS * self.length + self.width * (self.max_totals + self.flow_count)
 
     @property
@@ -73,13 +73,16 @@ class MultiRoundStudy(Study):
         return (self.width - 1) * (self.max_totals + self.flow_count)
 
     def pack_update(self, shared_state: Float64, combined: encoding.Integers) -> encoding.Integers:
-        """Return an organisation's totals for a round: the bits of the shared state, its own sums and its flow."""
+        """Concatenate the shared state's bits, an organisation's own sums and its participant counts as integers."""
         bits = [int(number) for number in shared_state.view(np.uint64).tolist()]
         rest = [0] * (self.max_totals - len(combined))
         return np.array([*bits, *(int(number) for number in combined.tolist()), *rest, *self.flow_totals()], object)
 
     def digits(self, totals: encoding.Integers, secret: npt.NDArray[np.uint8] | None) -> npt.NDArray[np.float64]:
-        """Return the digits of the shared state without a secret, followed by those of the sums with it."""
+        """Encode an organisation's update as base-256 digits: the shared state, then its own sums.
+
+        Only the sums' digits are randomised with `secret`; the shared state is the same for all organisations.
+        """
         shared_state, own = totals[: self.length], totals[self.length :]
         hidden = None if secret is None else secret.reshape(len(own), -1)
         return np.concatenate([encoding.digits(shared_state, _DIGITS), encoding.digits(own, self.width, hidden)])
@@ -99,7 +102,7 @@ class MultiRoundStudy(Study):
         return shared_state, encoding.totals(model[border:], self.organisations, self.width)[: self.max_totals]
 
     def per_organisation(self, combined: encoding.Integers) -> encoding.Integers:
-        """Return totals that every organisation has repeated, divided by the number of organisations.
+        """Recover values that all organisations sent identically, by dividing their sum by the number of organisations.
 
         Raises:
             StudyError: The organisations repeated different totals (FL-MODEL-STATE).
@@ -124,6 +127,7 @@ class Reader:
         self._place = 0
 
     def take(self, count: int) -> npt.NDArray[Any]:
+        """Return the next `count` numbers of the vector, and advance past them."""
         numbers = self._numbers[self._place : self._place + count]
         self._place += count
         return numbers

@@ -34,7 +34,7 @@ class Options:
         return self.whole("organisations", None, 1, MAX_ORGANISATIONS)
 
     def whole(self, name: str, default: int | None, least: int, most: int) -> int:
-        """Return a whole number within these bounds."""
+        """Read an integer option, or its default, and reject a value outside `least` to `most`."""
         value = self._fields.pop(name, default)
         if isinstance(value, Field):
             return value.integer(least, most)
@@ -43,7 +43,7 @@ class Options:
         return value
 
     def number(self, name: str, default: float, least: float, most: float) -> float:
-        """Return a number within these bounds."""
+        """Read a numeric option, or its default, and reject a value outside `least` to `most`."""
         given = value = self._fields.pop(name, default)
         if isinstance(value, Field):
             value = value.number()
@@ -71,7 +71,7 @@ class Options:
         return self.flag(name) if name in self._fields else None
 
     def name(self, name: str) -> str | None:
-        """Return the name of a column."""
+        """Read an option that names a column; None if it is not given."""
         value = self._fields.pop(name, None)
         if isinstance(value, Field):
             return value.word(_WORD, _COLUMN)
@@ -80,7 +80,7 @@ class Options:
         return value
 
     def names(self, name: str) -> list[str] | None:
-        """Return a list of names."""
+        """Read an option that lists column names; None if it is not given."""
         value = self._fields.pop(name, None)
         if value is None:
             return None
@@ -111,5 +111,6 @@ class Options:
             raise StudyError(f"a model of the kind {self._kind} has no field {', '.join(map(str, self._fields))}")
 
     def _error(self, name: str, expected: str, value: object) -> StudyError:
+        """Return the error for an option that is missing or invalid, which says what was expected."""
         given = "is missing" if value is None else f"is {value!r}"
         return StudyError(f"{name} {given}; expected {expected}")

@@ -71,7 +71,7 @@ class Headline:
 
     @property
     def lead(self) -> str:
-        """Return the result with its uncertainty."""
+        """Return the headline sentence, followed by the sentences that give its numbers and uncertainty."""
         return f"{self.sentence} {self.people}".rstrip()
 
 
@@ -126,14 +126,17 @@ class Analysis(ABC):
 
     @classmethod
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
-        """Return the class that computes a task with these options; for None, the class that lists the options."""
+        """Return the `Study` class that computes a task with these options.
+
+        If `fields` is None, return the class whose `options` describe what a new task accepts.
+        """
         if not issubclass(cls, Study):
             raise StudyError(f"no Study computes {cls.__name__}")
         return cls
 
     @classmethod
     def new_study(cls, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
-        """Return what computes a new task, in the newest version that has these options."""
+        """Create the `Study` that computes a new task, in the newest version that supports these options."""
         return cls.computed_by(None)(kind, fields, terms)
 
     @cached_property
@@ -152,7 +155,7 @@ class Analysis(ABC):
 
     @abstractmethod
     def answer(self, report: Report, context: Context) -> Headline:
-        """Return the result in words. The report has records."""
+        """Return a headline that states the report's result in words. The report has at least one row."""
 
     @abstractmethod
     def picture(self, report: Report) -> Picture:
@@ -164,7 +167,7 @@ class Analysis(ABC):
 
     @abstractmethod
     def limits(self, report: Report) -> Iterable[str]:
-        """Return the sentences of a paper's limitations, apart from the cautions of `answer`."""
+        """Return the sentences of a paper's limitations section, without the cautions that the headline already has."""
 
     def variables(self, report: Report) -> Iterable[str]:
         """Return the sentences of a paper's paragraph on variables."""
@@ -182,11 +185,11 @@ class Analysis(ABC):
         return ()
 
     def questions(self) -> Iterable[Question]:
-        """Return what the analyst is asked before anything is sent. The plan has the answers, in `design`."""
+        """Return the study-design questions that the analyst answers in the plan before the task is created."""
         return ()
 
     def check_design(self) -> None:
-        """Reject a plan whose answers to `questions` show an error that no analysis corrects.
+        """Reject a plan whose study-design answers show a bias that no analysis can correct.
 
         Raises:
             StudyError: FL-STUDY-DESIGN.
@@ -194,11 +197,16 @@ class Analysis(ABC):
         return
 
     def table_questions(self, table: Table) -> Iterable[Question]:
-        """Return what an organisation is asked about its own table. `ReadingOptions.answers` has the answers."""
+        """Return the questions that an organisation must answer about its own table before it takes part.
+
+        `ReadingOptions.answers` has the answers.
+        """
         return ()
 
     def check_table(self, table: Table, answers: Mapping[str, str]) -> list[str]:
-        """Return warnings if a table contradicts the plan, and for open questions if the plan requires no answers.
+        """Check an organisation's table against the plan, and return warnings about contradictions.
+
+        An unanswered question about the table is also a warning, unless the plan requires answers.
 
         Raises:
             TableError: An answer is missing (FL-DATA-AMBIGUOUS), or it rules the table out (FL-DATA-DESIGN).
@@ -230,17 +238,22 @@ class Undescribed(Analysis):
     """The fallback for another package's `Study` that has no `Analysis`. It only repeats the report."""
 
     def planned(self) -> str:
+        """Return a generic clause for approvers that names only the kind of analysis."""
         return f"an analysis of the kind {self.kind} is computed from these columns"
 
     def answer(self, report: Report, context: Context) -> Headline:
+        """Return the report's title as the result's headline."""
         return Headline(f"{report.title.rstrip('.')}.")
 
     def picture(self, report: Report) -> Picture:
+        """Return the type of chart that the report asks for, or a table if it asks for none."""
         drawn = {"ratios": Picture.FOREST, "differences": Picture.FOREST, "curves": Picture.CURVES}
         return (drawn | {"importance": Picture.BARS}).get(report.picture, Picture.TABLE)
 
     def methods(self, report: Report) -> Iterable[str]:
+        """Return no sentences for a paper's methods section, because the plug-in describes none."""
         return ()
 
     def limits(self, report: Report) -> Iterable[str]:
+        """Return no sentences for a paper's limitations section, because the plug-in describes none."""
         return ()

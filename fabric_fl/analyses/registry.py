@@ -1,4 +1,4 @@
-"""Find the class of an analysis by its kind, which `learning.registry` or another package lists.
+"""Find the class of an analysis by the name of its kind, among the built-in kinds and those of plug-ins.
 
 Importing this module loads no kind: text such as ``module:name`` is imported when it is needed.
 """
@@ -24,7 +24,7 @@ OTHERS = frozenset({"keras", "numpy-mlp", "torch", "weights", "counts", "worth",
 
 
 def analysis_class(kind: str) -> type[Analysis]:
-    """Return the class of a kind in `STUDIES` or `LINKED`."""
+    """Import and return the `Analysis` class of a built-in kind of analysis, such as "logistic"."""
     module, _, name = (STUDIES.get(kind) or LINKED[kind]).partition(":")
     analysis: type[Analysis] = getattr(import_module(module), name)
     return analysis
@@ -45,7 +45,7 @@ def analysis_of(kind: str, options: str | Mapping[str, Any], terms: DataSpec) ->
     cls: type | None = analysis_class(kind) if kind in STUDIES or kind in LINKED else _added_class(kind)
     if cls is None:
         return None
-    fields = {"organisations": 1, **_fields(options)}
+    fields = {"organisations": 1, **_parse_options(options)}
     try:
         return cls(kind, fields, terms) if issubclass(cls, Analysis) else Undescribed(kind, fields, terms)
     except StudyError:  # its task fails with this error, but pages must still list that task
@@ -53,7 +53,7 @@ def analysis_of(kind: str, options: str | Mapping[str, Any], terms: DataSpec) ->
 
 
 def planned_analysis(kind: str, _options: str, terms: DataSpec) -> Analysis | None:
-    """Return the analysis that a task of initial counts prepares, as its plan says; None without one."""
+    """Return the `Analysis` that will follow a preliminary counting task, according to its plan; None if no plan."""
     if terms.plan is None:
         return None
     kind = str(terms.plan.model.get("kind", kind))
@@ -61,7 +61,8 @@ def planned_analysis(kind: str, _options: str, terms: DataSpec) -> Analysis | No
     return analysis_of(kind, {**defaults, **terms.plan.model}, terms)
 
 
-def _fields(options: str | Mapping[str, Any]) -> dict[str, Any]:
+def _parse_options(options: str | Mapping[str, Any]) -> dict[str, Any]:
+    """Return an analysis's options from JSON or a mapping, without kind and package; {} if they are invalid."""
     try:
         fields = dict(json.loads(options) if isinstance(options, str) else options)
     except (TypeError, ValueError, RecursionError):
@@ -70,6 +71,7 @@ def _fields(options: str | Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _added_class(kind: str) -> type[Study] | None:
+    """Return the `Study` class that a plug-in registers for a kind; None if there is none, or it fails to load."""
     try:
         added = None if kind in OTHERS else load_plugin(kind)
     except AddedKindError:
@@ -78,7 +80,7 @@ def _added_class(kind: str) -> type[Study] | None:
 
 
 def study_class(kind: str, *, first: bool = False) -> type[Study]:
-    """Return the class that lists the options of a kind in `STUDIES`, or that computes its tasks without a version."""
+    """Return the `Study` class of a built-in kind; with `first`, that of its first-generation tasks."""
     return analysis_class(kind).computed_by({} if first else None)
 
 

@@ -1,4 +1,4 @@
-"""`Report`, the result of an analysis as a formatted table and as unrounded records, and number formatting."""
+"""Define `Report`, an analysis's result as a formatted table and as unrounded records, and format its numbers."""
 
 from __future__ import annotations
 

@@ -112,6 +112,7 @@ class Regression(Study):
     width = 12
 
     def _read(self, options: Options) -> None:
+        """Read the regression's options: time column, predictors, reference levels, penalty and robust errors."""
         self.time = options.name("time") if self.kind in (COX, POISSON) else None
         self._names = options.names("columns")
         self._reference = options.words("reference")
@@ -119,6 +120,7 @@ class Regression(Study):
         self.robust = options.flag("robust")
 
     def _prepare(self) -> None:
+        """Check the outcome against the kind of regression, and derive the predictors and the number of rounds."""
         schema = self.terms.schema
         check_outcome(self.kind, self.target, self.time, schema)
         taken = (schema.target, *([self.time] if self.time else []))
@@ -139,7 +141,10 @@ class Regression(Study):
         return table.take(in_large_groups(table, self.predictors.columns, kept))
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return an organisation's sums at the coefficients of the model before; None for the initial one."""
+        """Return an organisation's likelihood sums at the coefficients of the previous model, `before`.
+
+        In the first round `before` is None.
+        """
         beta = None if before is None else self.fit(before).beta
         total, outcomes = self._sums(table, beta)
         columns = len(self.predictors)
@@ -160,14 +165,14 @@ class Regression(Study):
         return encoding.steps(np.concatenate([*triangles, scalars]), _BITS)
 
     @property
-    def _linked(self) -> int:
+    def _predictor_count_with_link(self) -> int:
         """Return the number of predictors in the sums, including the squared linear predictor for the link test."""
         return len(self.predictors) + (self.kind != LINEAR)
 
     @property
     def count(self) -> int:
         """Return how many totals an organisation sends."""
-        linked, columns = self._linked, len(self.predictors)
+        linked, columns = self._predictor_count_with_link, len(self.predictors)
         robust = columns * (columns + 1) // 2 if self.robust else 0
         return linked * (linked + 1) // 2 + columns + linked + robust + _SCALARS
 
@@ -181,44 +186,49 @@ class Regression(Study):
         if self.time is not None:
             time = in_units(self.terms.schema.column(self.time), table.values[self.time])
         if self.kind == COX:
-            x, predicted = self._predicted(table, slice(None), beta, np.zeros(len(table)))
-            return cox_sums(x, time, values > 0, predicted) if len(table) else self._nothing, outcomes
+            x, predicted = self._design_and_linear_predictor(table, slice(None), beta, np.zeros(len(table)))
+            return cox_sums(x, time, values > 0, predicted) if len(table) else self._zero_sums, outcomes
         offset = np.log(time) if self.time is not None else time
-        total = self._nothing
+        total = self._zero_sums
         for rows in chunk_slices(len(table)):
-            x, predicted = self._predicted(table, rows, beta, offset[rows])
+            x, predicted = self._design_and_linear_predictor(table, rows, beta, offset[rows])
             total += glm_sums(self.kind, x, outcomes[rows], predicted, offset[rows], first=beta is None)
         return total, outcomes
 
     @property
-    def _nothing(self) -> Sums:
-        square = np.zeros((self._linked, self._linked))
-        return Sums(square, np.zeros(self._linked), square)
+    def _zero_sums(self) -> Sums:
+        """Return likelihood sums of zero, in the shape that this regression needs."""
+        square = np.zeros((self._predictor_count_with_link, self._predictor_count_with_link))
+        return Sums(square, np.zeros(self._predictor_count_with_link), square)
 
-    def _predicted(self, table: Table, rows: slice, beta: Float64 | None, offset: Float64) -> tuple[Float64, Float64]:
+    def _design_and_linear_predictor(
+        self, table: Table, rows: slice, beta: Float64 | None, offset: Float64
+    ) -> tuple[Float64, Float64]:
         """Return the design matrix, with any link test column last, and the linear predictor."""
         x = self.predictors.matrix(table, rows)
         predicted = np.zeros(len(x)) if beta is None else x @ beta
-        if self._linked > len(self.predictors):
+        if self._predictor_count_with_link > len(self.predictors):
             x = np.column_stack([x, predicted * predicted])
         return x, predicted + offset
 
     @cached_property
     def _center(self) -> float:
+        """Return the value subtracted from a linear regression's outcome to standardise it; 0 for other kinds."""
         return float(self.terms.scaling[self.target.name][0]) if self.kind == LINEAR else 0.0
 
     @cached_property
     def _scale(self) -> float:
+        """Return the divisor that standardises a linear regression's outcome; 1 for other kinds."""
         return float(self.terms.scaling[self.target.name][1]) if self.kind == LINEAR else 1.0
 
     def fit(self, model: Model) -> Fit:
-        """Return the coefficients that follow from a committed model.
+        """Solve for the coefficients and their covariance, from the combined sums in a committed model.
 
         Raises:
             StudyError: It holds no sums, as the initial one.
         """
         numbers = encoding.from_steps(encoding.totals(model, self.organisations, self.width), _BITS)
-        columns, linked = len(self.predictors), self._linked
+        columns, linked = len(self.predictors), self._predictor_count_with_link
         reader = Reader(numbers)
         full_information = symmetric(reader.take(triangle_size(linked)), linked)
         right_side, score = reader.take(columns), reader.take(linked)
@@ -273,7 +283,7 @@ class Regression(Study):
         )
 
     def _null(self, records: int, total: float, constant: float, squares: float) -> float:
-        """Return the log-likelihood without any columns."""
+        """Return the log-likelihood of the null model, which has no predictors."""
         if self.kind == COX:
             return constant
         if self.kind == LINEAR:
@@ -289,7 +299,11 @@ class Regression(Study):
         return Report(
             title=_title(self, fit),
             header=("", effect(self.kind, self.target), "95 % interval", "p"),
-            lines=[_line(self, record) for record in records if record["term"] != "intercept" or self.kind == LINEAR],
+            lines=[
+                _format_coefficient_row(self, record)
+                for record in records
+                if record["term"] != "intercept" or self.kind == LINEAR
+            ],
             records=records,
             facts=dict(_facts(self, fit)),
             notes=tuple(_notes(self, fit)),
@@ -303,7 +317,7 @@ class Regression(Study):
         require_records(self.terms, [term for term in self.predictors.terms if term.factors], 1)
 
     def evaluate(self, model: Model) -> dict[str, float]:
-        """Return by how much the last round has moved the coefficients, and the loss; no data are needed for it."""
+        """Return the loss and the size of the last round's coefficient step, computed from the model alone."""
         fit = self.fit(model)
         metrics = {STEP: fit.step}
         if self.kind == LINEAR:
@@ -354,7 +368,7 @@ class Regression(Study):
 
 
 def _link_test_p(whole: Float64, score: Float64, inverse: Float64) -> float:
-    """Return the p-value of the last column's score, given all others."""
+    """Return the p-value of the link test: a score test of the last predictor, adjusted for all others."""
     others = inverse @ whole[:-1, -1]
     variance = float(whole[-1, -1] - whole[:-1, -1] @ others)
     if variance <= max(MIN_PIVOT, DEPENDENT * float(whole[-1, -1])):
@@ -363,6 +377,7 @@ def _link_test_p(whole: Float64, score: Float64, inverse: Float64) -> float:
 
 
 def _times_log(count: float, share: float) -> float:
+    """Return `count * log(share)`, or 0 if the count is 0."""
     return count * math.log(share) if count > 0 else 0.0
 
 
@@ -397,7 +412,7 @@ def _records(study: Regression, fit: Fit) -> Iterator[dict[str, Any]]:
 
 
 def _reason(study: Regression, fit: Fit, index: int, term: Term) -> str:
-    """Return why a predictor has no coefficient, with a remedy in the case of separation."""
+    """Return why a predictor has no coefficient, with a remedy if it separates the outcomes perfectly."""
     if fit.why[index] != SEPARATED:
         return fit.why[index]
     terms = study.predictors.terms
@@ -422,7 +437,8 @@ def _reason(study: Regression, fit: Fit, index: int, term: Term) -> str:
     return "all in it answer alike: leave it out, or take penalty: 1"
 
 
-def _line(study: Regression, record: dict[str, Any]) -> tuple[str, ...]:
+def _format_coefficient_row(study: Regression, record: dict[str, Any]) -> tuple[str, ...]:
+    """Return one row of the coefficient table as text: label, estimate, interval and p-value."""
     if record["why"] is not None:
         return record["label"], "-", record["why"], ""
     if study.kind == LINEAR:
@@ -433,6 +449,7 @@ def _line(study: Regression, record: dict[str, Any]) -> tuple[str, ...]:
 
 
 def _title(study: Regression, fit: Fit) -> str:
+    """Return the coefficient table's title: outcome, numbers of records and organisations, and any non-convergence."""
     name = study.target.name
     text = f"{name}: {count_of(fit.records, 'record')} of {count_of(study.organisations, 'organisation')}"
     if study.kind == LINEAR and isinstance(study.target, Number):
@@ -451,7 +468,10 @@ def _title(study: Regression, fit: Fit) -> str:
 
 
 def _facts(study: Regression, fit: Fit) -> Iterator[tuple[str, float]]:
-    """Yield the statistics of the whole model; no likelihood statistics with a penalty, as it is not maximised."""
+    """Yield (name, value) for each statistic of the whole model, such as R² or the likelihood ratio.
+
+    A penalised model has no likelihood statistics, because its likelihood is not maximised.
+    """
     yield "records", fit.records
     if study.kind != LINEAR:
         yield "step", fit.step
@@ -489,6 +509,7 @@ def _facts(study: Regression, fit: Fit) -> Iterator[tuple[str, float]]:
 
 
 def _notes(study: Regression, fit: Fit) -> Iterator[str]:
+    """Yield the footnotes of the coefficient table: the overall test, goodness of fit, robust errors and penalty."""
     facts = dict(_facts(study, fit))
     columns = round(facts.get("degrees_of_freedom", 0))
     if "f" in facts:

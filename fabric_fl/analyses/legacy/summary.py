@@ -31,9 +31,11 @@ class Summary(Study):
     width = 12
 
     def _read(self, options: Options) -> None:
+        """Read the option `columns`, the names of the columns to describe."""
         self._names = options.names("columns")
 
     def _prepare(self) -> None:
+        """Look up the columns to describe, expand them into variables, and reject too many variables."""
         self.columns = chosen_columns(self.terms.schema, self._names)
         names = [column.name for column in self.columns]
         self.factors = tuple(self._factors())
@@ -44,10 +46,10 @@ class Summary(Study):
         self.fields["columns"] = names
 
     def check(self) -> None:
-        """Accept any initial counts. The records of small groups are excluded later."""
+        """Do nothing, because summary statistics need no minimum counts. Small groups are excluded later."""
 
     def _factors(self) -> Iterator[Factor]:
-        """Yield a factor for each number, each yes-no column and each level."""
+        """Yield the variables to summarise: one per numeric column, per yes-no column and per level of a category."""
         for column in self.columns:
             if isinstance(column, Number):
                 center, scale = map(float, self.terms.scaling[column.name])
@@ -67,7 +69,7 @@ class Summary(Study):
         return table.take(in_large_groups(table, self.columns, np.ones(len(table), np.bool_), missing=True))
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return an organisation's sums."""
+        """Return an organisation's counts, sums, squares and products of variables, over pairwise complete records."""
         count = len(self.factors)
         upper = np.triu_indices(count)
         known, values, squares, products = (np.zeros((count, count)) for _ in range(4))
@@ -83,15 +85,16 @@ class Summary(Study):
         parts_ = [np.array([float(len(table))]), known[upper], values.reshape(-1), squares.reshape(-1), products[upper]]
         return encoding.steps(np.concatenate(parts_), _BITS)
 
-    def _numbers(self, model: Model) -> Float64:
+    def _decode_totals(self, model: Model) -> Float64:
+        """Decode a committed model's combined totals as floats; raise an error if they cover no records."""
         numbers = encoding.from_steps(encoding.totals(model, self.organisations, self.width), _BITS)
         if not numbers[0]:
             raise too_few_records_error("no records are left")
         return numbers
 
     def report(self, model: Model) -> Report:
-        """Return the table of columns, with the correlation of each with each."""
-        numbers, count = self._numbers(model), len(self.factors)
+        """Return the table of summary statistics: each column's mean, standard deviation and correlations."""
+        numbers, count = self._decode_totals(model), len(self.factors)
         half, square = count * (count + 1) // 2, count * count
         upper = np.triu_indices(count)
         known, products = np.zeros((count, count)), np.zeros((count, count))
@@ -136,7 +139,10 @@ class Summary(Study):
         return Report(
             title=f"{count_of(total, 'record')} of {count_of(self.organisations, 'organisation')}",
             header=header,
-            lines=[_line(factor, record, with_target) for factor, record in zip(self.factors, records, strict=True)],
+            lines=[
+                _format_summary_row(factor, record, with_target)
+                for factor, record in zip(self.factors, records, strict=True)
+            ],
             records=records,
             facts={"records": total},
             notes=("--format csv has the correlation of each column with each; a pair counts where both are known.",),
@@ -147,7 +153,8 @@ def _finite_or_none(value: float) -> float | None:
     return float(value) if math.isfinite(value) else None
 
 
-def _line(factor: Factor, record: Mapping[str, Any], target: str | None) -> tuple[str, ...]:
+def _format_summary_row(factor: Factor, record: Mapping[str, Any], target: str | None) -> tuple[str, ...]:
+    """Return one row of the summary table as text: name, count, mean, deviation and correlation with the target."""
     name, mean, deviation = factor.name, record["mean"], record["deviation"]
     if mean is None:
         cells = ["-", "too few in it"]

@@ -42,10 +42,12 @@ class Survival(Study):
     """
 
     def _read(self, options: Options) -> None:
+        """Read the options of the survival curves: the time column, the grouping column and the step length."""
         self._names = options.name("time"), options.name("by")
         self.step = options.number("step", 1, 1e-9, 1e15)
 
     def _prepare(self) -> None:
+        """Look up the time and grouping columns in the schema, and reject too many time steps."""
         time, by = self._names
         self.time, self.by = time_and_groups(self.terms, time, by)
         self.steps = math.ceil(float(self.time.high) / self.step) + 1
@@ -123,11 +125,12 @@ class Survival(Study):
         return self.curves_of(self.counts(model))
 
     def curves_of(self, counts: Counts) -> list[Curve]:
-        """Return the curves that follow from counts."""
+        """Return the Kaplan-Meier curve of each non-empty group, from counts of events and censored records."""
         return [_curve(name, part, self.step) for name, part in zip(self.groups, counts, strict=True) if part.any()]
 
 
 def _curve(group: str, counts: Counts, step: float) -> Curve:
+    """Return one group's Kaplan-Meier curve, from its counts of events and censored records per time step."""
     events, ends = counts[:, 0], counts.sum(axis=1)
     at_risk = ends.sum() - np.concatenate([[0], np.cumsum(ends)[:-1]])
     time = np.arange(len(events), dtype=np.float64) * step
@@ -135,7 +138,7 @@ def _curve(group: str, counts: Counts, step: float) -> Curve:
 
 
 def _times(curves: list[Curve]) -> list[float]:
-    """Return round times up to the last step at which anyone was at risk."""
+    """Return evenly spaced, round-numbered times for a survival table's columns, up to the end of follow-up."""
     return round_times(max(float(curve.time[np.flatnonzero(curve.at_risk)[-1]]) for curve in curves))
 
 
@@ -146,6 +149,7 @@ def _at_risk(curve: Curve, time: float) -> int:
 
 
 def _records(curves: list[Curve]) -> Iterator[dict[str, Any]]:
+    """Yield a machine-readable row of each survival curve for each time step with an event or censoring."""
     for curve in curves:
         ends = curve.at_risk - np.append(curve.at_risk[1:], 0)
         for place in np.flatnonzero(ends).tolist():

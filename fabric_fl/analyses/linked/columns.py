@@ -65,6 +65,7 @@ class LinkedDesign:
         self.owners = (*map(self._owner, self.predictors.terms[1:]), self.crossing.owners[schema.target])
 
     def _owner(self, term: Any) -> str:
+        """Return the organisation that holds a term's columns; reject an interaction across organisations."""
         owners = dict.fromkeys(self.crossing.owners[factor.column.name] for factor in term.factors)
         if len(owners) > 1:
             raise StudyError(
@@ -82,7 +83,7 @@ class LinkedDesign:
 
     @property
     def plan(self) -> Plan:
-        """Return the public description of the columns, which all parties know."""
+        """Return the linked regression's public layout: each column's holder and precision, and the record limits."""
         return Plan(
             is_logistic=self.kind == LOGISTIC,
             owners=self.owners,
@@ -109,13 +110,14 @@ class LinkedDesign:
         Raises:
             CrossingError: A column has extreme values (FL-CROSS-APART), or singles people out (FL-CROSS-GROUPS).
         """
-        numbers = self._numbers(owner, self._levelled(table))
+        numbers = self._fixed_point_columns(owner, self._levelled(table))
         if (numbers.astype(np.float64) ** 2).sum(axis=1).max(initial=0.0) >= _MAX_SUM_OF_SQUARES:
             raise cannot_fit_error("a column has extreme values")
         self._require_groups(owner, numbers)
         return HolderInput(self._keys(people, len(table)), numbers.view(np.uint64))
 
-    def _numbers(self, owner: str, table: Table) -> np.ndarray[Any, np.dtype[np.int64]]:
+    def _fixed_point_columns(self, owner: str, table: Table) -> np.ndarray[Any, np.dtype[np.int64]]:
+        """Return an organisation's predictors, and the outcome if it holds that, as fixed-point integers."""
         places = [place for place, term in enumerate(self.predictors.terms) if place and self._owner(term) == owner]
         mine = Predictors(tuple(self.predictors.terms[place] for place in places))
         columns: list[Float64] = list(mine.matrix(table).T)
@@ -134,7 +136,10 @@ class LinkedDesign:
         return np.asarray(np.stack(scaled), np.int64)
 
     def _require_groups(self, owner: str, numbers: np.ndarray[Any, np.dtype[np.int64]]) -> None:
-        """Reject indicators that the other parties would reject later, and name the column."""
+        """Raise an error that names the column if an organisation's 0/1 predictors single out a few people.
+
+        The other parties would reject these predictors later.
+        """
         own = [place for place, known in enumerate(self.owners) if known == owner]
         chosen = [row for row, place in enumerate(own) if not self.bits[place]]
         table = np.concatenate([np.ones((1, numbers.shape[1]), np.int64), numbers[chosen]])
@@ -159,7 +164,7 @@ class LinkedDesign:
         )
 
     def _levelled(self, table: Table) -> Table:
-        """Return the table with each number that has `cuts` replaced by its level."""
+        """Return the table with numeric columns converted to categories, where the task gives cut points for them."""
         values: dict[str, Integers] = {}
         for name in table.values:
             column = self.whole.column(name)

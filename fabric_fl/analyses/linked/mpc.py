@@ -32,12 +32,12 @@ PAIRS = tuple(combinations(PARTIES, 2))
 
 
 def hashed(domain: str, *fields: str | int | bytes) -> bytes:
-    """Return H of docs/codec.md as its 32 bytes."""
+    """Return the protocol's 32-byte, domain-separated hash of the fields (H in docs/codec.md)."""
     return bytes.fromhex(H(domain, *fields))
 
 
 def stream(key: bytes, label: str, shape: Shape) -> UInt64:
-    """Return the keystream S(key, label) as a table."""
+    """Return a pseudorandom uint64 array of the given shape: the AES-CTR keystream S(key, label)."""
     cipher = Cipher(algorithms.AES(hashed("fl/cross/stream/v1", key, label)), modes.CTR(bytes(16))).encryptor()
     numbers = np.zeros(shape, "<u8")
     flat = numbers.reshape(-1).view(np.uint8)
@@ -107,7 +107,7 @@ class Exchange:
             reader(message.reshape(shape))
 
     def write(self, name: str, numbers: UInt64) -> None:
-        """Add a message from this party. Its name ends with the indices of its writers."""
+        """Queue a protocol message that this party sends. The message's name ends with its writers' indices."""
         self.names.add(name)
         self.written[name] = numbers
 
@@ -118,7 +118,7 @@ class Exchange:
             self._readers[name] = shape, reader
 
     def masked(self, label: str, party: int, name: str, shape: Shape) -> UInt64:
-        """Return the keystream that masks a message from `party`, which lacks the key."""
+        """Return the pseudorandom mask for a message, derived from the key that all parties except `party` hold."""
         return stream(self.keys[party], f"{label}/{self.number}/{name}", shape)
 
     def share_input(self, name: str, owner: int, shape: Shape, numbers: UInt64 | None) -> Parts:
@@ -131,7 +131,7 @@ class Exchange:
         for party in others(owner, self.me):
             parts[party] = self.masked("in", party, full, shape)
         if numbers is None:
-            self.expect(full, shape, lambda message: _put(parts, owner, message))
+            self.expect(full, shape, lambda message: _set_share(parts, owner, message))
             return parts
         rest = numbers.copy()
         for party in others(owner):
@@ -155,13 +155,15 @@ class Exchange:
         full = f"{name}.{authors[0]}{authors[1]}"
         if self.me != first:
             mask = self.masked("share", first, full, shape)
-            _add(into, first, mask)
+            _add_to_share(into, first, mask)
         if self.me in authors:
             rest = numbers() - mask
-            _add(into, last, rest)
+            _add_to_share(into, last, rest)
             self.write(full, rest + self.masked("lock", last, full, shape))
         elif self.me == first:
-            self.expect(full, shape, lambda message: _add(into, last, message - self.masked("lock", last, full, shape)))
+            self.expect(
+                full, shape, lambda message: _add_to_share(into, last, message - self.masked("lock", last, full, shape))
+            )
         else:
             self.expect(full)
 
@@ -209,7 +211,10 @@ class Exchange:
 
 
 def product_terms(x: Parts, y: Parts) -> Callable[[int, int], UInt64]:
-    """Return the terms of Σ x·yᵀ over the people, `[rows of x, rows of y]`; see `Exchange.open`."""
+    """Return a function that computes a party's terms of the matrix product x·yᵀ of two secret-shared tables.
+
+    The sum runs over the people, and the terms have the shape `[rows of x, rows of y]`; see `Exchange.open`.
+    """
 
     def terms(i: int, j: int) -> UInt64:
         a, b, c, d = held_share(x, i), held_share(x, j), held_share(y, i), held_share(y, j)
@@ -221,7 +226,9 @@ def product_terms(x: Parts, y: Parts) -> Callable[[int, int], UInt64]:
 
 
 def elementwise_terms(x: Parts, y: Parts, weights: UInt64) -> Callable[[int, int], UInt64]:
-    """Return the terms of the elementwise Σ x·y over each subset of people that a 0-1 row of `weights` selects.
+    """Return a function that computes a party's terms of Σ x·y for secret-shared tables, per subset of people.
+
+    The product is elementwise. Each 0-1 row of `weights` selects a subset.
 
     The terms have the shape `[subsets, rows]`; see `Exchange.open`.
     """
@@ -239,7 +246,7 @@ def elementwise_terms(x: Parts, y: Parts, weights: UInt64) -> Callable[[int, int
 
 
 def constant(people: int, me: int) -> Parts:
-    """Return the shares of the public constant 1 for each person, `[1, people]`."""
+    """Return this party's secret shares of the public constant 1 for each person, `[1, people]`."""
     zeros = np.zeros((1, people), np.uint64)
     return [None if part == me else zeros + np.uint64(part == 0) for part in PARTIES]
 
@@ -250,12 +257,12 @@ def zero_shares(shape: Shape, me: int) -> Parts:
 
 
 def mapped(change: Callable[..., UInt64], *tables: Parts) -> Parts:
-    """Apply a function to the tables share by share, skipping the share that this party lacks."""
+    """Apply a function to secret-shared tables, share by share, skipping the share that this party lacks."""
     return [None if any(part is None for part in parts) else change(*parts) for parts in zip(*tables, strict=True)]
 
 
 def writers(name: str) -> tuple[int, ...]:
-    """Return the indices of the parties that write a message."""
+    """Return the indices of the parties that write a protocol message, which end the message's name."""
     return tuple(map(int, name.partition(".")[2]))
 
 
@@ -267,9 +274,11 @@ def held_share(parts: Parts, party: int) -> UInt64:
     return part
 
 
-def _put(parts: Parts, party: int, numbers: UInt64) -> None:
+def _set_share(parts: Parts, party: int, numbers: UInt64) -> None:
+    """Store an array as the secret share with the given index."""
     parts[party] = numbers
 
 
-def _add(parts: Parts, party: int, numbers: UInt64) -> None:
+def _add_to_share(parts: Parts, party: int, numbers: UInt64) -> None:
+    """Add an array to the secret share with the given index, modulo 2^64."""
     parts[party] = held_share(parts, party) + numbers

@@ -1,4 +1,4 @@
-"""One party's side of the protocol for a linked regression, as a generator of exchanges without any I/O.
+"""One party's side of the multi-party protocol for a linked regression, as a generator of steps without any I/O.
 
 The caller posts each exchange's messages, waits for the other parties, and sends the replies into the generator. So the
 same code runs in a task and in memory, and replaying the replies after a restart restores its state.
@@ -82,7 +82,7 @@ class Plan:
     least: int
 
     def of(self, holder: str) -> tuple[int, ...]:
-        """Return the indices of a holder's columns."""
+        """Return the indices of the linked regression's columns that one organisation holds."""
         return tuple(place for place, owner in enumerate(self.owners) if owner == holder)
 
 
@@ -174,7 +174,7 @@ class Party:
         self._period = _PERIOD
 
     def run(self) -> Steps:
-        """Yield each exchange of the protocol. The caller sends back the messages that it has received.
+        """Run one party's side of a linked regression, yielding each step's messages and receiving the others'.
 
         Raises:
             CrossingError: The task cannot go on.
@@ -187,7 +187,7 @@ class Party:
         yield from self._check_indicators(digests, own)
         columns = self._together(own)
         width = len(self._plan.owners) + 1
-        exchange = self._exchange(f"{self._people:,} people in common")
+        exchange = self._new_exchange(f"{self._people:,} people in common")
         sums = exchange.open("sums", (width, width), product_terms(columns, columns))
         yield from self._reveal(exchange, "sums")
         if not self._plan.is_logistic:
@@ -195,11 +195,12 @@ class Party:
         beta = yield from self._fit(Products(signed(sums), (0, *self._plan.bits)), columns)
         return Outcome(self._pieces, beta)
 
-    def _exchange(self, progress: str = "") -> Exchange:
+    def _new_exchange(self, progress: str = "") -> Exchange:
+        """Return the next numbered communication step of the protocol, still without messages."""
         return Exchange(next(self._numbers), self._me, self._keys, progress=progress)
 
     def _reveal(self, exchange: Exchange, name: str) -> Generator[Exchange, Received, None]:
-        """Run an exchange that reveals a sum, and keep this party's messages for the result."""
+        """Run a protocol step that reveals a secret-shared sum, and keep this party's messages for publication."""
         exchange.take((yield exchange))
         known = {full: piece for full, piece in self._pieces.items() if full.partition(".")[0] != name}
         self._pieces = known | {full: piece.reshape(-1) for full, piece in exchange.written.items()}
@@ -207,8 +208,9 @@ class Party:
     # ---------------------------------------------------------------- record linkage
 
     def _make_keys(self) -> Generator[Exchange, Received, None]:
+        """Run the protocol step that creates four keys, each of which all parties but one know."""
         party_round, me = self._party_round, self._me
-        exchange = self._exchange("exchanging keys")
+        exchange = self._new_exchange("exchanging keys")
         secrets = self._key.secrets(
             PAIR, party_round.task, party_round.number, party_round.names[me], self._publics, party_round.opened
         )
@@ -232,6 +234,8 @@ class Party:
         exchange.take((yield exchange))
 
     def _key_reader(self, key: int, pad: UInt64) -> Callable[[UInt64], None]:
+        """Return a callback that decrypts a received key with a one-time pad and stores it."""
+
         def read(message: UInt64) -> None:
             self._keys[key] = (message ^ pad).astype("<u8").tobytes()
 
@@ -239,7 +243,7 @@ class Party:
 
     def _hash_names(self) -> Generator[Exchange, Received, dict[str, UInt64]]:
         """Exchange the hashed linkage keys, and return the lists that this party compares, by message name."""
-        exchange, rules = self._exchange("comparing names"), self._plan.rules
+        exchange, rules = self._new_exchange("comparing names"), self._plan.rules
         lists: dict[str, UInt64] = {}
         for key in PARTIES:
             name = "held{}.{}{}{}".format(key, *others(key))
@@ -282,8 +286,11 @@ class Party:
     def _compare(
         self, lists: Mapping[str, UInt64]
     ) -> Generator[Exchange, Received, tuple[dict[int, Places], list[UInt64]]]:
-        """Return the holders' permutations that this party knows, and the permuted positions of all matches."""
-        exchange = self._exchange("comparing names")
+        """Run the record linkage step, in which parties match the hashed identifiers of two other organisations.
+
+        Return the holders' permutations that this party knows, and the permuted positions of all matches.
+        """
+        exchange = self._new_exchange("comparing names")
         orders = {
             party: record_linkage.places(self._keys[party], self._records[party])
             for party in (self._first, *self._following)
@@ -309,7 +316,7 @@ class Party:
         return orders, [pairs[other] for other in self._following]
 
     def _require_enough(self) -> None:
-        """Reject an overlap so small that a holder could solve for individuals, or too large to compute."""
+        """Reject a linked analysis with too few people in common to protect individuals, or too many to compute."""
         names, people = self._party_round.names, self._people
         most = max(self._columns, key=lambda party: (len(self._columns[party]), -party))
         columns = len(self._columns[most])
@@ -335,11 +342,11 @@ class Party:
     def _join(
         self, orders: Mapping[int, Places], pairs: Sequence[UInt64]
     ) -> Generator[Exchange, Received, tuple[list[str], dict[int, Parts]]]:
-        """Return the digests of all messages, and the shares of each holder's columns for the linked people."""
+        """Secret-share each organisation's columns for the linked people; return the message digests and the shares."""
         places = dict(zip((self._first, *self._following), record_linkage.common(pairs), strict=True))
         self._people = len(places[self._first])
         self._require_enough()
-        exchange = self._exchange(f"{self._people:,} people in common")
+        exchange = self._new_exchange(f"{self._people:,} people in common")
         own: dict[int, Parts] = {}
         all_records: dict[int, Parts] = {}
         for holder, columns in self._columns.items():
@@ -365,8 +372,8 @@ class Party:
     def _check_indicators(
         self, digests: Sequence[str], own: Mapping[int, Parts]
     ) -> Generator[Exchange, Received, None]:
-        """Reject indicators that hold values other than 0 and 1, or that single out a few people."""
-        exchange = self._exchange(f"{self._people:,} people in common")
+        """Check on secret shares that indicator columns hold only 0 and 1, and do not single out a few people."""
+        exchange = self._new_exchange(f"{self._people:,} people in common")
         numbers = stream(hashed("fl/cross/halves/v1", *digests), "halves", (self._people,))
         halves = (numbers >> np.arange(_HALVES, dtype=np.uint64)[:, np.newaxis]) & np.uint64(1)
         ones = constant(self._people, self._me)
@@ -390,7 +397,7 @@ class Party:
                 )
 
     def _together(self, own: Mapping[int, Parts]) -> Parts:
-        """Return the table of all columns: the constant first, the target last."""
+        """Stack all organisations' secret-shared columns into one table: the constant first, the target last."""
         rows = {column: (party, row) for party, columns in self._columns.items() for row, column in enumerate(columns)}
         places = [rows[column] for column in range(len(rows))]
         ones = constant(self._people, self._me)
@@ -406,7 +413,7 @@ class Party:
     # ---------------------------------------------------------------- the logistic regression
 
     def _fit(self, products: Products, columns: Parts) -> Generator[Exchange, Received, Float64]:
-        """Fit the logistic regression by revealing each sum that it requests, and return its coefficients."""
+        """Fit a logistic regression on secret shares, revealing only the sums that each step needs; return β."""
         inputs = mapped(lambda part: np.ascontiguousarray(part[:-1]), columns)
         path, opened = logistic(products), None
         while True:
@@ -421,12 +428,12 @@ class Party:
             curve = yield from self._curve(wanted.beta, products, inputs, progress, weighed=wanted.weighed)
             width = len(wanted.beta)
             if not wanted.weighed:
-                exchange = self._exchange(progress)
+                exchange = self._new_exchange(progress)
                 total = exchange.open("slope", (width, 1), product_terms(inputs, curve))
                 yield from self._reveal(exchange, "slope")
                 opened = signed(total)[:, 0]
                 continue
-            exchange = self._exchange(progress)
+            exchange = self._new_exchange(progress)
             weighed = mapped(lambda part, w: part * w, inputs, curve)
             for i, j in PAIRS:
                 authors = others(i, j)
@@ -436,7 +443,7 @@ class Party:
 
                 exchange.share("wx", (authors[0], authors[1]), (width, self._people), crossed, weighed)
             exchange.take((yield exchange))
-            exchange = self._exchange(progress)
+            exchange = self._new_exchange(progress)
             total = exchange.open("weight", (width, width), product_terms(weighed, inputs))
             yield from self._reveal(exchange, "weight")
             opened = signed(total)
@@ -444,10 +451,10 @@ class Party:
     def _curve(
         self, beta: Float64, products: Products, inputs: Parts, progress: str, *, weighed: bool
     ) -> Generator[Exchange, Received, Parts]:
-        """Return the shares of each person's predicted probability minus ½, or of its derivative if `weighed`."""
+        """Return secret shares of each person's predicted probability minus ½, or of its derivative if `weighed`."""
         name, bits = ("w", products.points[1]) if weighed else ("mu", products.points[0])
         while True:
-            exchange = self._exchange(progress)
+            exchange = self._new_exchange(progress)
             reaches: dict[int, int] = {}
             if not weighed:
                 self._reach(exchange, beta, products.bits[:-1], reaches)
@@ -461,7 +468,7 @@ class Party:
             if _ROOM + reach <= self._period:
                 break
             self._period = _ROOM + reach + reach // 4
-        exchange = self._exchange(progress)
+        exchange = self._new_exchange(progress)
         curve = zero_shares((1, self._people), self._me)
         for i in (0, 1):
             for j in (2, 3):
@@ -477,7 +484,11 @@ class Party:
         return curve
 
     def _halves(self, exchange: Exchange, name: str, angle: Parts, bits: int, *, weighed: bool) -> list[Parts]:
-        """Secret-share the sines of both summands of each angle, and return the shares by block of people."""
+        """Secret-share the sines and cosines from which the logistic function's Fourier series is evaluated.
+
+        Each person's angle is a sum of two parts, and the waves of both are shared. The shares are returned by block of
+        people.
+        """
         blocks: list[Parts] = []
         rows = len(waves(np.zeros(1, np.uint64), self._period, bits, slope=weighed, turned=False))
         for block, start in enumerate(range(0, self._people, _BLOCK)):

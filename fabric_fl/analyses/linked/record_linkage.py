@@ -62,7 +62,7 @@ def unique_keys(keys: Sequence[Sequence[Key]]) -> list[list[Key]]:
 
 
 def names(keys: Sequence[Sequence[Key]], secret: bytes, own: bytes, opened: str, message: str) -> UInt64:
-    """Return the hashes of a holder's keys, record after record, `[records, rules, 2]`.
+    """Return the keyed hashes of an organisation's linkage keys, record after record, `[records, rules, 2]`.
 
     Args:
         keys: Linkage keys of each record, as `unique_keys` returns them.
@@ -84,13 +84,13 @@ def names(keys: Sequence[Sequence[Key]], secret: bytes, own: bytes, opened: str,
 
 
 def records_in(sizes: Mapping[str, int], party: int, rules: int) -> int:
-    """Return how many records a holder has brought, from the bytes of each message in the exchange of the hashes."""
+    """Return how many records an organisation submitted for linkage, from the size of its message of hashes."""
     name = next(name for name in sizes if name.startswith("names") and name.endswith(f".{party}"))
     return sizes[name] // (8 * _WIDTH * rules)
 
 
 def places(key: bytes, records: int) -> Places:
-    """Return the record index at each position of a permutation that the records' holder does not know."""
+    """Return a pseudorandom permutation of record indices, from a key that the records' holder does not know."""
     return np.argsort(stream(key, "mix", (records,)), kind="stable")
 
 
@@ -126,7 +126,7 @@ def matched_places(matched: Places, first: Places, other: Places) -> UInt64:
 
 
 def common(pairs: Sequence[UInt64]) -> list[Places]:
-    """Return the positions of the people that all holders have: in the first holder's list, then in each other's.
+    """Return the positions of the people whom all organisations' tables contain, as one array per organisation.
 
     Args:
         pairs: Positions of the matches with each other holder, sorted by the first holder's position.
@@ -139,7 +139,7 @@ def common(pairs: Sequence[UInt64]) -> list[Places]:
 
 
 def _hashes(table: UInt64) -> npt.NDArray[np.void]:
-    """Return each row as one value that can be compared."""
+    """View each pair of uint64 words as one 128-bit hash value that NumPy can sort and compare."""
     return np.ascontiguousarray(table).view([("low", np.uint64), ("high", np.uint64)]).reshape(-1)
 
 

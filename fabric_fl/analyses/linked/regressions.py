@@ -31,7 +31,7 @@ _SEPARATION_REMEDY = "Leave out the column that separates the outcomes or has ex
 
 
 def sums_of(columns: int) -> int:
-    """Return how many sums of products there are of one holder's columns and the constant."""
+    """Return the number of distinct cross-product sums of so many columns and the constant 1."""
     return (columns + 1) * (columns + 2) // 2
 
 
@@ -49,7 +49,7 @@ def columns_with(people: int) -> int:
 
 
 def singles_out(counts: Int64, least: int) -> bool:
-    """Return whether a holder's indicators, or a combination of them, single out a few people.
+    """Return whether an organisation's 0/1 columns, or a combination of them, single out a few people.
 
     Args:
         counts: Σ z·zᵀ of the constant 1 and these columns.
@@ -83,6 +83,7 @@ class Products:
 
     @property
     def people(self) -> int:
+        """Return the number of linked people, which is the sum of the constant column's squares."""
         return int(self.numbers[0, 0])
 
     @property
@@ -116,7 +117,9 @@ Path = Generator[SumRequest, Int64, Float64]
 
 
 def logistic(products: Products) -> Path:
-    """Fit by BFGS: yield each sum to reveal, receive its value, and return the coefficients of the last sums.
+    """Fit a logistic regression by BFGS, as a generator that yields each sum that it needs and receives its value.
+
+    The generator returns the coefficients at which the last sums were computed.
 
     References:
         Broyden 1970, Fletcher 1970, Goldfarb 1970 and Shanno 1970: the update of the inverse Hessian.
@@ -150,13 +153,13 @@ def logistic(products: Products) -> Path:
             change = _dot(moved, d)
             if change > 0:
                 if fresh:
-                    inverse = inverse * max(1.0, change / _dot(d, _times(inverse, d)))
+                    inverse = inverse * max(1.0, change / _dot(d, _matrix_vector_product(inverse, d)))
                     fresh = False
-                v = _times(inverse, d)
+                v = _matrix_vector_product(inverse, d)
                 grown = (1.0 + _dot(d, v) / change) * np.multiply.outer(moved, moved)
                 inverse = inverse + (grown - (np.multiply.outer(moved, v) + np.multiply.outer(v, moved))) / change
         accepted, previous_score = beta, g
-        step = _times(inverse, g)
+        step = _matrix_vector_product(inverse, g)
         if math.sqrt(max(0.0, _dot(g, step))) < _BFGS_TOLERANCE:
             weight = yield SumRequest(beta, weighed=True, step=number)
             inverse, step, _, _ = sweep(information_at(products, weight), g, 0.0)
@@ -187,6 +190,7 @@ def cannot_fit_error(why: str) -> CrossingError:
 
 
 def _powers(rows: Sequence[int], columns: Sequence[int]) -> Float64:
+    """Return the matrix of 2^(rows[i] + columns[j]), the fixed-point scale of each product of two columns."""
     return np.asarray(2.0 ** np.add.outer(np.array(rows, np.float64), np.array(columns, np.float64)))
 
 
@@ -203,7 +207,8 @@ def _dot(a: Float64, b: Float64) -> float:
     return total
 
 
-def _times(matrix: Float64, vector: Float64) -> Float64:
+def _matrix_vector_product(matrix: Float64, vector: Float64) -> Float64:
+    """Multiply a matrix by a vector, adding in a fixed order so that every machine gets the same bits."""
     total = np.zeros(len(matrix))
     for column, factor in zip(matrix.T, vector, strict=True):
         total = total + column * factor

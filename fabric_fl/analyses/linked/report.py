@@ -36,7 +36,7 @@ class Layout:
 
     @classmethod
     def of(cls, design: LinkedDesign) -> Layout:
-        """Return the layout for a regression."""
+        """Return the names and shapes of the totals that a linked linear or logistic regression commits."""
         columns = len(design.owners)  # the constant instead of the target
         products = {"sums": (columns + 1, columns + 1)}
         if design.kind != LOGISTIC:
@@ -111,7 +111,11 @@ def report_of(design: LinkedDesign, model: npt.NDArray[Any]) -> Report:
     return Report(
         title=_title(design, fit),
         header=("", effect, "95 % interval", "p", "from"),
-        lines=[_line(record, is_linear=is_linear) for record in records if is_linear or record["term"] != "intercept"],
+        lines=[
+            _format_coefficient_row(record, is_linear=is_linear)
+            for record in records
+            if is_linear or record["term"] != "intercept"
+        ],
         records=records,
         facts=facts,
         notes=tuple(_notes(facts, fit)),
@@ -133,6 +137,7 @@ def in_the_schemas_units(design: LinkedDesign, fit: Fit) -> tuple[Float64, Float
 
 
 def _records(design: LinkedDesign, fit: Fit, names: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+    """Yield each term's estimate, interval, p-value and holding organisation, or the reason why it has no estimate."""
     beta, covariance = in_the_schemas_units(design, fit)
     is_linear = design.kind != LOGISTIC
     freedom = float(max(1, fit.people - int(fit.kept.sum()))) if is_linear else None
@@ -161,7 +166,8 @@ def _records(design: LinkedDesign, fit: Fit, names: Mapping[str, str]) -> Iterat
         }
 
 
-def _line(record: Mapping[str, Any], *, is_linear: bool) -> tuple[str, ...]:
+def _format_coefficient_row(record: Mapping[str, Any], *, is_linear: bool) -> tuple[str, ...]:
+    """Return one row of the coefficient table as text: label, estimate, interval, p-value and holder."""
     if record["why"] is not None:
         return record["label"], "-", record["why"], "", record["from"]
     if is_linear:
@@ -172,6 +178,7 @@ def _line(record: Mapping[str, Any], *, is_linear: bool) -> tuple[str, ...]:
 
 
 def _title(design: LinkedDesign, fit: Fit) -> str:
+    """Return the title of a linked regression's table: the number of people, and the outcome's mean or count."""
     text = (
         f"{design.target.name}: {fit.people:,} people that {count_of(len(design.crossing.parts), 'organisation')} know"
     )
@@ -184,6 +191,7 @@ def _title(design: LinkedDesign, fit: Fit) -> str:
 
 
 def _facts(fit: Fit, *, is_linear: bool) -> Iterator[tuple[str, float]]:
+    """Yield (name, value) for the whole model: the number of people, and the outcome count or R² and the F test."""
     yield "people", fit.people
     if not is_linear:
         yield "yes", round(fit.total)
@@ -197,6 +205,7 @@ def _facts(fit: Fit, *, is_linear: bool) -> Iterator[tuple[str, float]]:
 
 
 def _notes(facts: Mapping[str, float], fit: Fit) -> Iterator[str]:
+    """Yield the footnotes of a linked regression's table: the overall F test, and what the protocol guarantees."""
     if "f" in facts:
         columns = int(fit.kept.sum()) - 1
         text = f"F({columns}, {fit.people - columns - 1}) = {facts['f']:.2f}, {equals_p(facts['f_p'])}"
@@ -222,7 +231,7 @@ def _formula(design: LinkedDesign, fit: Fit, names: Mapping[str, str]) -> str:
 
 
 def _cell(design: LinkedDesign, factor: Factor) -> str:
-    """Return a factor as a spreadsheet computes it beside the holder's table, where numbers are not cut yet."""
+    """Return the spreadsheet expression for a predictor, which applies any cut points to the raw numeric column."""
     column = factor.column
     if factor.kind != "level" or column.name not in design.crossing.cuts:
         return cell(factor)

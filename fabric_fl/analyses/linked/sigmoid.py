@@ -56,7 +56,10 @@ def amplitudes(half_period: int, *, slope: bool) -> tuple[float, ...]:
 
 
 def factors(beta: Float64, bits: tuple[int, ...], half_period: int) -> UInt64:
-    """Return each column's fixed-point multiplier, so that the sum is the linear predictor as an angle."""
+    """Return the fixed-point multipliers that turn the columns into the linear predictor, expressed as an angle.
+
+    The angle is the argument of the logistic function's Fourier series.
+    """
     scaled = np.rint(beta * (2.0**47 / half_period) / 2.0 ** np.array(bits, np.float64))
     return np.array([int(number) % (1 << 64) for number in scaled.tolist()], np.uint64)
 
@@ -86,7 +89,7 @@ def waves(angle: UInt64, half_period: int, bits: int, *, slope: bool, turned: bo
 
 
 def _circle(angle: UInt64) -> tuple[Float64, Float64]:
-    """Return cosine and sine of angles."""
+    """Return cosine and sine of fixed-point angles, by a Taylor series that gives the same bits on every machine."""
     t = (angle & _MASK).astype(np.float64) * 2.0**-_TURN
     x = (t - np.rint(t)) * (math.pi / 2)  # a quarter of the angle: the series is short there
     z = x * x
@@ -103,4 +106,5 @@ def _circle(angle: UInt64) -> tuple[Float64, Float64]:
 
 
 def _doubled(c: Float64, s: Float64) -> tuple[Float64, Float64]:
+    """Return cos 2θ and sin 2θ, given cos θ and sin θ."""
     return 1.0 - 2.0 * (s * s), 2.0 * (s * c)

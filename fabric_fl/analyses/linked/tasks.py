@@ -34,7 +34,7 @@ def design_of(kind: str, architecture: str, data: str | None) -> LinkedDesign:
 
 
 def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
-    """Return how many numbers each organisation's update has, by name; nothing for any other task."""
+    """Return each party's array names and lengths in its update for a linked analysis; {} for other tasks."""
     if task.crossing is None or len(round_.selected) != len(PARTIES):
         return {}
     design = design_of(task.model.kind, task.model.architecture, task.data)
@@ -43,7 +43,10 @@ def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
 
 
 def records_brought(task: Task, round_: Round, sizes: Mapping[str, int]) -> dict[str, int]:
-    """Return by its name how many complete records each holder has, from the sizes of the exchange `HASHES`."""
+    """Return the number of complete records that each organisation submitted for linkage, by organisation name.
+
+    The numbers follow from the message sizes of the exchange `HASHES`.
+    """
     crossing, owners = design_of(task.model.kind, task.model.architecture, task.data).crossing, party_order(round_)
     return {
         part.name or part.owner: records_in(sizes, owners.index(part.owner), len(crossing.by))

@@ -120,19 +120,19 @@ class InterpretedQuestion:
 
     @property
     def called(self) -> Mapping[str, str]:
-        """What each column is called in a sentence; its label as it is written if two would be called the same."""
+        """The name to use in sentences for each column. Labels stay verbatim if two names would coincide."""
         labels = {column.line.name: column.label for column in self.columns}
         counts = Counter(map(as_words, labels.values()))
         return {name: as_words(label) if counts[as_words(label)] == 1 else label for name, label in labels.items()}
 
     @property
     def question(self) -> str:
-        """The question in words."""
+        """The analyst's research question as a sentence, with the names of the exposure and the outcome."""
         form, called = self.form, self.called
         return self.wording(form.kind).format(about=called.get(form.about), target=called[form.target])
 
     def wording(self, kind: str) -> str:
-        """Return a kind of question about this outcome, with the blanks `{about}` and `{target}`."""
+        """Return the sentence template for a kind of research question, with the blanks `{about}` and `{target}`."""
         target = next(column.line.column for column in self.columns if column.line.name == self.form.target)
         return wording(kind, is_number=isinstance(target, Number))
 
@@ -166,12 +166,13 @@ class _QuestionBuilder:
         self._others = [name for name in columns.fields if name not in (self._form.target, self._form.time)]
 
     def run(self) -> InterpretedQuestion:
+        """Interpret the analyst's table and answers, and return the draft question with its open points or its plan."""
         columns = self._columns
-        full_preview, table = self._look([*columns.fields])
+        full_preview, table = self._preview_columns([*columns.fields])
         unfit = {need.column for need in full_preview.needs if not need.field.startswith("answer.")}
         form = self._form = self._guessed(set() if columns.keeps_reading else unfit)
         used = form.used or ()
-        look, table = self._look(used) if 1 < len(used) < len(columns.fields) else (full_preview, table)
+        look, table = self._preview_columns(used) if 1 < len(used) < len(columns.fields) else (full_preview, table)
         lines = {line.name: line for line in (*full_preview.lines, *look.lines)}
         fixed = {form.target, form.about, form.time}
         table_needs = look.needs if len(used) > 1 else ()
@@ -193,7 +194,8 @@ class _QuestionBuilder:
             return understood
         return self._planned(understood, read)
 
-    def _look(self, names: Sequence[str]) -> tuple[TablePreview, Table | None]:
+    def _preview_columns(self, names: Sequence[str]) -> tuple[TablePreview, Table | None]:
+        """Read the named columns of the analyst's table, and return a preview and the parsed table."""
         return preview_and_read(self._path, self._columns.schema(names), self._columns.reading(names))
 
     def _guessed(self, unfit: set[str]) -> QuestionForm:
@@ -220,6 +222,7 @@ class _QuestionBuilder:
         )
 
     def _fits(self, kind: str) -> bool:
+        """Return whether a kind of research question can be asked about this outcome with the table's columns."""
         outcome = self._columns.fields[self._form.target]["kind"]
         if kind == SOON:
             return outcome == YES_NO and bool(self._columns.times) and len(self._columns.fields) > 2
@@ -227,14 +230,17 @@ class _QuestionBuilder:
         return kind == WHO or outcome != CATEGORY or is_coded
 
     def _needs(self, understood: InterpretedQuestion, table: Table | None) -> Iterator[OpenQuestion]:
-        """Yield the points to decide about the question itself. `table` is None while the table has open points."""
+        """Yield what the analyst must still decide about the research question, such as whether it is a trial.
+
+        `table` is None while there are open points about how to read it.
+        """
         form, used = self._form, self._form.used or ()
         if form.kind not in understood.fits:
             needed = _OUTCOME_NEEDED.get(form.kind, "an outcome that is yes or no, or a number")
             yield OpenQuestion("", f"This question needs {needed}.", "Choose another outcome, or ask something else.")
             return
         if form.kind == SOON:
-            yield from self._about_time(table)
+            yield from self._follow_up_time_questions(table)
         if len(used) > MAX_COLUMNS:
             yield OpenQuestion(
                 "", f"{len(used):,} columns are chosen.", f"Choose at most {MAX_COLUMNS}, or a smaller table."
@@ -253,7 +259,8 @@ class _QuestionBuilder:
             why = "Only a randomised trial lets the result name a cause."
             yield OpenQuestion("trial", text, why, _TRIAL, chosen=form.trial, stays=True)
 
-    def _about_time(self, table: Table | None) -> Iterator[OpenQuestion]:
+    def _follow_up_time_questions(self, table: Table | None) -> Iterator[OpenQuestion]:
+        """Yield the open points about follow-up time: its column, its unit, and rows that are periods."""
         time = self._form.time
         if not time:
             options = [Option(name, self._columns.labels[name]) for name in self._columns.times]
@@ -267,7 +274,7 @@ class _QuestionBuilder:
             yield OpenQuestion("", "Each row is a period of a patient, with a start and a stop.", why)
 
     def _planned(self, understood: InterpretedQuestion, table: Table) -> InterpretedQuestion:
-        """Return the question with what it can detect; if nothing is open, also with its schema, model and plan."""
+        """Return the draft question with power advice and, once nothing is open, with its schema, model and plan."""
         form, labels = self._form, self._columns.labels
         kind = self._model()
         columns = [name for name in form.used or () if name not in (form.target, form.time)]
@@ -328,7 +335,7 @@ class _QuestionBuilder:
 def _with_design_answers(
     model: Mapping[str, Any], table: Table, plan: Plan, form: QuestionForm
 ) -> tuple[Plan, list[OpenQuestion]]:
-    """Return a plan with the answers about the study's design, and what the analysis asks about it and the table."""
+    """Return the plan with the analyst's study-design answers, and the design and table questions to show."""
     options = {name: value for name, value in model.items() if name != "kind"}
     analysis = analysis_of(model["kind"], options, DataSpec(table.schema, plan=plan))
     if analysis is None:
@@ -353,7 +360,7 @@ def _with_design_answers(
 
 
 def _control(table: Table, form: QuestionForm) -> OpenQuestion | None:
-    """Return the question with which group the others are compared; None unless a category is asked about."""
+    """Return the form question that asks which level is the control group; None unless the exposure is a category."""
     column = table.schema.column(form.about) if form.about else None
     if not isinstance(column, Category):
         return None
@@ -364,7 +371,10 @@ def _control(table: Table, form: QuestionForm) -> OpenQuestion | None:
 
 
 def _horizon(table: Table, form: QuestionForm) -> OpenQuestion:
-    """Return the question when the groups are compared, with times for which a third of the people were followed."""
+    """Return the form question that asks after how long the groups' risks are compared.
+
+    It offers only times for which a third of the people were followed.
+    """
     column = table.schema.column(form.time)
     times = column.numbers(table.values[form.time][table.given(form.time)])
     seconds = SECONDS.get(str(getattr(column, "unit", "")))
@@ -385,7 +395,7 @@ def _horizon(table: Table, form: QuestionForm) -> OpenQuestion:
 
 
 def _curves(schema: Schema, time: str, by: str) -> dict[str, Any]:
-    """Return the options of survival curves by a column; none if it has no groups, or too many."""
+    """Return the analysis options for survival curves grouped by a column; {} if it has no groups, or too many."""
     options = {"time": time, "by": by}
     try:
         new_study(CURVES, {"organisations": 1, **options}, DataSpec(schema))
@@ -403,7 +413,7 @@ def task_file(
     message: str = "",
     population: Population | None = None,
 ) -> str:
-    """Return the task's file, which names `schema.yaml` beside it.
+    """Return the YAML text of the task file for an analyst's question. It refers to `schema.yaml` beside it.
 
     Args:
         understood: A question with a schema.

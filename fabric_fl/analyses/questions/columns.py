@@ -122,7 +122,7 @@ class Columns:
         return SPANS[::-1] if fields.get("unit") in SPANS or ("unit" not in fields and is_time) else ()
 
     def left_out(self) -> Iterator[LeftOut]:
-        """Yield the other columns of the table."""
+        """Yield each column of the table that a question cannot use as it is, with the reason."""
         form = self.form
         for header, why in self.draft.left_out.items():
             if why != DATES:
@@ -134,15 +134,17 @@ class Columns:
 
     def schema(self, names: Collection[str]) -> Schema:
         """Return the schema with these columns."""
-        return parse_schema(self._text([self.fields[name] for name in self.fields if name in names], self.form.target))
+        return parse_schema(
+            self._schema_yaml([self.fields[name] for name in self.fields if name in names], self.form.target)
+        )
 
     def reading(self, names: Collection[str]) -> ReadingOptions:
-        """Return how these columns are read."""
+        """Return the options for parsing the analyst's table, restricted to the named columns."""
         columns = {header: name for name, header in self.draft.headers.items() if name in names}
         return replace(self.form.reading, columns=columns).without(self.fields.keys() - {*names})
 
     def shared(self, table: Table) -> str:
-        """Return the schema's file for all organisations: with labels, and with the typical values of this table."""
+        """Return the schema's YAML text for all organisations, with labels and this table's typical ranges."""
         columns = []
         for column in table.schema.columns:
             fields = dict(self.fields[column.name])
@@ -150,16 +152,17 @@ class Columns:
                 fields |= {"name": label, "aliases": [column.name]}
             if isinstance(column, Number) and (typical := typical_range(column, table.values[column.name])):
                 low, high = max(typical[0], float(column.low)), min(typical[1], float(column.high))
-                fields |= {"usual": [_number(str(low)), _number(str(high))]} if low < high else {}
+                fields |= {"usual": [_parse_number(str(low)), _parse_number(str(high))]} if low < high else {}
             columns.append(fields)
-        return self._text(columns, self.labels[self.form.target])
+        return self._schema_yaml(columns, self.labels[self.form.target])
 
-    def _text(self, columns: Sequence[Mapping[str, Any]], target: str) -> str:
+    def _schema_yaml(self, columns: Sequence[Mapping[str, Any]], target: str) -> str:
+        """Return the YAML text of a schema with these column entries and this target."""
         missing = [word for word in self.draft.missing if word in NOTHING]  # Other words are specific to this table.
         return replace(self.draft, columns=columns, target=target, left_out={}, missing=missing).to_yaml()
 
     def _drafted(self, form: QuestionForm) -> tuple[QuestionForm, SchemaDraft]:
-        """Return the draft with the outcome that was chosen or is guessed."""
+        """Draft a schema from the table; return the form with the chosen or guessed outcome, and the draft."""
         reading = replace(form.reading, yes={}, no={}) if self.keeps_reading else form.reading
         try:
             draft = draft_schema(self._path, form.target or None, reading, form.kinds)
@@ -181,7 +184,7 @@ class Columns:
         return replace(form, target=draft.target), draft
 
     def _earlier_kinds(self) -> dict[str, str]:
-        """Return the kinds that columns had in the question that is corrected, if the draft gives them others."""
+        """Return the column types of the earlier question that this one corrects, where the new draft differs."""
         drafted = {header: {why} for header, why in self.draft.left_out.items()}
         for column in self.draft.columns:
             name, kind = str(column["name"]), column["kind"]
@@ -194,7 +197,7 @@ class Columns:
         }
 
     def _corrected(self, column: Mapping[str, Any]) -> dict[str, Any]:
-        """Return a column's fields with what its header explains and what the analyst has said."""
+        """Return a drafted column's schema entry, amended by its header's legend and the analyst's unit and range."""
         name, fields = str(column["name"]), dict(column)
         if fields["kind"] != NUMBER:
             return fields if name in self.form.kinds else self._with_meanings(name, fields)
@@ -206,11 +209,14 @@ class Columns:
             ("low", "high"), self._range(name, fields.get("unit", "")), around, strict=True
         ):
             if given or fields[end] == UNANSWERED:
-                fields[end] = _number(given or proposed)
+                fields[end] = _parse_number(given or proposed)
         return fields
 
     def _with_meanings(self, name: str, fields: dict[str, Any]) -> dict[str, Any]:
-        """Return a column of words with the levels of its legend. An outcome with two words becomes yes or no."""
+        """Return a categorical column's schema entry, with levels named after the legend in its header.
+
+        An outcome with two words becomes a yes-no column.
+        """
         levels = fields.get("levels", ())
         legend = split_legend(name)[1] if self.keeps_reading else {}
         is_outcome = name == self.form.target and self.form.kind != WHO
@@ -230,7 +236,7 @@ class Columns:
             name, (earlier["low"], earlier["high"]) if earlier.get("unit") == unit else ("", "")
         )
         with suppress(ValueError):
-            if not (low and high) or -_LARGEST < _number(low) < _number(high) < _LARGEST:
+            if not (low and high) or -_LARGEST < _parse_number(low) < _parse_number(high) < _LARGEST:
                 return low, high
         why = "Under “Change”, enter two numbers such as 0.5, the lower one first."
         self.needs.append(
@@ -239,7 +245,7 @@ class Columns:
         return "", ""
 
     def _add_age(self) -> None:
-        """Count the age in years if the table has a date of birth instead."""
+        """Add a derived column for the age in years, if the table has a date of birth but no age."""
         born, aged = self.form.born, self.form.aged
         has_age = AGE in map(str.lower, self.fields)
         born = born or next(filter(is_birthday, self.dates), "")
@@ -252,7 +258,7 @@ class Columns:
         self.fields[AGE] = _span(AGE, born, aged, self._range(AGE, "years"), "years", "120")
 
     def _add_time(self) -> None:
-        """Count the time between two dates, and choose the column with the time until the outcome."""
+        """Add a derived column for the time between two dates, if possible, and choose the follow-up time column."""
         form, dates = self.form, [date for date in self.dates if date != self.form.born]
         since = until = counted = ""
         if len(dates) > 1:
@@ -270,7 +276,7 @@ class Columns:
         """Return whether the first of two dates is the later one in most records."""
         counts, target = [], self.form.target
         for first, last in ((since, until), (until, since)):
-            schema = parse_schema(self._text([_span(TIME, first, last), self.fields[target]], target))
+            schema = parse_schema(self._schema_yaml([_span(TIME, first, last), self.fields[target]], target))
             try:
                 table = examine(self._path, schema, replace(self.reading([target]), yes={}, no={}, levels={})).table
             except TableError:
@@ -279,6 +285,7 @@ class Columns:
         return counts[0] < counts[1]
 
     def _labels(self) -> dict[str, str]:
+        """Return a unique display label for each column, and note an open point for each invalid label entered."""
         labels = {name: name for name in self.fields}
         taken = {heading(name): name for name in (*self.fields, *filter(None, [self.draft.group]))}
         for name in self.fields if self.keeps_reading else ():
@@ -295,7 +302,7 @@ class Columns:
 
 
 def parse_schema(text: str) -> Schema:
-    """Return the schema in a text."""
+    """Parse the YAML text of a table schema."""
     return schema_of(loads(text, "the table", SchemaError))
 
 
@@ -305,23 +312,25 @@ def has_word(name: str, words: str) -> bool:
 
 
 def guess_column(names: Sequence[str], likely: str, unlikely: str) -> str:
-    """Return the first name with a likely word; else the last one without an unlikely word."""
+    """Guess a column by its name: the first with a `likely` word, else the last without an `unlikely` word."""
     rest = [name for name in names if not has_word(name, unlikely)] or names
     return next((name for name in names if has_word(name, likely)), rest[-1])
 
 
 def _is_age(name: str) -> bool:
+    """Return whether a column's name suggests that it holds a person's age."""
     return has_word(name, AGE) or same_measure(split_ending(name)[0], AGE)
 
 
 def _span(
     name: str, since: str, until: str, within: tuple[str, str] = ("", ""), unit: str = "days", most: str = "20000"
 ) -> dict[str, Any]:
-    """Return the column of the time between two dates."""
-    low, high = (_number(entered or usual) for entered, usual in zip(within, ("0", most), strict=True))
+    """Return the schema entry of a derived numeric column that holds the time between two date columns."""
+    low, high = (_parse_number(entered or usual) for entered, usual in zip(within, ("0", most), strict=True))
     return {"name": name, "kind": NUMBER, "unit": unit, "low": low, "high": high, "since": [since], "until": [until]}
 
 
-def _number(text: str) -> int | float:
+def _parse_number(text: str) -> int | float:
+    """Parse a number with a decimal point or comma, and return an int if it is whole."""
     value = float(str(text).replace(",", "."))
     return int(value) if math.isfinite(value) and value == int(value) else value

@@ -43,7 +43,7 @@ def curves_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
 
 
 def _spec(task: Task, terms: DataSpec) -> tuple[dict[str, Any], bytes]:
-    """Return what tasks:Create takes, and the initial model."""
+    """Return the specification for `tasks:Create` and the initial model of a plan's survival curves task."""
     assert terms.plan is not None
     described = describe_study(ModelRequest(CURVES, terms.plan.curves, terms, len(task.trainers)))
     model, initial = described.encoded()

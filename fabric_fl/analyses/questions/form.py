@@ -31,7 +31,7 @@ _OF_NUMBERS = {OFTEN: "Does {about} affect {target}?", NEXT: "Which {target} can
 
 
 def wording(kind: str, *, is_number: bool = False) -> str:
-    """Return a kind of question as a sentence with the blanks `{about}` and `{target}`.
+    """Return the sentence template for a kind of research question, with the blanks `{about}` and `{target}`.
 
     Args:
         kind: One of `KINDS`.
@@ -98,7 +98,7 @@ class QuestionForm:
 
     @classmethod
     def from_json(cls, stored: Mapping[str, Any]) -> QuestionForm:
-        """Read what `asdict` has written. Earlier versions stored the reading options among the other fields."""
+        """Rebuild a form from its stored JSON, also in the older layout with table parsing options at the top level."""
         own = {each.name for each in fields(cls)}
         reading = stored.get("reading") or {name: value for name, value in stored.items() if value and name not in own}
         return cls(
@@ -112,7 +112,10 @@ class QuestionForm:
 
     @classmethod
     def correcting(cls, question: str, terms: DataSpec) -> QuestionForm:
-        """Return an earlier question as the start of its correction. What the plan does not record is asked again."""
+        """Return a form prefilled from an earlier question, so that the analyst can submit a corrected version.
+
+        What the plan does not record is asked again.
+        """
         schema, plan = terms.schema, terms.plan or Plan("")
         names = {column.name: next(iter(column.aliases), column.name) for column in schema.columns}
         kind = NEXT if plan.predicts else WHO if plan.model.get("kind") == "summary" else ALONG
@@ -137,7 +140,7 @@ class QuestionForm:
             labels={name: label for label, name in names.items() if name != label},
             population=terms.population.id if terms.population else "",
             replaces=question,
-            earlier={names[column.name]: _described(column) for column in schema.columns},
+            earlier={names[column.name]: _kind_unit_and_range(column) for column in schema.columns},
             looks=plan.looks,
         )
 
@@ -188,21 +191,22 @@ class QuestionForm:
         )
 
 
-def _described(column: Column) -> dict[str, str]:
+def _kind_unit_and_range(column: Column) -> dict[str, str]:
+    """Return a column's kind as a dict, with its unit and range if it is numeric."""
     if not isinstance(column, Number):
         return {"kind": column.kind}
     return {"kind": column.kind, "unit": column.unit or "", "low": str(column.low), "high": str(column.high)}
 
 
 def _dates(column: Column) -> tuple[str, str] | None:
-    """Return the headers of the two dates between which a column is counted; None for other columns."""
+    """Return the headers of the start and end dates from which a duration column is derived; None for others."""
     if isinstance(column, Number) and isinstance(column.since, tuple) and isinstance(column.until, tuple):
         return column.since[0], column.until[0]
     return None
 
 
 def _design(terms: DataSpec, plan: Plan) -> dict[str, str]:
-    """Return a plan's answers about the study's design, by the question in words."""
+    """Return a plan's yes-no answers to the study-design questions, keyed by each question's text."""
     options = {name: value for name, value in plan.model.items() if name != "kind"}
     try:
         analysis = analysis_of(plan.model.get("kind", ""), options, terms)

@@ -46,7 +46,10 @@ class Patients:
 
 
 def patients(path: Path, schema: Schema, reading: ReadingOptions, form: QuestionForm, history: History) -> Patients:
-    """Return a question's population as far as the analyst has chosen it. Earlier tables only give a hint."""
+    """Return the patient population that the analyst chose for a question, and what is still to be decided.
+
+    Tables of earlier questions only give a hint.
+    """
     known = {each.id: each for each in history.populations}
     needs, chosen, is_proposed = [], NEW, False
     if known:

@@ -79,7 +79,10 @@ def _values(table: Table, column: Column) -> Float64:
 
 
 def _difference(model: str, size: float, outcomes: Float64, target: Column) -> str:
-    """Return the difference between two groups whose coefficients are `size` apart, around the overall mean."""
+    """Convert a regression coefficient to a difference in the outcome as text, such as "5 in 100" or "1.2 kg".
+
+    The two groups lie on either side of the overall mean, and their coefficients are `size` apart.
+    """
     mean, ratio = float(outcomes.mean()), math.exp(min(size, 20.0) / 2)
     if isinstance(target, Number):
         return f"{size if model == 'linear' else mean * (ratio - 1 / ratio):.2g} {target.unit or ''}".rstrip()

@@ -57,6 +57,7 @@ class _ColumnSummary:
                 self._unknown = self._mean[place] * state.records
 
     def rows(self, terms: Sequence[Term], records: int) -> Iterator[tuple[str, str]]:
+        """Yield (label, summary) for a column's baseline table: mean and deviation, or count and percent per level."""
         if isinstance(self._column, Number):
             unit = f", {self._column.unit}" if self._column.unit else ""
             yield f"{self._column.name}{unit}", self._number(terms, records)
@@ -80,7 +81,10 @@ class _ColumnSummary:
                 yield f"{name}: {level_name(self._column, level)}", summary
 
     def _number(self, terms: Sequence[Term], records: int) -> str:
-        """Return mean and standard deviation of the known values. Missing values count as 0 in the totals."""
+        """Return "mean (standard deviation)" of a numeric column's known values, as text for the baseline table.
+
+        Missing values count as 0 in the totals.
+        """
         place = next(place for place in self._places if terms[place].factors[0].kind == "number")
         factor = terms[place].factors[0]
         known = records - self._unknown
@@ -95,4 +99,5 @@ class _ColumnSummary:
 
 
 def _count_and_percent(people: int, records: int) -> str:
+    """Format a count with its percentage of all records, such as "120 (35.0 %)"."""
     return f"{people:,} ({100 * people / records:.1f} %)"

@@ -54,14 +54,16 @@ class FederatedRegression(SharedRegression):
 
     @property
     def left_out(self) -> str:
-        """Return the reason why an organisation's other records are excluded."""
+        """Return a phrase that explains why some of an organisation's records are excluded from the regression."""
         return f"others lack a value, or fewer than {self.terms.schema.least} have all values"
 
     def _usable(self, table: Table) -> Mask:
+        """Return a mask of the complete records; all False if there are fewer than the minimum cell size."""
         complete = self._complete(table)
         return complete if np.count_nonzero(complete) >= self.terms.schema.least else np.zeros_like(complete)
 
     def _complete(self, table: Table) -> Mask:
+        """Return a mask of the records that have a usable value in every required column."""
         return np.asarray(~np.any([*self.missing(table).values()], axis=0))
 
     def missing(self, table: Table) -> dict[str, Mask]:
@@ -80,7 +82,9 @@ class FederatedRegression(SharedRegression):
             own = self._sums(table, state, crude)
         elif state.phase == CHECKS:
             fitted = repeated[: self.likelihood_count]
-            own = np.concatenate([fitted, self._checks(table, state, crude, self.likelihood_sums(state, fitted))])
+            own = np.concatenate(
+                [fitted, self._final_round_sums(table, state, crude, self.likelihood_sums(state, fitted))]
+            )
         else:
             own = repeated if state.phase == AGAIN else np.zeros(0, object)
         known = self.known(before)
@@ -91,11 +95,11 @@ class FederatedRegression(SharedRegression):
 
     @cached_property
     def stages(self) -> Stages:
-        """Return the totals that are added alongside the fit."""
+        """Return the schedule of extra totals (for risks, curves and tests) that are summed alongside the fit."""
         return stages_of(self) if self.version >= STAGED else Stages()
 
     def _staged(self, table: Table, state: NewtonState, known: Known, repeated: encoding.Integers) -> dict[str, Any]:
-        """Return an organisation's totals for the stage that is due."""
+        """Return an organisation's extra totals (for risks, curves or tests) that are due in this round."""
         records, kept, fit = self._records(table, state if known else None), self.kept(state), None
         if self.stages.needs_fit(known):
             inverse, _ = self.errors(state, self.likelihood_sums(state, repeated), self.rows(state))
@@ -143,7 +147,7 @@ class FederatedRegression(SharedRegression):
         return [*by_column.values(), few, people.rounded(~taken, "left out")]
 
     def _records(self, table: Table, state: NewtonState | None) -> Records:
-        """Return the records with the predictors that `state` keeps, or with all predictors if it is None."""
+        """Prepare a table for fitting: outcomes, times, and the predictors that `state` keeps (all if it is None)."""
         values = table.values[self.target.name]
         outcomes = in_units(self.target, values)
         if self.kind == LINEAR:
@@ -192,9 +196,10 @@ class FederatedRegression(SharedRegression):
                 scalars = np.array([sums.likelihood, sums.failed])
             yield np.concatenate([matrix[np.triu_indices(len(block))], score, scalars])
 
-    def _checks(
+    def _final_round_sums(
         self, table: Table, state: NewtonState, crude: UnivariableState, combined: LikelihoodSums
     ) -> encoding.Integers:
+        """Return an organisation's last-round totals for robust errors, dispersion, the link test and diagnostics."""
         kept, rows = self.kept(state), self.rows(state)
         inverse, errors = self.errors(state, combined, rows)
         forms = np.array([self.form(row, state) for row in rows])[:, kept]

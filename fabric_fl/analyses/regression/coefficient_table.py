@@ -56,7 +56,7 @@ def coefficient_report(study: SharedRegression, model: Model) -> Report:
             *([BETWEEN] if _has_diagnostics(fit) else []),
         ),
         lines=[
-            (*_line(study, record), *([_heterogeneity_cell(record)] if _has_diagnostics(fit) else []))
+            (*_format_coefficient_row(study, record), *([_heterogeneity_cell(record)] if _has_diagnostics(fit) else []))
             for record, row in zip(records, fit.rows, strict=True)
             if _has_people(study, fit, row)
         ],
@@ -99,11 +99,12 @@ def _has_diagnostics(fit: Fit) -> bool:
 
 
 def _heterogeneity_cell(record: Mapping[str, Any]) -> str:
+    """Return a table row's p-value for differences between organisations as text; "" if it has none."""
     return "" if record["organisations_p"] is None else equals_p(record["organisations_p"])
 
 
 def _has_people(study: SharedRegression, fit: Fit, row: Row) -> bool:
-    """Return False for a "not known" row if no record lacks the value, else True."""
+    """Return whether a table row describes anyone: False only for a "not known" row if no value is missing."""
     place = study.design.places.get(row.term.key)
     is_missing = len(row.term.factors) == 1 and row.term.factors[0].kind == "missing"
     return not is_missing or place is None or bool(study.verdicts(fit.state).sizes[place])
@@ -167,7 +168,8 @@ def _separation_counts(study: SharedRegression, fit: Fit, row: Row) -> str | Non
     return f"{'' if name == row.term.name else f'{name}: '}{yes or 'none'} yes, {no or 'none'} no"
 
 
-def _line(study: SharedRegression, record: dict[str, Any]) -> tuple[str, ...]:
+def _format_coefficient_row(study: SharedRegression, record: dict[str, Any]) -> tuple[str, ...]:
+    """Return one row of the coefficient table as text: label, estimate, interval and p-value."""
     if why := record["why"] or record.get("withheld"):
         return record["label"], "-", why, ""
     if study.kind == LINEAR:
@@ -246,6 +248,7 @@ def _category_tests(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, in
 
 
 def _title(study: SharedRegression, fit: Fit, flow: Flow) -> str:
+    """Return the coefficient table's title: the outcome, the analysed records, and the outcome's mean or count."""
     name, state = study.target.name, fit.state
     records, text = flow.records, f"{name}: {flow.summary}"
     if study.kind == LINEAR and isinstance(study.target, Number):
@@ -315,6 +318,7 @@ def _diagnostic_statistics(study: SharedRegression, fit: Fit) -> Iterator[tuple[
 
 
 def _notes(study: SharedRegression, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
+    """Yield the footnotes of the coefficient table, such as the overall test and warnings about missing values."""
     state = fit.state
     if "f" in facts:
         together = (

@@ -135,7 +135,7 @@ class Design:
 
     @property
     def groups(self) -> int:
-        """Return how many groups are counted."""
+        """Return how many groups of people are counted to check the predictors against the minimum cell size."""
         return sum(self._cells) + 2 * len(self.pairs)
 
     def products_with(self, name: str) -> tuple[str, ...]:
@@ -196,7 +196,7 @@ class Design:
         return replace(loaded, values=values)
 
     def joins(self, why: npt.NDArray[np.int64]) -> Iterator[tuple[Category, int, int]]:
-        """Yield a column, one of its small levels, and the level into which that is merged."""
+        """Yield (column, small level, other level) for each small level that a schema rule merges into another."""
         for places in self.alternatives.values():
             column = self.terms.terms[places[0]].factors[0].column
             if not isinstance(column, Category):
@@ -225,7 +225,7 @@ class Design:
             yield f"{self.terms.terms[place].name} includes {' and '.join(groups)}."
 
     def select(self, totals: Integers, least: int) -> Verdicts:
-        """Return the status of each predictor, given the combined group counts and the minimum cell size."""
+        """Decide which predictors are kept, and why others are dropped, from group counts and the minimum cell size."""
         counts = GroupCounts.of(totals)
         enough = counts.enough(least)
         why, about, sizes = (np.zeros(len(self), np.int64) for _ in range(3))
@@ -268,7 +268,7 @@ def _candidate_factors(factor: Factor) -> Iterator[Factor]:
 
 
 def _most_common(numbers: npt.NDArray[np.float64], term: Term, table: Table) -> float:
-    """Return the most common of a term's numbers, and the lowest if several are equally common."""
+    """Return the mode of a predictor's values over the records; the lowest if several are equally common."""
     if len(term.factors) == 1:  # The numbers follow from one column's integers, which can be counted without sorting.
         column = distinct(table.values[term.factors[0].column.name])
         values, places = np.unique(numbers[column.rows], return_inverse=True)
@@ -278,7 +278,10 @@ def _most_common(numbers: npt.NDArray[np.float64], term: Term, table: Table) -> 
 
 
 def _groups(term: Term, table: Table, values: npt.NDArray[np.float64]) -> Iterator[tuple[str, Mask]]:
-    """Yield the label and members of each group that a predictor defines; the last group is the one it names."""
+    """Yield (label, record mask) for each group into which a predictor divides people, for the cell size check.
+
+    The last group is the one that the predictor's name describes.
+    """
     indicators = [factor for factor in term.factors if factor.kind != "number"]
     members = [factor.values(table, slice(None)) > 0 for factor in indicators]
     differs = np.ones(len(table), np.bool_)

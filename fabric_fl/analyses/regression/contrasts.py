@@ -69,7 +69,7 @@ class Contrasts:
         self._least = least
 
     def rows(self, within: str | None = None) -> Iterator[Row]:
-        """Yield all rows in their order.
+        """Yield each row of a regression's results table, as a contrast of its coefficients, in display order.
 
         Args:
             within: A column that defines subgroups. Columns that interact with it get one row per subgroup.
@@ -83,17 +83,19 @@ class Contrasts:
                 yield self._row(term)
 
     def _row(self, shown: Term, where: Subgroup | None = None) -> Row:
+        """Return the results table row for a main effect or an interaction, optionally within one subgroup."""
         factors, parts = [], []
         for factor in shown.factors:
             compared = self._compared(factor)
             if isinstance(compared, str):
-                return self._nothing(shown, compared)
+                return self._row_without_estimate(shown, compared)
             factors.append(compared[0])
             parts.append(compared[1])
         term = Term(tuple(factors))
-        return self._single(term, parts[0], where) if len(parts) == 1 else self._product(term, *parts)
+        return self._main_effect_row(term, parts[0], where) if len(parts) == 1 else self._interaction_row(term, *parts)
 
-    def _single(self, term: Term, parts: Parts, where: Subgroup | None) -> Row:
+    def _main_effect_row(self, term: Term, parts: Parts, where: Subgroup | None) -> Row:
+        """Return the results table row for a main effect, in a subgroup or at the mean of interacting columns."""
         form = np.zeros(len(self._design))
         for name, weight in parts.items():
             form[self._design.places[(name,)]] += weight
@@ -103,23 +105,29 @@ class Contrasts:
         name = f"{where[0].name}: {level_name(*where)}"
         index = self._design.places.get((name,), self._design.places.get((_other(where),), -1))
         if self._verdicts.why[index] not in (KEPT, BASE):
-            return replace(self._nothing(term, self._reason(index)), where=name)
+            return replace(self._row_without_estimate(term, self._reason(index)), where=name)
         return Row(term, form, at_mean=at_mean, where=name)
 
-    def _product(self, term: Term, first: Parts, second: Parts) -> Row:
+    def _interaction_row(self, term: Term, first: Parts, second: Parts) -> Row:
+        """Return the results table row for the interaction of two factors, from their contrast weights."""
         form = np.zeros(len(self._design))
         for (name, weight), (other, other_weight) in product(first.items(), second.items()):
             index = self._design.places[tuple(sorted((name, other)))]
             if self._verdicts.why[index] not in (KEPT, BASE):
-                return self._nothing(term, self._reason(index))
+                return self._row_without_estimate(term, self._reason(index))
             form[index] += weight * other_weight
         return Row(term, form)
 
-    def _nothing(self, term: Term, why: str) -> Row:
+    def _row_without_estimate(self, term: Term, why: str) -> Row:
+        """Return a results table row that has no estimate, only the reason why."""
         return Row(term, np.zeros(len(self._design)), why)
 
     def _add_products(self, form: Float64, parts: Parts, where: Subgroup | None) -> Iterator[str]:
-        """Add interactions to `form`, in a subgroup or at the other column's mean; yield the columns so averaged."""
+        """Add the weights of interaction terms to a main effect's contrast `form`, in place.
+
+        The other column is set to the subgroup `where`, or to its mean. Yield the names of the columns set to their
+        mean.
+        """
         others: dict[str, None] = {}
         for place, term in enumerate(self._design.terms.terms):
             if len(term.factors) < 2 or self._verdicts.why[place] != KEPT:

@@ -73,7 +73,7 @@ class Factor:
 
     @property
     def amount(self) -> str:
-        """Return `per` with its unit as text: "10 years", "year", "1,000"; "" for 1 without a unit."""
+        """Return the amount per which a coefficient is reported, as text: "10 years", "year", "1,000", or ""."""
         if self.kind != "number":
             return ""
         unit = self.column.unit if isinstance(self.column, Number) else None
@@ -100,6 +100,7 @@ class Term:
 
     @property
     def name(self) -> str:
+        """Return the term's name: its factors' names joined by colons, or "intercept"."""
         return ":".join(factor.name for factor in self.factors) or "intercept"
 
     @property
@@ -113,10 +114,12 @@ class Term:
 
     @property
     def per(self) -> float:
+        """Return the number of units per which the term's coefficient is reported: the product over its factors."""
         return math.prod(factor.per for factor in self.factors)
 
     @property
     def key(self) -> tuple[str, ...]:
+        """Return the sorted names of the term's factors, which identify it regardless of their order."""
         return tuple(sorted(factor.name for factor in self.factors))
 
 
@@ -241,6 +244,7 @@ def predictors(
 
 
 def _split_interaction(name: str, known: Mapping[str, Column]) -> tuple[str, ...]:
+    """Split an interaction such as "age:sex" into two known column names, or raise `StudyError`."""
     for place, letter in enumerate(name):
         parts = name[:place].strip(), name[place + 1 :].strip()
         if letter == ":" and all(part in known for part in parts):
@@ -249,6 +253,7 @@ def _split_interaction(name: str, known: Mapping[str, Column]) -> tuple[str, ...
 
 
 def _factors(terms: DataSpec, column: Column, reference: str | None) -> Iterator[Factor]:
+    """Yield a column's predictors: its scaled number or its non-reference levels, and any missing-value indicator."""
     if isinstance(column, Number):
         center, scale = map(float, terms.scaling[column.name])
         yield Factor(column, "number", center=center, scale=scale)
@@ -262,6 +267,7 @@ def _factors(terms: DataSpec, column: Column, reference: str | None) -> Iterator
 
 
 def _reference_level(terms: DataSpec, column: Column, wanted: str | None) -> int:
+    """Return the index of a column's reference level: the requested one, else the first with counted records."""
     names = [level_name(column, level) for level in range(levels(column))]
     if wanted is not None:
         if wanted not in names:
@@ -280,7 +286,9 @@ def complete(table: Table, columns: Sequence[Column], needed: Sequence[str] = ()
 
 
 def in_large_groups(table: Table, columns: Sequence[Column], kept: Mask, *, missing: bool = False) -> Mask:
-    """Return `kept` without the records of groups smaller than the schema's `least`, repeated until none is left.
+    """Return the record mask `kept` without the members of groups below the minimum cell size.
+
+    Records are removed repeatedly until no group is smaller than the schema's `least`.
 
     A group is the records with the same level, with yes, with no, or without a value. The totals of a small group would
     disclose its members. The outcome defines no groups, because excluding by it would bias the result.
@@ -304,6 +312,7 @@ def in_large_groups(table: Table, columns: Sequence[Column], kept: Mask, *, miss
 
 
 def _group_of_each(table: Table, column: Column) -> npt.NDArray[np.int64]:
+    """Return a group code for each record: 0 if the column's value is missing, else 1 plus any level's index."""
     values = table.values[column.name]
     missing = values == missing_in(values)
     return np.where(missing, 0, 1 + (values.astype(np.int64) if levels(column) else 0))
@@ -325,7 +334,7 @@ def chosen_columns(schema: Schema, names: Sequence[str] | None) -> tuple[Column,
 
 
 def initial_count(counts: Counts, factor: Factor) -> int:
-    """Return the initial count of a factor's level, or of its missing values."""
+    """Return how many records had a factor's level, or a missing value, in the counts taken before the task."""
     column_counts = counts[factor.column.name]
     return (
         column_counts[0]

@@ -84,7 +84,9 @@ class DiagnosticSums:
 def diagnostic_sums(
     records: Records, beta: Float64, scale: Float64, forms: Float64, *, robust: bool, measure: Float64 | None
 ) -> DiagnosticSums:
-    """Return an organisation's diagnostic totals, except `spread`, which `crude_spread` computes.
+    """Return an organisation's totals for the tests of heterogeneity and proportional hazards, and for calibration.
+
+    The field `spread` is left at zero; `crude_spread` computes it.
 
     Args:
         records: The organisation's records.
@@ -175,7 +177,10 @@ def _blocks(
     estimates: Sequence[tuple[tuple[int, ...], Float64, Float64]],
     kept: np.ndarray[tuple[int], np.dtype[np.bool_]],
 ) -> Iterator[tuple[tuple[int, ...], Records, tuple[list[int], Float64, Float64]]]:
-    """Yield for each univariable regression its predictors, its records, and its kept indices, coefficients and A⁻¹."""
+    """Yield the inputs for each univariable regression's robust variance: predictors, records and estimates.
+
+    The estimates are the kept indices, the coefficients and the inverse information matrix.
+    """
     order = {place: index for index, place in enumerate(np.flatnonzero(kept).tolist())}
     for block, beta, inverse in estimates:
         places = [place for place, column in enumerate(block) if column in order]

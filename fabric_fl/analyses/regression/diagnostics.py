@@ -57,7 +57,7 @@ def link_p(fit: Fit, dispersion: float = 1.0) -> float | None:
 
 
 def tested_columns(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, list[int]]]:
-    """Yield each column that is tested for proportional hazards with its predictors' indices, then "" with all."""
+    """Yield (column name, predictor indices) for each proportional hazards test; last, "" for the global test."""
     if not study.tests_time(fit.state) or not fit.diagnostics.second.any():
         return
     estimated = np.flatnonzero(fit.inverse.diagonal() > 0).tolist()
@@ -83,7 +83,7 @@ def proportional_hazards_tests(study: SharedRegression, fit: Fit) -> Iterator[tu
 
 
 def auc_of(fit: Fit) -> Estimate | None:
-    """Return a logistic regression's AUC: within organisations, or in version 3 by ranges of risk."""
+    """Return a logistic regression's AUC, computed within organisations or, for older tasks, from binned risks."""
     if "auc" in fit.known:
         return auc_within(fit.known)
     ranged = area(fit.diagnostics.ranges)

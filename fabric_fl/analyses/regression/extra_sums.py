@@ -22,7 +22,10 @@ from fabric_fl.data.schema import Column, Number
 
 
 def stages_of(study: SharedRegression) -> Stages:
-    """Return a regression's stages. They follow from its options and terms, before anything is counted."""
+    """Return which extra totals (for risks, curves and tests) a regression sums, and in which order.
+
+    The schedule follows from the options and the data specification, before anything is counted.
+    """
     counts, groups, events, at_fit, squares = ({"people": 1}, *(dict[str, int]() for _ in range(4)))
     settings, subgroups = max_settings(study.about), max_settings(subgroup_column(study))
     if study.may_be_robust and study.columns > 1:
@@ -42,13 +45,17 @@ def stages_of(study: SharedRegression) -> Stages:
 
 
 def subgroup_column(study: SharedRegression) -> Column | None:
-    """Return the category or yes-or-no column that interacts with the one in question; `within` if it does."""
+    """Return the categorical column that defines subgroups, because it interacts with the exposure; else None.
+
+    Of several such columns, the one that the option `within` names is preferred.
+    """
     about = "" if study.about is None else study.about.name
     others = [column for column in study.design.terms.columns if about in study.design.products_with(column.name)]
     return min(others, key=lambda column: column.name != study.within, default=None)
 
 
 def _timeline(study: SharedRegression) -> Timeline:
+    """Return the grid of follow-up times on which a Cox regression's survival curves are computed."""
     time = study.terms.schema.column(study.time or "")
     assert isinstance(time, Number)  # A Cox model has one.
     return Timeline(study.terms, time, study.organisations)
@@ -79,7 +86,7 @@ class Additions:
 
     @cached_property
     def about(self) -> ComparedColumn | None:
-        """Return the levels or values of the column in question."""
+        """Return the levels or values at which the exposure, the column that the plan asks about, is compared."""
         return self.compared(self.study.about)
 
     @cached_property
@@ -89,7 +96,7 @@ class Additions:
 
     @property
     def all_columns(self) -> list[ComparedColumn]:
-        """Return the levels or values of each column that has enough people."""
+        """Return the levels or values to compare, for each predictor column that has enough people."""
         return [compared for column in self.study.design.terms.columns if (compared := self.compared(column))]
 
     @property
@@ -99,19 +106,19 @@ class Additions:
 
     @property
     def unit(self) -> float:
-        """Return the mean time in which a record's events were counted; 1 without a time."""
+        """Return the mean exposure time per record in a Poisson regression; 1 if there is no time column."""
         return self.state.squares / self.state.records
 
     @property
     def risks(self) -> Risks | None:
-        """Return the risks or rates by the column in question."""
+        """Return the object that computes standardised risks or rates by exposure; None if it does not apply."""
         if self.about is None or self.study.kind not in (LOGISTIC, POISSON):
             return None
         return Risks(self.about, self.within, self.unit)
 
     @cached_property
     def standardised_curves(self) -> StandardisedCurves | None:
-        """Return the curves by the column in question."""
+        """Return the object that computes a Cox model's standardised survival curves by exposure, or None."""
         if self.about is None or self.study.kind != COX:
             return None
         uses_model = self.has_other_columns or not self.about.has_levels
@@ -123,7 +130,7 @@ class Additions:
         return Predictions(self.study.kind, self.state, self.study.common)
 
     def totals(self, records: Records, known: Known, fit: OwnFit | None) -> dict[str, Any]:
-        """Return an organisation's totals for the stage that is due.
+        """Return an organisation's extra totals (for risks, curves or tests) that are due in this round, by name.
 
         Args:
             records: Its records; at least one.
@@ -145,6 +152,7 @@ class Additions:
         return totals if fit is None else totals | self._at_fit(fit, known)
 
     def _at_fit(self, fit: OwnFit, known: Known) -> dict[str, Any]:
+        """Return an organisation's due totals that need the final coefficients, such as risks and calibration."""
         due, is_robust = self.study.stages.due(known), self.study.is_robust(self.state)
         totals: dict[str, Any] = {}
         if "robust squares" in due and is_robust:

@@ -1,4 +1,4 @@
-"""The groups that an analysis compares, and the comparison that follows from their totals."""
+"""Define the groups that an analysis compares, and compute their means, differences and ratios from totals."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Setting:
     number: float | None = None
 
     def value(self, factor: Factor) -> float:
-        """Return the value of one of the column's factors under this setting."""
+        """Return the value that a predictor takes when its column is set to this level or number."""
         if factor.kind == "number" and self.number is not None:
             return (self.number - factor.center) / factor.scale
         return float(factor.kind == "level" and factor.level == self.code)
@@ -63,12 +63,12 @@ class ComparedColumn:
 
     @property
     def name(self) -> str:
-        """Return the column's name; "" for all people."""
+        """Return the compared column's name; "" if there is none, so that all people form one group."""
         return "" if self.column is None else self.column.name
 
     @property
     def has_levels(self) -> bool:
-        """Return whether each setting has its own group of people. For a number, all people are one group."""
+        """Return whether the compared column is categorical, so that each level has its own group of people."""
         return self.column is not None and not isinstance(self.column, Number)
 
     @property
@@ -89,7 +89,10 @@ class ComparedColumn:
         return members
 
     def changes(self, predictors: Predictors, table: Table, setting: Setting) -> tuple[list[int], Float64]:
-        """Return which predictors a setting changes, and by how much for each record, `[records, changed]`."""
+        """Return which predictors change if everyone is set to one level or value, and by how much per record.
+
+        The changes have the shape `[records, changed]`.
+        """
         places = [
             place
             for place, term in enumerate(predictors.terms)
@@ -101,13 +104,13 @@ class ComparedColumn:
         return places, Predictors(tuple(rest)).matrix(table) * values - Predictors(tuple(terms)).matrix(table)
 
     def named(self, estimates: Sequence[Estimate]) -> tuple[Group, ...]:
-        """Return an estimate for each setting, with its name."""
+        """Pair each compared level or value with its estimate, as `Group` objects."""
         pairs = zip(self.settings, estimates, strict=True)
         return tuple(Group(setting.level, setting.number, estimate) for setting, estimate in pairs)
 
 
 def max_settings(column: Column | None) -> int:
-    """Return how many settings a column can have, before its levels are counted."""
+    """Return the maximum number of levels or values at which a column can be compared; 3 for a numeric column."""
     if column is None:
         return 0
     return 3 if isinstance(column, Number) else levels(column) + column.flagged
@@ -178,21 +181,24 @@ class Means:
 
     @classmethod
     def of(cls, totals: Float64, squares: Float64 | None, weights: Float64, noise: float) -> Means:
-        """Divide totals, their covariance and the variance of their rounding by the weight of each set."""
+        """Return mean outcomes and their covariance, by dividing totals by the weight of each set of people.
+
+        The variance that rounding adds is scaled in the same way.
+        """
         weights = np.maximum(weights, 1e-300)
         each = np.repeat(weights, totals.size // len(weights))
         covariance = None if squares is None else squares / each / each[:, np.newaxis]
         return cls((totals / each).reshape(len(weights), -1), covariance, noise / weights / weights)
 
     def _error(self, index: int, form: Float64) -> float | None:
-        """Return the standard error of a weighted sum of one set's values."""
+        """Return the standard error of a contrast of the mean outcomes in one set of people; None if unknown."""
         if self.covariance is None:
             return None
         own = slice(index * len(form), (index + 1) * len(form))
         return math.sqrt(max(0.0, form @ self.covariance[own, own] @ form) + self.noise[index] * (form @ form))
 
     def comparison(self, compared: ComparedColumn, index: int, people: float, *, highest: float = 1.0) -> Comparison:
-        """Return the comparison in one set of people.
+        """Return the compared groups' mean outcomes in one set of people; for two groups, also difference and ratio.
 
         Args:
             compared: The settings.
@@ -212,7 +218,10 @@ class Means:
         return Comparison(groups, round(people), difference, ratio)
 
     def differences_p(self, first: int) -> float | None:
-        """Return the p-value of a Wald test that the settings differ equally in all sets from `first` on."""
+        """Return the p-value of a Wald test that the differences between groups are the same in all subgroups.
+
+        The subgroups are the sets of people from index `first` on.
+        """
         if self.covariance is None:
             return None
         sets, settings = (np.eye(count) for count in self.values.shape)

@@ -105,6 +105,7 @@ class Fitted:
 
     @property
     def predicted(self) -> Float64:
+        """Return each record's linear predictor, including the intercept but not any offset."""
         return self.linear + self.intercept
 
 
@@ -125,7 +126,7 @@ def mean_and_weight(family: str, predicted: Float64) -> tuple[Float64, Float64]:
 
 
 def expit(logits: Float64) -> Float64:
-    """Return the risks that have these logits."""
+    """Return the logistic function of the logits, which converts log-odds to probabilities."""
     return np.asarray(0.5 * (1 + np.tanh(0.5 * logits)))
 
 
@@ -175,12 +176,14 @@ def local_likelihood_sums(records: Records, beta: Float64, scale: Float64) -> Li
 
 
 def _cox_sums(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
+    """Return the information matrix, score and partial log-likelihood of a Cox model on an organisation's records."""
     x = np.concatenate([x for _, x in records.chunks(scale)])
     sums = cox_sums(x, records.time, records.outcomes > 0, x @ beta, records.start)
     return LikelihoodSums(sums.information, sums.score, sums.log_likelihood)
 
 
 def _glm_sums(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
+    """Return a GLM's information matrix, score and log-likelihood, with any local intercept profiled out."""
     fitted, y = fitted_values(records, beta, scale), records.outcomes
     center = _center(records, fitted, scale)
     matrix, score = np.zeros((len(beta), len(beta))), np.zeros(len(beta))
@@ -236,7 +239,10 @@ class OwnFit:
 
     @property
     def origin(self) -> Float64:
-        """Return the scaled predictor values that `Records.chunks` subtracts."""
+        """Return the scaled predictors of the first record, which are subtracted from every row of the design matrix.
+
+        They are zeros with a common intercept; see `Records.chunks`.
+        """
         first = self.records.predictors.matrix(self.records.table, slice(0, 1))[0] / self.scale
         return np.zeros_like(first) if self.records.common else first
 
@@ -247,6 +253,7 @@ class OwnFit:
 
     @cached_property
     def _mean(self) -> Float64:
+        """Return the weighted mean of each scaled predictor; zeros with a common intercept."""
         return _center(self.records, self.fitted, self.scale)
 
     def centred(self) -> Iterator[tuple[slice, Float64]]:
@@ -254,7 +261,10 @@ class OwnFit:
         return ((rows, x - self._mean) for rows, x in self.records.chunks(self.scale))
 
     def scores(self, directions: Float64) -> Float64:
-        """Return each record's contribution to the score g, times `directions`: `[records, directions]`."""
+        """Return each record's contribution to the log-likelihood's gradient, projected onto `directions`.
+
+        The result has the shape `[records, directions]`.
+        """
         records = self.records
         if not records.is_informative:
             return np.zeros((len(records.outcomes), directions.shape[1]))
@@ -283,7 +293,7 @@ class Checks:
 
 
 def final_checks(records: Records, beta: Float64, scale: Float64, inverse: Float64, contrasts: Float64) -> Checks:
-    """Return an organisation's `Checks` at the final coefficients.
+    """Return an organisation's totals for robust errors, dispersion and the link test, at the final coefficients.
 
     Args:
         records: The organisation's records.

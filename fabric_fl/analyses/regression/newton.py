@@ -204,7 +204,7 @@ def next_state(state: NewtonState, combined: LikelihoodSums, *, one_step: bool) 
 
 
 def _advance_or_stop(state: NewtonState) -> NewtonState:
-    """Return the state with one more matrix counted, or stopped if no further matrix may be revealed."""
+    """Count another Newton iteration, or stop the fit if it has revealed its limit of information matrices."""
     if state.matrices >= MAX_MATRICES:
         return replace(state, phase=STOPPED)
     return replace(state, matrices=state.matrices + 1)

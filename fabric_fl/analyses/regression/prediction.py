@@ -34,7 +34,10 @@ _TENTHS = 10
 
 
 def prediction_sizes(family: str) -> tuple[dict[str, int], ...]:
-    """Return the sizes of the prediction totals, by name: in the first round, at the fit, and after it."""
+    """Return the names and sizes of the totals for predicted risks, AUC and calibration, as three dicts.
+
+    They are for the first round, the round at the final coefficients, and the round after it.
+    """
     if family != LOGISTIC:
         return {}, {"predicted": 1}, {}
     return {"outcome sizes": 2}, {"predicted": _INTERCEPTS, "logits": _CELLS, "auc": 3}, {"calibration": 3 * _RANGES}
@@ -65,34 +68,38 @@ class Predictions:
 
     @property
     def _centre(self) -> float:
+        """Return the overall log-odds (logistic) or log rate (Poisson), around which the scores are centred."""
         state = self.state
         others = state.records - state.outcome_sum if self.family == LOGISTIC else state.squares
         return math.log((state.outcome_sum or 0.5) / (others or 0.5))
 
     @property
     def _mean(self) -> float:
-        """Return the mean of the columns times their coefficients."""
+        """Return the mean of the linear predictor over all records: the predictors' means times their coefficients."""
         return float(self.state.mean @ (self.state.beta / self.state.deviation))
 
     @property
     def _reach(self) -> float:
-        """Return a distance from the mean score that is at least four standard deviations of the scores, up to 10."""
+        """Return the half-width of the risk score histogram: at least four standard deviations, but at most 10."""
         return min(max(4 * float(np.abs(self.state.beta[int(self.is_common) :]).sum()), 1.0), 10.0)
 
     @property
     def _edges(self) -> Float64:
+        """Return the bin edges of the histogram of risk scores (linear predictors)."""
         return self._centre + self._reach * np.linspace(-1, 1, _CELLS + 1)
 
     @property
     def _shifts(self) -> Float64:
+        """Return the grid of candidate intercept shifts at which organisations sum their predicted outcomes."""
         return self._reach * np.linspace(-1, 1, _INTERCEPTS)
 
     def _scores(self, own: OwnFit) -> Float64:
+        """Return each record's risk score: its linear predictor, centred on the overall log-odds or log rate."""
         # Rounding makes the scores of equal records equal, in whatever order the products were added.
         return np.round(own.fitted.linear + own.origin @ own.beta - self._mean + self._centre, 10)
 
     def at_fit(self, own: OwnFit, known: Known, chance: KeyedUniform) -> dict[str, Any]:
-        """Return an organisation's totals at the final coefficients."""
+        """Return an organisation's predicted outcome counts and, if logistic, its score histogram and AUC totals."""
         scores = self._scores(own)
         if self.family != LOGISTIC:
             return {"predicted": np.rint(own.records.time @ np.exp(scores))}
@@ -115,7 +122,7 @@ class Predictions:
         return float(np.interp(self._centre, np.log(predicted / (records - predicted)), self._shifts))
 
     def intercept(self, known: Known) -> float:
-        """Return the calculator's intercept, for columns as `Predictors.matrix` has them."""
+        """Return the risk calculator's intercept, common to all organisations, for the scaled design matrix."""
         return self._shift(known) + self._centre - self._mean
 
     def intercept_uncertainty(self, known: Known, matrix: Float64) -> tuple[float, Float64]:
@@ -136,7 +143,10 @@ class Predictions:
         return 1 / float(weights.sum()), self.state.mean / self.state.deviation + moved
 
     def _cuts(self, known: Known, least: int) -> list[float]:
-        """Return the scores between the ranges: each expects a tenth of the outcomes, and `least` with and without."""
+        """Return the risk scores that separate the calibration groups.
+
+        Each group expects a tenth of the outcomes, and at least `least` people with and without the outcome.
+        """
         edges, people = self._edges, known["logits"]
         outcomes = people * expit((edges[:-1] + edges[1:]) / 2 + self._shift(known))
         needed, cuts, end = max(least, outcomes.sum() / _RANGES), list[float](), _CELLS
@@ -147,7 +157,10 @@ class Predictions:
         return cuts
 
     def calibration(self, own: OwnFit, known: Known) -> Float64:
-        """Return outcomes, predicted outcomes in tenths, and records by range. Small ranges join their neighbours."""
+        """Return an organisation's observed outcomes, predicted outcomes and records in each calibration group.
+
+        Predicted outcomes are in units of 0.1. Small groups are merged with their neighbours.
+        """
         scores, least = self._scores(own), own.records.table.schema.least
         ranges = np.digitize(scores, self._cuts(known, least))
         parts = (own.records.outcomes, _TENTHS * expit(scores + self._shift(known)), None)
@@ -161,11 +174,16 @@ class Predictions:
         if people.any():
             scores = np.interp([0.1, 0.9], np.append(0, np.cumsum(people)) / people.sum(), self._edges)
             low, high = expit(scores + self._shift(known)).tolist()
-        return Prediction(low, high, auc_within(known), tuple(_tenths(known.get("calibration", np.zeros(0)))))
+        return Prediction(
+            low, high, auc_within(known), tuple(_calibration_groups(known.get("calibration", np.zeros(0))))
+        )
 
 
 def _own_auc(scores: Float64, records: Records) -> list[float]:
-    """Return an organisation's number of pairs n, n times its AUC in hundredths, and the variance of n times AUC."""
+    """Return an organisation's totals for the pooled AUC: weight, weighted AUC in hundredths, and its variance.
+
+    The weight n is the number of pairs, and the variance is that of n times the AUC.
+    """
     is_case = records.outcomes > 0
     cases, others = np.sort(scores[is_case]), np.sort(scores[~is_case])
     below = (np.searchsorted(others, scores, "left") + np.searchsorted(others, scores, "right")) / 2
@@ -179,6 +197,7 @@ def _own_auc(scores: Float64, records: Records) -> list[float]:
 
 
 def _two_digits(number: float) -> float:
+    """Round a number to two significant digits, and then to a whole number."""
     return float(round(float(f"{number:.1e}")))
 
 
@@ -191,7 +210,8 @@ def auc_within(known: Known) -> Estimate | None:
     return Estimate(auc, max(0.0, auc - quantile() * error), min(1.0, auc + quantile() * error), error)
 
 
-def _tenths(totals: Float64) -> Iterator[Tenth]:
+def _calibration_groups(totals: Float64) -> Iterator[Tenth]:
+    """Yield the predicted and observed risk of each non-empty calibration group, from the combined totals."""
     for outcomes, predicted, records in totals.reshape(-1, 3).tolist():
         if records:
             yield Tenth(predicted / _TENTHS / records, outcomes / records, *wilson(outcomes, records), round(records))

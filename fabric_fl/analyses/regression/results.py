@@ -82,6 +82,7 @@ class _Results:
 
     @cached_property
     def _coefficients(self) -> Coefficients:
+        """Return the fitted coefficients with their covariance, for tests and intervals; no errors if penalised."""
         fit = self._fit
         forms = np.array([self._form(row) for row in fit.rows])
         freedom = self._study.freedom(self._state, fit.rank) if self._study.kind == LINEAR else None
@@ -90,18 +91,21 @@ class _Results:
         return Coefficients(self._state.beta, fit.spread, forms, fit.errors, freedom)
 
     def _form(self, row: Row) -> Float64:
+        """Return a results table row's contrast vector for the standardised coefficients."""
         return self._study.form(row, self._state)
 
     def _has_estimate(self, row: Row) -> bool:
+        """Return whether a results table row can be estimated, because none of its predictors was dropped."""
         lost = (self._form(row) != 0) & ~self._has_coefficient & self._study.kept(self._state)
         return not row.why and not lost.any()
 
     def _forms(self, *columns: str) -> list[Float64]:
-        """Return the contrasts of the rows that are made of exactly these columns, without "not known"."""
+        """Return the contrast vectors of the estimable table rows for exactly these columns, except missing values."""
         rows = (row for row in self._rows if {factor.column.name for factor in row.term.factors} == set(columns))
         return [self._form(row) for row in rows if self._has_estimate(row) and row.term.factors[0].kind != "missing"]
 
     def overall(self) -> float | None:
+        """Return the outcome's overall mean, risk or rate in the analysed records; None for a Cox model."""
         study, state = self._study, self._state
         if study.kind == COX:
             return None
@@ -110,7 +114,7 @@ class _Results:
         )
 
     def dispersion(self) -> float:
-        """Return the residual variance of a scaled number, or the dispersion of counts with robust errors; else 1."""
+        """Return the estimated dispersion of a linear regression, or of a Poisson one with robust errors; else 1."""
         study, state = self._study, self._state
         is_estimated = study.kind == LINEAR or (study.kind == POISSON and study.is_robust(state))
         return self._fit.checks.pearson / study.freedom(state, self._fit.rank) if is_estimated else 1.0
@@ -131,6 +135,7 @@ class _Results:
         return inflation(matrix, blocks) if blocks else ({}, None)
 
     def columns(self, inflations: Mapping[str, float]) -> Iterator[ColumnFindings]:
+        """Yield the findings for each predictor column: its effects, p-values, VIF and diagnostic tests."""
         names = [column.name for column in self._study.design.terms.columns]
         tests = {name: test for name in names if (test := self._coefficients.test(self._forms(name)))}
         corrected = holm({name: test.p for name, test in tests.items()})
@@ -158,12 +163,14 @@ class _Results:
             yield column
 
     def _organisations_p(self, rows: Sequence[Row]) -> float | None:
+        """Return the Bonferroni-corrected p-value that these rows' effects differ between organisations, or None."""
         keys = {row.term.key for row in rows}
         tests = (heterogeneity_p(self._fit, index) for index, row in enumerate(self._fit.rows) if row.term.key in keys)
         known = [p for p in tests if p is not None]
         return min(1.0, len(known) * min(known)) if known and not self._study.penalty else None
 
     def _effect(self, row: Row) -> Effect:
+        """Return a results table row as an `Effect`, with adjusted and crude estimates or why it has none."""
         factor, per = row.term.factors[0], float(row.term.per)
         level = {"number": "", "missing": "not known"}.get(factor.kind)
         level = level_name(factor.column, factor.level) if level is None else level
@@ -175,20 +182,25 @@ class _Results:
         separated = np.flatnonzero((form != 0) & (self._state.separated > 0))
         if len(separated):
             people = round(self._state.yes[separated[0]]), round(self._state.no[separated[0]])
-            return replace(effect, estimate=self._shown(Estimate(float(form @ self._state.beta))), same_outcome=people)
+            return replace(
+                effect, estimate=self._on_reported_scale(Estimate(float(form @ self._state.beta))), same_outcome=people
+            )
         test = self._coefficients.test([form])
-        effect = replace(effect, estimate=self._shown(self._coefficients.estimate(form)), p=test and test.p)
+        effect = replace(effect, estimate=self._on_reported_scale(self._coefficients.estimate(form)), p=test and test.p)
         value, error = (np.nan, np.nan) if index is None else (float(part[index]) * per for part in self._fit.crude)
         if not error > 0:
             return effect
-        return replace(effect, unadjusted=self._shown(with_interval(value, error, self._coefficients.freedom)))
+        return replace(
+            effect, unadjusted=self._on_reported_scale(with_interval(value, error, self._coefficients.freedom))
+        )
 
-    def _shown(self, coefficient: Estimate) -> Estimate:
+    def _on_reported_scale(self, coefficient: Estimate) -> Estimate:
+        """Return an estimate as it is reported: unchanged in a linear regression, otherwise as a ratio."""
         return coefficient if self._study.kind == LINEAR else as_ratio(coefficient)
 
     @cached_property
     def _is_compared(self) -> bool:
-        """Return whether the column in question has coefficients, and the totals for its comparison are there."""
+        """Return whether the exposure column has coefficients, and the totals for comparing its groups exist."""
         about, has_totals = self._additions.about, self._study.kind == LINEAR or {"risks", "curves"} & {*self._known}
         return bool(about and about.column and has_totals and self._forms(about.column.name))
 
@@ -211,29 +223,33 @@ class _Results:
 
     @cached_property
     def _means(self) -> Means:
+        """Return the standardised risks or rates of all people and of each subgroup, with their covariance."""
         study, kept, risks = self._study, self._study.kept(self._state), self._additions.risks
         assert risks is not None
         inverse = None if study.penalty else self._fit.inverse[np.ix_(kept, kept)]
         return risks.means(self._known, inverse, study.organisations, is_robust=study.is_robust(self._state))
 
     def _risks_in(self, compared: ComparedColumn, means: Means, index: int, people: float) -> Comparison:
+        """Return the comparison of standardised risks or rates in one set of people: everyone, or a subgroup."""
         highest = 1.0 if self._study.kind == LOGISTIC else math.inf
         return self._completed(means.comparison(compared, index, people, highest=highest))
 
-    def _linear(self, compared: ComparedColumn, subgroup: Mapping[str, Setting]) -> Comparison:
+    def _linear_comparison(self, compared: ComparedColumn, subgroup: Mapping[str, Setting]) -> Comparison:
+        """Return the comparison of a linear regression's standardised means at a column's levels or values."""
         return self._completed(LinearMeans(self._study, self._state).comparison(self._coefficients, compared, subgroup))
 
     def comparison(self) -> Comparison | None:
+        """Return the standardised risks or means at each level of the exposure column; None if unavailable."""
         about, mix = self._additions.about, self._additions.standardised_curves
         if about is None or not self._is_compared:
             return None
         if mix is not None:
             at_horizon = mix.comparison(self._known)
             return at_horizon and self._completed(at_horizon)
-        return self._linear(about, {}) if self._study.kind == LINEAR else next(iter(self._risks), None)
+        return self._linear_comparison(about, {}) if self._study.kind == LINEAR else next(iter(self._risks), None)
 
     def _comparisons(self) -> Iterator[tuple[str, Comparison | None]]:
-        """Yield the comparison of the column in question, or else that of each column."""
+        """Yield (column name, standardised risks or means) for the exposure, or for each column if there is none."""
         study, totals = self._study, Reader(self._known.get("column risks", np.zeros(0)))
         if study.about is not None:
             yield study.about.name, self.comparison()
@@ -242,11 +258,12 @@ class _Results:
             for compared in self._additions.all_columns:
                 name, risks = compared.name, totals.take(len(compared.settings))
                 if self._forms(name) and study.kind == LINEAR:
-                    yield name, self._linear(compared, {})
+                    yield name, self._linear_comparison(compared, {})
                 elif self._forms(name):
                     yield name, self._risks_in(compared, Means.of(risks, None, weight, 0), 0, self._state.records)
 
     def subgroups(self) -> Subgroups | None:
+        """Return the exposure's comparison within each subgroup, with the interaction test; None without subgroups."""
         about, within, mix = self._study.about, self._additions.within, self._additions.standardised_curves
         if about is None or within is None or within.column is None:
             return None
@@ -259,7 +276,7 @@ class _Results:
             if mix is not None:
                 comparisons, differences_p = mix.subgroups(self._known)
             elif self._study.kind == LINEAR:
-                comparisons = [self._linear(self._additions.about, {name: each}) for each in within.settings]
+                comparisons = [self._linear_comparison(self._additions.about, {name: each}) for each in within.settings]
                 differences_p = tests[name]
             elif len(self._risks) > 1:
                 comparisons, differences_p = self._risks[1:], self._means.differences_p(1)
@@ -267,6 +284,7 @@ class _Results:
         return Subgroups(name, named, holm(tests)[name], differences_p)
 
     def curves(self) -> Curves | None:
+        """Return a Cox model's standardised survival curves by exposure; None if there are none."""
         mix = self._additions.standardised_curves
         curves = mix.curves(self._known) if mix is not None and self._is_compared else None
         if curves is None:
@@ -275,6 +293,7 @@ class _Results:
         return replace(curves, is_adjusted=self._additions.has_other_columns, early=early)
 
     def prediction(self) -> Prediction:
+        """Return how well a logistic regression predicts: its AUC and calibration."""
         if "auc" in self._known:
             return self._additions.predictions.summary(self._known)
         return Prediction(auc=auc_of(self._fit), calibration=calibration(self._fit.diagnostics.ranges))

@@ -21,28 +21,37 @@ from fabric_fl.analyses.regression.stages import symmetric, triangle
 
 
 def own_squares(own: OwnFit, state: NewtonState) -> Float64:
-    """Return an organisation's rounded upper triangle of Σ (Lᵀ·u)·(Lᵀ·u)ᵀ over its patients."""
+    """Return an organisation's rounded part of the middle matrix of the sandwich covariance estimator.
+
+    It is the upper triangle of Σ (Lᵀ·u)·(Lᵀ·u)ᵀ over its patients, for scores u and the Cholesky factor L.
+    """
     directions = _root(own.inverse) * np.sqrt(_units(own.records.family, state))
     influence = by_person(own.records.table.by_group(), own.scores(directions))
     return np.rint(triangle(influence.T @ influence))
 
 
 def robust_covariance(squares: Float64, inverse: Float64, family: str, state: NewtonState) -> Float64 | None:
-    """Return the covariance (HC0) that follows from the combined squares; None if they are all 0."""
+    """Return the sandwich (HC0) covariance of the coefficients, from all organisations' summed score products.
+
+    The result is None if they are all 0.
+    """
     root = _root(inverse)
     covariance = root @ symmetric(squares, root.shape[1]) @ root.T / _units(family, state)
     return covariance if covariance.any() else None
 
 
 def _units(family: str, state: NewtonState) -> float:
-    """Return the factor by which the squares are multiplied before they are rounded."""
+    """Return the factor that scales the sandwich estimator's score products before they are rounded to integers."""
     if family != LINEAR:
         return state.records
     return state.records**2 / max(-2 * state.log_likelihood - state.step_length**2, 1e-9 * state.records)
 
 
 def _root(inverse: Float64) -> Float64:
-    """Return the Cholesky factor L, `[columns, coefficients]`; zeros if the predictors are too collinear."""
+    """Return the Cholesky factor of the inverse information matrix; zeros if the predictors are too collinear.
+
+    Its shape is `[columns, coefficients]`.
+    """
     has_coefficient = inverse.diagonal() > 0
     root, inner = np.zeros((len(inverse), has_coefficient.sum())), inverse[np.ix_(has_coefficient, has_coefficient)]
     with suppress(np.linalg.LinAlgError):

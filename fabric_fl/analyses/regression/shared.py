@@ -66,6 +66,7 @@ class SharedRegression(MultiRoundStudy):
     """
 
     def _read(self, options: Options) -> None:
+        """Read the regression's options, such as predictors, reference levels, penalty and common intercept."""
         self.version = options.whole("v", NEWEST, VERSION, NEWEST)
         self.time = options.name("time") if self.kind in (COX, POISSON) else None
         self._names = options.names("columns")
@@ -83,12 +84,13 @@ class SharedRegression(MultiRoundStudy):
         self.common = COMMON in intercepts.values()
 
     def _prepare(self) -> None:
+        """Check the outcome and the options against the schema, and build the candidate predictors."""
         check_outcome(self.kind, self.target, self.time, self.terms.schema)
         schema = self.terms.schema
         self.start = schema.start if self.kind == COX else None
         if self.start is not None:
             check_start(schema, self.time or "")
-        taken = self._needed
+        taken = self._outcome_and_time_columns
         names = self._names or [column.name for column in schema.features if column.name not in taken]
         constant = {name for name, codes in self.impossible.items() if levels(schema.column(name)) - len(codes) < 2}
         names = [name for name in names if not constant & {name, *name.split(":")}]
@@ -134,25 +136,25 @@ class SharedRegression(MultiRoundStudy):
 
     @cached_property
     def about(self) -> Column | None:
-        """Return the column in question: the plan's, or the only one."""
+        """Return the exposure column: the one that the plan asks about, or the only predictor; otherwise None."""
         columns, plan = self.design.terms.columns, self.terms.plan
         planned = (column for column in columns if plan is not None and column.name == plan.about)
         return next(planned, columns[0] if len(columns) == 1 else None)
 
     @cached_property
     def stages(self) -> Stages:
-        """Return the totals that are added alongside the fit; earlier versions have none."""
+        """Return the schedule of extra totals that are summed alongside the fit; empty in this base class."""
         return Stages()
 
     def known(self, model: Model | None) -> Known:
-        """Return the totals of the stages that a committed model has finished; none for the initial model."""
+        """Return by name the extra totals (for risks, curves and tests) that a committed model has completed."""
         if model is None:
             return {}
         shared_state, combined = self.unpack_model(model)
         return self.stages.known(shared_state[self._fit_length :], combined[self.max_fit_totals :])
 
     def is_adding(self, state: NewtonState, known: Known) -> bool:
-        """Return whether the round with this state adds the totals of a stage."""
+        """Return whether this round also sums extra totals, such as those for risks or curves, besides the fit."""
         can_go_on = state.has_converged if self.stages.needs_fit(known) else state.phase != STOPPED
         return bool(self.stages.due(known)) and can_go_on
 
@@ -164,7 +166,9 @@ class SharedRegression(MultiRoundStudy):
     @cached_property
     def table_columns(self) -> tuple[str, ...]:
         """Return the columns of the table that the regression reads."""
-        return tuple(dict.fromkeys((*self._needed, *(column.name for column in self.design.terms.columns))))
+        return tuple(
+            dict.fromkeys((*self._outcome_and_time_columns, *(column.name for column in self.design.terms.columns)))
+        )
 
     @cached_property
     def required(self) -> tuple[str, ...]:
@@ -173,7 +177,10 @@ class SharedRegression(MultiRoundStudy):
         return tuple(name for name in self.table_columns if name not in flagged)
 
     def flow(self, model: Model, records: int) -> Flow:
-        """Return the participant flow. Earlier versions counted only missing values and small organisations."""
+        """Return how many people were available, excluded and analysed, according to a committed model.
+
+        Earlier versions counted only missing values and small organisations.
+        """
         if self.has_flow:
             return super().flow(model, records)
         *lacking, few, _ = (round(number) for number in self.read(model)[0].missing)
@@ -182,11 +189,11 @@ class SharedRegression(MultiRoundStudy):
         return Flow.not_recorded(records, self.organisations, counted)
 
     @property
-    def _needed(self) -> tuple[str, ...]:
+    def _outcome_and_time_columns(self) -> tuple[str, ...]:
         return tuple(name for name in (self.target.name, self.time, self.start) if name)
 
     @cached_property
-    def _start(self) -> NewtonState:
+    def _initial_newton_state(self) -> NewtonState:
         return NewtonState.start(self.columns, len(self.table_columns))
 
     @cached_property
@@ -205,10 +212,12 @@ class SharedRegression(MultiRoundStudy):
 
     @cached_property
     def _fit_length(self) -> int:
-        return len(self._start.numbers()) + len(self.univariable.start().numbers())
+        """Return how many numbers of the shared state belong to the main and the univariable Newton fits."""
+        return len(self._initial_newton_state.numbers()) + len(self.univariable.start().numbers())
 
     @property
     def length(self) -> int:
+        """Return the length of the state that all organisations write: that of the fits, and of the extra totals."""
         return self._fit_length + self.stages.length
 
     @property
@@ -230,7 +239,12 @@ class SharedRegression(MultiRoundStudy):
     def max_fit_totals(self) -> int:
         """Return the maximum number of totals that a round has for the fit."""
         first = 4 + 2 * len(self.table_columns) + 2 + self.design.groups + 4 * len(self.design.indicators)
-        checks = len(self.rows(self._start)) + self.columns + 4 + len(self.zero_diagnostics(self._start).numbers())
+        checks = (
+            len(self.rows(self._initial_newton_state))
+            + self.columns
+            + 4
+            + len(self.zero_diagnostics(self._initial_newton_state).numbers())
+        )
         return max(first, self.likelihood_count + max(2 * self.columns, self.univariable.count, checks))
 
     def zero_diagnostics(self, state: NewtonState) -> DiagnosticSums:
@@ -241,7 +255,10 @@ class SharedRegression(MultiRoundStudy):
         return DiagnosticSums.zeros(self.kind, len(self.rows(state)), self.columns, has_ranges=has_ranges)
 
     def tests_time(self, state: NewtonState) -> bool:
-        """Return whether proportional hazards are tested, which must not exceed the limit of nine matrices."""
+        """Return whether a Cox model's proportional hazards are tested.
+
+        The test is skipped if it would reveal more than the limit of nine information matrices.
+        """
         return self.kind == COX and self.has_diagnostics and state.matrices <= _MAX_MATRICES_BEFORE_TIME_TEST
 
     def read(self, model: Model) -> tuple[NewtonState, encoding.Integers]:
@@ -251,7 +268,7 @@ class SharedRegression(MultiRoundStudy):
             StudyError: The organisations wrote different states (FL-MODEL-STATE).
         """
         shared_state, combined = self.unpack_model(model)
-        state, combined = self._start.read(shared_state), combined[: self.max_fit_totals]
+        state, combined = self._initial_newton_state.read(shared_state), combined[: self.max_fit_totals]
         again = {CHECKS: self.likelihood_count, AGAIN: len(combined)}.get(int(state.phase), 0)
         combined[:again] = self.per_organisation(combined[:again])
         return state, combined
@@ -267,7 +284,7 @@ class SharedRegression(MultiRoundStudy):
     def after(self, before: Model | None) -> tuple[NewtonState, UnivariableState, encoding.Integers]:
         """Return the next round's state, that of the univariable regressions, and the previous combined totals."""
         if before is None:
-            return self._start, self.univariable.start(), np.zeros(0, object)
+            return self._initial_newton_state, self.univariable.start(), np.zeros(0, object)
         (state, combined), crude = self.read(before), self.crude(before)
         if state.phase == COUNTS:
             return self._after_counts(combined), crude, combined
@@ -291,7 +308,7 @@ class SharedRegression(MultiRoundStudy):
     def crude(self, model: Model) -> UnivariableState:
         """Return the state of the univariable regressions in a committed model."""
         shared_state, _ = self.unpack_model(model)
-        return self.univariable.start().read(shared_state[len(self._start.numbers()) : self._fit_length])
+        return self.univariable.start().read(shared_state[len(self._initial_newton_state.numbers()) : self._fit_length])
 
     def expected_state(self, before: Model | None) -> Float64:
         """Return the shared state that every organisation must write after the model `before`."""
@@ -327,7 +344,7 @@ class SharedRegression(MultiRoundStudy):
         if self.common:  # The intercept comes first.
             columns = {name: np.append(0.0, values) for name, values in columns.items()}
         state = replace(
-            self._start,
+            self._initial_newton_state,
             phase=FIRST if kept.any() and records else STOPPED,
             matrices=1.0 if kept.any() and records else 0.0,
             records=float(records),
@@ -385,7 +402,7 @@ class SharedRegression(MultiRoundStudy):
         return Predictors(tuple(term for term, kept in zip(all_, self.kept(state), strict=True) if kept))
 
     def verdicts(self, state: NewtonState) -> Verdicts:
-        """Return the status of each candidate predictor."""
+        """Return for each candidate predictor whether it is kept in the model, or why it was dropped."""
         first = int(self.common)
         return Verdicts(*(part[first:].astype(np.int64) for part in (state.why, state.about, state.sizes)))
 
@@ -416,7 +433,7 @@ class SharedRegression(MultiRoundStudy):
         return self.form(replace(row, form=self.crude_row(row)), state)
 
     def errors(self, state: NewtonState, combined: LikelihoodSums, rows: tuple[Row, ...]) -> tuple[Float64, Float64]:
-        """Return A⁻¹, and each row's model-based standard error for a dispersion of 1."""
+        """Return the inverse information matrix, and each table row's standard error for a dispersion of 1."""
         penalised = combined.penalised(state, self.penalty, int(self.common))
         inverse, _, _, _ = sweep(penalised.matrix, penalised.score, 0.0)
         forms = np.array([self.form(row, state) for row in rows])
@@ -424,10 +441,12 @@ class SharedRegression(MultiRoundStudy):
 
     @cached_property
     def center(self) -> float:
+        """Return the value subtracted from a linear regression's outcome to standardise it; 0 for other kinds."""
         return float(self.terms.scaling[self.target.name][0]) if self.kind == LINEAR else 0.0
 
     @cached_property
     def scale(self) -> float:
+        """Return the divisor that standardises a linear regression's outcome; 1 for other kinds."""
         return float(self.terms.scaling[self.target.name][1]) if self.kind == LINEAR else 1.0
 
     def evaluate(self, model: Model) -> dict[str, float]:
@@ -438,7 +457,7 @@ class SharedRegression(MultiRoundStudy):
         return {STEP: state.step_length if state.has_converged and not self.stages.due(self.known(model)) else 1.0}
 
     def why_no_table(self, state: NewtonState) -> str:
-        """Return why there is no table yet, or none at all."""
+        """Return a sentence that explains why there is no coefficient table, such as a fit that has not converged."""
         name = self.target.name
         if state.phase != STOPPED:
             number = round(state.matrices) + 1

@@ -36,7 +36,7 @@ class Stages:
         """The length of the shared state: the count of finished stages, whether this round adds one, and the totals."""
 
     def known(self, shared_state: Float64, combined: encoding.Integers) -> Known:
-        """Return the totals that a committed model holds.
+        """Decode the combined totals of all stages that a committed model has completed, by name.
 
         Args:
             shared_state: The model's shared state for the stages, `length` numbers.
@@ -45,21 +45,21 @@ class Stages:
         if not self.stages:
             return {}
         finished = self.stages[: int(shared_state[0])]
-        known = _split(shared_state[2:], {name: size for stage in finished for name, size in stage.items()})
+        known = _split_by_sizes(shared_state[2:], {name: size for stage in finished for name, size in stage.items()})
         if shared_state[1]:
-            known |= _split(encoding.from_steps(combined, BITS), self.stages[len(finished)])
+            known |= _split_by_sizes(encoding.from_steps(combined, BITS), self.stages[len(finished)])
         return known
 
     def due(self, known: Known) -> Mapping[str, int]:
-        """Return the totals of the first unfinished stage; none if all are finished."""
+        """Return the names and sizes of the totals in the first unfinished stage; {} if all stages are finished."""
         return next((stage for stage in self.stages if not stage.keys() <= known.keys()), {})
 
     def needs_fit(self, known: Known) -> bool:
-        """Return whether the stage that is due is one of the later ones."""
+        """Return whether the next stage of totals can be computed only after the regression has converged."""
         return self.due(known) in self._later
 
     def shared_state(self, known: Known, *, is_adding: bool) -> Float64:
-        """Return the stages' part of the next round's shared state."""
+        """Encode the progress and the totals of the finished stages as a vector, for the next round's model."""
         if not self.stages:
             return np.zeros(0)
         finished = [stage for stage in self.stages if stage.keys() <= known.keys()]
@@ -67,7 +67,7 @@ class Stages:
         return np.pad(numbers, (0, self.length - len(numbers)))
 
     def own(self, known: Known, totals: Mapping[str, npt.ArrayLike]) -> encoding.Integers:
-        """Return what an organisation adds to the stage that is due.
+        """Encode an organisation's totals for the next unfinished stage as one vector of fixed-point integers.
 
         Args:
             known: The finished stages.
@@ -91,11 +91,12 @@ def triangle_size(rows: int) -> int:
 
 
 def symmetric(numbers: Float64, rows: int) -> Float64:
-    """Return the symmetric matrix with whose upper triangle `numbers` begins."""
+    """Rebuild a symmetric matrix from its upper triangle, which is stored by rows at the start of `numbers`."""
     matrix = np.zeros((rows, rows))
     matrix[np.triu_indices(rows)] = numbers[: triangle_size(rows)]
     return matrix + np.triu(matrix, 1).T
 
 
-def _split(numbers: Float64, sizes: Mapping[str, int]) -> dict[str, Float64]:
+def _split_by_sizes(numbers: Float64, sizes: Mapping[str, int]) -> dict[str, Float64]:
+    """Split a flat vector into consecutive named parts of the given sizes."""
     return dict(zip(sizes, np.split(numbers, np.cumsum([*sizes.values()], dtype=np.int64)), strict=False))

@@ -31,7 +31,7 @@ ROUNDING = 1 / 12
 
 
 def risk_sizes(settings: int, subgroups: int, columns: int) -> tuple[dict[str, int], ...]:
-    """Return the sizes of the totals, by name: before the fit, at the fit, and for robust errors."""
+    """Return the names and sizes of the totals for standardised risks: before the fit, at it, and if robust."""
     cells = settings * (1 + subgroups)
     at_fit = {"risk people": 1 + subgroups, "risks": cells, "gradients": cells * columns}
     return (
@@ -65,23 +65,29 @@ class Risks:
         members, least = self.compared.members(table), table.schema.least
         smallest = [
             smallest_group(table.by_group()[chosen], members[chosen], self.compared.groups)
-            for chosen in self._people(table)
+            for chosen in self._population_masks(table)
         ]
         return [*size_flags(smallest[0], least), *size_flags(min(smallest[1:], default=0), least)]
 
-    def _people(self, table: Table) -> list[Mask]:
+    def _population_masks(self, table: Table) -> list[Mask]:
+        """Return a mask of all records, followed by a mask for each subgroup."""
         subgroups = [] if self.within is None else [self.within.members(table) == s for s in range(self.within.groups)]
         return [np.ones(len(table), np.bool_), *subgroups]
 
     def _contributed(self, table: Table, known: Known) -> Float64:
-        """Return 1 for each record that counts in a set, `[sets, records]`."""
+        """Return 0/1 weights, `[sets, records]`, of the records that count in the overall and each subgroup's risks.
+
+        An organisation's records count only if the groups are large enough.
+        """
         own, combined = self.group_sizes(table), known["group sizes"]
         overall, subgroups = (bool(own[at] and are_enough(*combined[at : at + 2])) for at in (0, 2))
         counts = [overall, *[subgroups] * (self.sets - 1)]
-        return np.array([chosen & each for chosen, each in zip(self._people(table), counts, strict=True)], np.float64)
+        return np.array(
+            [chosen & each for chosen, each in zip(self._population_masks(table), counts, strict=True)], np.float64
+        )
 
     def at_fit(self, own: OwnFit, known: Known) -> dict[str, Float64]:
-        """Return an organisation's totals at the final coefficients."""
+        """Return an organisation's rounded sums of counterfactual risks and their gradients, at the final fit."""
         sets = self._contributed(own.records.table, known)
         risks, derivatives, gradients = [], [], []
         for setting in self.compared.settings:
@@ -102,7 +108,7 @@ class Risks:
         return {name: np.rint(total) for name, total in totals.items()}
 
     def squares(self, own: OwnFit, known: Known) -> Float64:
-        """Return the squares of each patient's influence on the risks."""
+        """Return an organisation's summed products of patients' influences on the risks, for robust standard errors."""
         sets = self._contributed(own.records.table, known)
         derivatives = [
             sets @ _counterfactual(own, self.compared, setting, self.unit)[1] for setting in self.compared.settings
@@ -114,11 +120,12 @@ class Risks:
         return np.rint(triangle(influence.T @ influence))
 
     def _gradients(self, known: Known, columns: int) -> Float64:
+        """Return the summed gradient of each standardised risk with respect to the coefficients, `[risks, columns]`."""
         cells = self.sets * len(self.compared.settings)
         return known["gradients"][: cells * columns].reshape(cells, columns)
 
     def means(self, known: Known, inverse: Float64 | None, organisations: int, *, is_robust: bool) -> Means:
-        """Return the risks that the combined totals give.
+        """Return the standardised risks and their covariance, from the totals of all organisations.
 
         Args:
             known: The totals.
@@ -137,7 +144,7 @@ class Risks:
 
 
 def column_risks(own: OwnFit, columns: Sequence[ComparedColumn], unit: float) -> Float64:
-    """Return the sum of the risks of all records in each setting of each column."""
+    """Return the sum of an organisation's predicted risks with each column set to each of its compared values."""
     return np.rint(
         [_counterfactual(own, each, setting, unit)[0].sum() for each in columns for setting in each.settings]
     )
@@ -146,7 +153,10 @@ def column_risks(own: OwnFit, columns: Sequence[ComparedColumn], unit: float) ->
 def _counterfactual(
     own: OwnFit, compared: ComparedColumn, setting: Setting, unit: float
 ) -> tuple[Float64, Float64, list[int], Float64]:
-    """Return each record's prediction in a setting and its derivative, and which columns change by how much."""
+    """Predict each record's outcome as if the compared column had the given level or value.
+
+    Return the predictions, their derivatives, the indices of the changed predictors, and the changes.
+    """
     records = own.records
     places, changes = compared.changes(records.predictors, records.table, setting)
     changes = changes / own.scale[places]

@@ -24,7 +24,7 @@ class LinearMeans:
     def comparison(
         self, coefficients: Coefficients, compared: ComparedColumn, subgroup: Mapping[str, Setting]
     ) -> Comparison:
-        """Return the mean at each setting of a column, if another column is set as in `subgroup`."""
+        """Return the standardised mean outcome at each level or value of a column, optionally within a subgroup."""
         overall = self.state.outcome_sum / self.state.records * self.study.scale + self.study.center
         forms = [self.form({**subgroup, compared.name: setting}) for setting in compared.settings]
         groups = compared.named([Estimate(overall + float(form @ coefficients.values)) for form in forms])
@@ -32,7 +32,7 @@ class LinearMeans:
         return Comparison(groups, round(self.state.records), difference)
 
     def form(self, settings: Mapping[str, Setting]) -> Float64:
-        """Return the contrast of coefficients by which these settings change the overall mean."""
+        """Return the contrast vector for the change in the mean outcome if columns are set to the given values."""
         design, first = self.study.design, int(self.study.common)
         means = self.state.mean.copy()
         for place, term in enumerate(design.terms.terms, first):

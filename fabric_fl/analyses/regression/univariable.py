@@ -110,7 +110,10 @@ class UnivariableModels:
     def advance(
         self, crude: UnivariableState, state: NewtonState, combined: Sequence[LikelihoodSums]
     ) -> UnivariableState:
-        """Return the state after a round with these sums, which are on the standardised scale."""
+        """Take one Newton step in each unconverged univariable regression, and return the new state.
+
+        The combined sums are on the standardised scale.
+        """
         after = UnivariableState(*(getattr(crude, field.name).copy() for field in fields(crude)))
         start = 0
         for index, (block, block_sums) in enumerate(zip(self.blocks, combined, strict=True)):
@@ -155,4 +158,5 @@ class UnivariableModels:
 
 
 def _triangle_size(block: tuple[int, ...]) -> int:
+    """Return the number of entries in the upper triangle of a square matrix with one row per predictor."""
     return len(block) * (len(block) + 1) // 2

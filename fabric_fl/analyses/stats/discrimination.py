@@ -53,7 +53,7 @@ class ValidationResult:
 
     @property
     def sentence(self) -> str:
-        """Return the result in words."""
+        """Return in words how well the model ranked the patients, and its predicted and observed risk."""
         text = f"Of 100 pairs of your patients the model ranks {self.pairs:.0f} correctly."
         if self.said is None:
             return text
@@ -150,6 +150,7 @@ class _FenwickTree:
         self.total = 0
 
     def add(self, place: int) -> None:
+        """Count one more occurrence of the rank `place`, which starts at 1."""
         self.total += 1
         while place < len(self._sums):
             self._sums[place] += 1

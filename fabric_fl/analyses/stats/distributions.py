@@ -74,6 +74,7 @@ def _beta(a: float, b: float, x: float) -> float:
 
 
 def _beta_fraction(a: float, b: float, x: float) -> float:
+    """Evaluate the continued fraction of the incomplete beta function by Lentz's method."""
     c, d = 1.0, 1 / _away_from_zero(1 - (a + b) * x / (a + 1))
     fraction = d
     for m in range(1, _MAX_TERMS):
@@ -115,4 +116,5 @@ def _upper_gamma(a: float, x: float) -> float:
 
 
 def _away_from_zero(value: float) -> float:
+    """Replace a value that is almost 0 by a tiny positive one, so that it is safe to divide by it."""
     return value if abs(value) > _TINY else _TINY

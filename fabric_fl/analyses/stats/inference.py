@@ -48,7 +48,7 @@ class Coefficients:
     freedom: float | None
 
     def error(self, form: Float64) -> float | None:
-        """Return the standard error of a form; None if it is not known."""
+        """Return the standard error of a linear combination of the coefficients; None if it is not known."""
         for row, error in zip(self.forms, self.errors.tolist(), strict=True):
             factor = float(form @ row / (row @ row)) if row.any() else 0.0
             if factor and np.allclose(form, factor * row, rtol=1e-9, atol=0):
@@ -57,11 +57,11 @@ class Coefficients:
         return math.sqrt(variance) if variance > 0 else None
 
     def estimate(self, form: Float64) -> Estimate:
-        """Return the value of a form with its interval."""
+        """Return the value of a linear combination of the coefficients, with its confidence interval."""
         return with_interval(float(form @ self.values), self.error(form), self.freedom)
 
     def test(self, forms: Sequence[Float64]) -> Wald | None:
-        """Return the test of whether all these forms are 0; Bonferroni's if there is no covariance."""
+        """Return the Wald test that all these contrasts are 0; Bonferroni's test if there is no covariance."""
         if len(forms) > 1 and self.covariance is not None:
             matrix = np.array(forms)
             return wald(matrix @ self.values, matrix @ self.covariance @ matrix.T, self.freedom)
@@ -69,7 +69,7 @@ class Coefficients:
         if not known:
             return None
         largest = max((value / error) ** 2 for value, error in known)
-        return Wald(largest, 1, min(1.0, len(known) * _p(largest, 1, self.freedom)))
+        return Wald(largest, 1, min(1.0, len(known) * _wald_p_value(largest, 1, self.freedom)))
 
 
 def wald(values: Float64, covariance: Float64, freedom: float | None = None) -> Wald | None:
@@ -78,10 +78,11 @@ def wald(values: Float64, covariance: Float64, freedom: float | None = None) -> 
     scale = np.sqrt(np.where(variances > 0, variances, 1.0))
     _, solved, _, kept = sweep(covariance / scale / scale[:, np.newaxis], values / scale, 0.0)
     chi_squared, count = float(solved @ (values / scale)), int(np.count_nonzero(kept))
-    return Wald(chi_squared, count, _p(chi_squared, count, freedom)) if count else None
+    return Wald(chi_squared, count, _wald_p_value(chi_squared, count, freedom)) if count else None
 
 
-def _p(chi_squared: float, count: int, freedom: float | None) -> float:
+def _wald_p_value(chi_squared: float, count: int, freedom: float | None) -> float:
+    """Return a Wald statistic's p-value: from chi-squared, or from F if residual degrees of freedom are given."""
     return chi_squared_p(chi_squared, count) if freedom is None else f_p(chi_squared / count, count, freedom)
 
 
@@ -94,7 +95,7 @@ def with_interval(value: float, error: float | None, freedom: float | None = Non
 
 
 def as_ratio(logarithm: Estimate) -> Estimate:
-    """Return the ratio that has this logarithm."""
+    """Exponentiate an estimate and its interval, to turn a log ratio into a ratio."""
     low, high = (None if end is None else exponential(end) for end in (logarithm.low, logarithm.high))
     return Estimate(exponential(logarithm.value), low, high, logarithm.error)
 
@@ -109,7 +110,9 @@ def holm(p_values: Mapping[str, float]) -> dict[str, float]:
 
 
 def inflation(matrix: Float64, blocks: Mapping[str, Sequence[int]]) -> tuple[dict[str, float], tuple[str, str] | None]:
-    """Return each column's VIF, and the column with the highest one beside the one most closely correlated with it.
+    """Return each column's variance inflation factor, and the pair of columns that is most collinear.
+
+    The pair is the column with the highest factor and the column most closely correlated with it.
 
     Args:
         matrix: The information matrix of centred columns.

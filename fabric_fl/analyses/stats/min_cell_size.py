@@ -23,12 +23,15 @@ _SOME, _MANY = 32, 40  # bit offsets of the two `size_flags` in an encoded group
 
 
 def size_flags(size: int, least: int) -> tuple[int, int]:
-    """Return whether a group of an organisation has half of `least` people, and whether it has `least`."""
+    """Return two 0/1 flags: whether a group has at least half the minimum cell size, and whether it has all of it."""
     return int(size >= (least + 1) // 2), int(size >= least)
 
 
 def are_enough(some: npt.ArrayLike, many: npt.ArrayLike) -> Mask:
-    """Return whether the sums of all organisations' `size_flags` allow a total."""
+    """Return whether enough organisations contribute to a group for its total to be published.
+
+    That takes three with at least half the minimum cell size, or two with all of it; see `size_flags`.
+    """
     return np.asarray((np.asarray(some) >= 3) | (np.asarray(many) >= 2))
 
 
@@ -58,7 +61,7 @@ class PeopleCounter:
         self._chance = chance
 
     def count(self, members: Mask) -> int:
-        """Return how many people have one of these records."""
+        """Return the exact number of distinct people among the records that a mask selects."""
         return int(np.count_nonzero(members)) if self._groups is None else len(np.unique(self._groups[members]))
 
     def with_several(self) -> int:
@@ -104,7 +107,10 @@ class GroupCounts:
 
     @classmethod
     def of(cls, totals: Integers) -> GroupCounts:
-        """Read the sums of what `PeopleCounter.encoded_count` returns."""
+        """Decode summed group counts into group sizes and the numbers of organisations with enough people.
+
+        `PeopleCounter.encoded_count` encodes them.
+        """
         numbers = totals.astype(np.int64)
         return cls(3 * (numbers % (1 << _SOME)), (numbers >> _SOME) % (1 << (_MANY - _SOME)), numbers >> _MANY)
 

@@ -66,7 +66,7 @@ class Differences:
         guess: Float64,
         people: npt.NDArray[np.int64] | None = None,
     ) -> Self:
-        """Return the sums for these squared errors, of which there is one per record.
+        """Return the sums for a paired t-test, from each record's squared errors under the local and common models.
 
         Args:
             own: Squared errors of the local model, `[records]`.
@@ -86,7 +86,7 @@ class Differences:
 
     @property
     def error(self) -> float:
-        """Return the standard error of Σ d."""
+        """Return the standard error of the summed differences between the two models' squared errors."""
         if self.people < 2:
             return math.inf
         spread = max(0.0, self.squares - self.nearer**2 / self.people)
@@ -101,7 +101,7 @@ class Differences:
 
     @property
     def interval(self) -> tuple[float, float]:
-        """Return the 95% confidence interval of Σ d."""
+        """Return the 95% confidence interval of the summed differences between the two models' squared errors."""
         if self.people < 2:
             return -math.inf, math.inf
         margin = quantile(self.people - 1) * self.error
@@ -124,13 +124,13 @@ class Differences:
         return None if number > _MAX_SAMPLE_SIZE else max(math.ceil(number), MIN_PEOPLE)
 
     def sentence(self, baseline: str, who: str) -> str:
-        """Return the comparison in words.
+        """Return in words how the common model's errors compare with the local model's.
 
         Args:
             baseline: Phrase for the errors compared with: "your own model's", or "those of their own models".
             who: Plural noun for the counted units, such as "records" or "patients".
         """
-        comparison = f"the common model's errors are {self._compared(baseline)}"
+        comparison = f"the common model's errors are {self._relative_size_phrase(baseline)}"
         if self.verdict == "few":
             return f"{comparison}. Too few are held out to detect a difference."
         if self.verdict != "none":
@@ -140,7 +140,8 @@ class Differences:
         needed = f"about {_two_significant_digits(self.needed):,} {who} would show one of this size in 4 of 5 cases"
         return f"{comparison}. The data do not show a difference; {needed}."
 
-    def _compared(self, baseline: str) -> str:
+    def _relative_size_phrase(self, baseline: str) -> str:
+        """Return a phrase such as "12 % smaller than your own model's", with its confidence interval."""
         if not self.own:
             return (
                 f"as small as {baseline}: there are none"
@@ -149,21 +150,23 @@ class Differences:
             )
         share, (low, high) = self.nearer / self.own, (end / self.own for end in self.interval)
         size = _percent(share)
-        middle = f"as large as {baseline}" if size == "0 %" else f"{size} {_direction(share)} than {baseline}"
+        middle = f"as large as {baseline}" if size == "0 %" else f"{size} {_smaller_or_larger(share)} than {baseline}"
         ends = _percent(low), _percent(high)
         if not math.isfinite(low) or ends[0] == ends[1] == size:
             return middle
         if (low < 0) == (high < 0):
             smaller, larger = sorted((abs(low), abs(high)))
             return f"{middle} (between {_percent(smaller).removesuffix(' %')} and {_percent(larger)})"
-        return f"{middle} (between {ends[0]} {_direction(low)} and {ends[1]} {_direction(high)})"
+        return f"{middle} (between {ends[0]} {_smaller_or_larger(low)} and {ends[1]} {_smaller_or_larger(high)})"
 
 
-def _direction(share: float) -> str:
+def _smaller_or_larger(share: float) -> str:
+    """Return "smaller" for a positive reduction in error, otherwise "larger"."""
     return "smaller" if share > 0 else "larger"
 
 
 def _percent(share: float) -> str:
+    """Format a proportion's absolute value as a whole percentage; "any" if it is not finite."""
     return f"{100 * abs(share):,.0f} %" if math.isfinite(share) else "any"
 
 

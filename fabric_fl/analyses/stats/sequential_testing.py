@@ -38,17 +38,17 @@ class Look:
 
     @property
     def total(self) -> int:
-        """Return how many runs the limit allows for."""
+        """Return the number of repeated analyses over which the significance level is spread."""
         return max(self.number, self.planned or (_DEFAULT_LOOKS if self.number > 1 else 1))
 
     @property
     def limit(self) -> float:
-        """Return the p-value below which a difference counts."""
+        """Return the significance level for this run: 5%, or Pocock's level if the analysis is repeated."""
         return SIGNIFICANT if self.total == 1 else pocock(self.total)
 
     @property
     def sentence(self) -> str:
-        """Return the limit in words; "" if the analysis is not repeated."""
+        """Return a sentence that states the stricter significance level of a repeated analysis; "" if not repeated."""
         if self.total == 1:
             return ""
         return f"Analysis {self.number} of {self.total}: a difference counts only if p is below {self.limit:.2g}."
@@ -65,6 +65,7 @@ def pocock(looks: int) -> float:
 
 
 def _stays_within(bound: float, looks: int) -> float:
+    """Return the probability, under the null hypothesis, that |z| stays below `bound` at all interim analyses."""
     nodes, weights = np.polynomial.legendre.leggauss(_QUADRATURE_POINTS)  # type: ignore[no-untyped-call, unused-ignore]
     positions, mass = np.zeros(1), np.ones(1)
     for look in range(1, looks + 1):

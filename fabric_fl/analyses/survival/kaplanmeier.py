@@ -64,7 +64,7 @@ class Curve:
 
 
 def time_and_groups(terms: DataSpec, time: str | None, by: str | None) -> tuple[Number, Column | None]:
-    """Return the column of the time, and the one whose groups are compared.
+    """Look up and validate a survival analysis's time column and optional grouping column, and return both.
 
     Raises:
         StudyError: One of the columns is unknown or unsuitable, or the target is not yes or no.
@@ -155,7 +155,7 @@ def observed_minus_expected(counts: Counts) -> tuple[Float64, Float64, Float64]:
 
 
 def round_times(last: float) -> list[float]:
-    """Return up to six evenly spaced round times that do not exceed `last`."""
+    """Return up to six evenly spaced times at round numbers, such as 10, 20, 30, that do not exceed `last`."""
     if last <= 0:
         return [0.0]
     rough = last / _MAX_TIMES_SHOWN

@@ -67,11 +67,12 @@ def table(package: str, name: str) -> Any:
 
 
 def _records(frame: Any, columns: Mapping[str, Callable[[Any], Any]]) -> list[Record]:
-    """Return rows with these columns, each made from the whole row."""
+    """Convert a DataFrame to a list of dicts, in which each column is computed from the row by its function."""
     return [{name: make(row) for name, make in columns.items()} for row in frame.to_dict("records")]
 
 
-def _yes(value: Any) -> bool | None:
+def _parse_yes_no(value: Any) -> bool | None:
+    """Return True for "yes" or "y", False for "no" or "n", and None for anything else."""
     word = str(value).strip().lower()
     return {"yes": True, "y": True, "no": False, "n": False}.get(word)
 
@@ -79,12 +80,13 @@ def _yes(value: Any) -> bool | None:
 _CLINICS = {"NY": "New York clinic", "MN": "Minnesota clinic", "MS": "Mississippi clinic", "KY": "Kentucky clinic"}
 
 
-def _trial() -> list[Site]:
+def _preterm_trial_sites() -> list[Site]:
+    """Return the clinics of the example trial on preterm birth, each with its records and file style."""
     frame = table("medicaldata", "opt")
     columns: dict[str, Callable[[Any], Any]] = {
         "treated": lambda row: row["Group"] == "T",
         "days": lambda row: min(row["GA.at.outcome"], 37 * 7),  # a later birth is not before 37 weeks
-        "preterm": lambda row: _yes(row["Preg.ended...37.wk"]),
+        "preterm": lambda row: _parse_yes_no(row["Preg.ended...37.wk"]),
     }
     frame = frame[frame["Preg.ended...37.wk"].str.strip() != ""]
     german = replace(GERMAN, headers={"treated": "Behandelt", "days": "Dauer", "preterm": "Frühgeburt"})
@@ -99,15 +101,16 @@ def _trial() -> list[Site]:
     ]
 
 
-def _births() -> list[Site]:
+def _birth_weight_sites() -> list[Site]:
+    """Return the clinics of the birth weight example, each with its records and file style."""
     frame = table("medicaldata", "opt")
     frame = frame[(frame["Birth.outcome"].str.strip() == "Live birth") & frame["Birthweight"].notna()]
     columns: dict[str, Callable[[Any], Any]] = {
         "age": lambda row: row["Age"],
         "bmi": lambda row: row["BMI"],
-        "hypertension": lambda row: _yes(row["Hypertension"]),
-        "diabetes": lambda row: _yes(row["Diabetes"]),
-        "tobacco": lambda row: _yes(row["Use.Tob"]),
+        "hypertension": lambda row: _parse_yes_no(row["Hypertension"]),
+        "diabetes": lambda row: _parse_yes_no(row["Diabetes"]),
+        "tobacco": lambda row: _parse_yes_no(row["Use.Tob"]),
         "gestation": lambda row: row["GA.at.outcome"],
         "birth_weight": lambda row: row["Birthweight"],
     }
@@ -129,14 +132,15 @@ def _births() -> list[Site]:
     ]
 
 
-def _trips() -> list[Site]:
+def _taxi_sites() -> list[Site]:
+    """Return the companies of the taxi tips example, each with its trips and file style."""
     frame = table("modeldata", "taxi")
     columns: dict[str, Callable[[Any], Any]] = {
         "distance": lambda row: row["distance"],
-        "local": lambda row: _yes(row["local"]),
+        "local": lambda row: _parse_yes_no(row["local"]),
         "weekday": lambda row: row["dow"],
         "hour": lambda row: row["hour"],
-        "tip": lambda row: _yes(row["tip"]),
+        "tip": lambda row: _parse_yes_no(row["tip"]),
     }
     days = dict(
         zip(("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"), ("Mo", "Di", "Mi", "Do", "Fr", "Sa", "So"), strict=True)
@@ -156,12 +160,13 @@ def _trips() -> list[Site]:
     return [Site(name, habit, _records(frame[frame["company"] == name], columns)) for name, habit in styles.items()]
 
 
-def _loans() -> list[Site]:
+def _loan_sites() -> list[Site]:
+    """Return the banks of the loan default example, each with its loans and file style."""
     frame = table("modeldata", "credit_data")
     numbers = {"seniority": "Seniority", "months": "Time", "age": "Age", "expenses": "Expenses", "income": "Income"}
     numbers |= {"assets": "Assets", "debt": "Debt", "amount": "Amount", "price": "Price"}
     columns: dict[str, Callable[[Any], Any]] = {name: itemgetter(column) for name, column in numbers.items()}
-    columns["records"] = lambda row: _yes(row["Records"])
+    columns["records"] = lambda row: _parse_yes_no(row["Records"])
     columns["default"] = lambda row: row["Status"] == "bad"
     styles = {
         "owner": FileStyle(),
@@ -178,7 +183,8 @@ def _loans() -> list[Site]:
     return [Site(names[key], habit, _records(frame[frame["Home"] == key], columns)) for key, habit in styles.items()]
 
 
-def _batches() -> list[Site]:
+def _concrete_sites() -> list[Site]:
+    """Return the plants of the concrete strength example, each with its batches and file style."""
     frame = table("modeldata", "concrete")
     mixed = ("cement", "blast_furnace_slag", "fly_ash", "water", "superplasticizer")
     names = (*mixed, "coarse_aggregate", "fine_aggregate", "age", "compressive_strength")
@@ -228,7 +234,7 @@ columns:
 target: birth_weight
 missing: [unknown, "-9"]
 """,
-        _births,
+        _birth_weight_sites,
     ),
     "city": Example(
         "Will this passenger tip?",
@@ -253,7 +259,7 @@ columns:
 - {name: tip, kind: yes-no, aliases: [Trinkgeld]}
 target: tip
 """,
-        _trips,
+        _taxi_sites,
     ),
     "bank": Example(
         "Will this loan default?",
@@ -275,7 +281,7 @@ columns:
 target: default
 missing: [NA, n/a]
 """,
-        _loans,
+        _loan_sites,
         "All are customers of one lender, divided into four banks by how they live.",
     ),
     "plant": Example(
@@ -301,7 +307,7 @@ columns:
   aliases: [Druckfestigkeit]
 target: compressive_strength
 """,
-        _batches,
+        _concrete_sites,
         "All are tests of one laboratory, divided into four plants by what is in the concrete.",
     ),
     "study": Example(
@@ -314,7 +320,7 @@ columns:
 - {name: preterm, kind: yes-no, aliases: [Frühgeburt]}
 target: preterm
 """,
-        _trial,
+        _preterm_trial_sites,
         "The trial's report has a hazard ratio of 0.93 (95% interval 0.63 to 1.37), p = 0.70.",
         {"kind": "cox", "time": "days"},
     ),

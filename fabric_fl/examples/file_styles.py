@@ -40,16 +40,17 @@ class FileStyle:
     title: str = ""
 
     def write(self, path: Path, columns: Sequence[str], records: Iterable[Record]) -> None:
-        """Write the records; None is a missing value, a boolean yes or no."""
+        """Write records to a CSV file in this style. None is a missing value, and a boolean is yes or no."""
         with path.open("w", encoding=self.encoding, newline="") as file:
             if self.title:
                 file.write(f"{self.title}\r\n\r\n")
             writer = csv.writer(file, delimiter=self.separator)
             writer.writerow([self.headers.get(column, column) for column in columns])
             for record in records:
-                writer.writerow([self._cell(column, record[column]) for column in columns])
+                writer.writerow([self._format_cell(column, record[column]) for column in columns])
 
-    def _cell(self, column: str, value: Any) -> str:
+    def _format_cell(self, column: str, value: Any) -> str:
+        """Return a value as CSV text in this style's words, units and decimal separator."""
         if value is None or value != value:  # noqa: PLR0124 - not a number
             return self.missing
         if isinstance(value, bool):

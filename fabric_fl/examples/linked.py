@@ -94,7 +94,7 @@ model: {{kind: logistic}}
 
 
 def write_files(home: Path) -> tuple[dict[str, Path | None], Path]:
-    """Write each organisation's table and part, and the task file.
+    """Write the linked-analysis example's files: each organisation's table and partial schema, and the task file.
 
     Returns:
         Each organisation's table, or None if it has none; and the task file.
@@ -115,14 +115,14 @@ def write_files(home: Path) -> tuple[dict[str, Path | None], Path]:
                 row = [rows[index][column] for column in holder.columns]
                 writer.writerow([holder.number.format(index + 1), *("" if cell != cell else cell for cell in row)])  # noqa: PLR0124 - not a number
         part = f"from: {name}\nrecords: {len(frame)}\n{holder.part}"
-        (home / _part(holder)).write_text(part, encoding="utf-8")
-    parts = ", ".join(map(_part, HOLDERS.values()))
+        (home / _partial_schema_file_name(holder)).write_text(part, encoding="utf-8")
+    parts = ", ".join(map(_partial_schema_file_name, HOLDERS.values()))
     names = ", ".join([*HOLDERS, HELPER])
     (home / "task.yaml").write_text(_TASK_FILE.format(task=TASK, names=names, parts=parts), encoding="utf-8")
     return {**tables, HELPER: None}, home / "task.yaml"
 
 
-def _part(holder: Holder) -> str:
+def _partial_schema_file_name(holder: Holder) -> str:
     return f"{Path(holder.file).stem}.part.yaml"
 
 
@@ -137,7 +137,9 @@ def _people(count: int) -> dict[str, Sequence[int]]:
 
 
 def joined_odds() -> tuple[int, list[Pooled]]:
-    """Return how many people are in all tables with all values, and the coefficients of the joined table.
+    """Fit the example's logistic regression on the joined tables, as a reference for the linked analysis.
+
+    Return the number of complete records, and the coefficients in the order of the task's columns.
 
     They are in the order in which the task has its columns.
 
@@ -149,11 +151,11 @@ def joined_odds() -> tuple[int, list[Pooled]]:
     frame = frame.iloc[common]
     frame = frame[frame["Home"].notna() & frame["Job"].notna()]
     columns: list[Any] = [np.ones(len(frame)), frame["Records"] == "yes"]
-    columns += _levels(frame["Amount"], (700, 1000, 1300))
-    columns += _levels(frame["Seniority"], (2, 5, 12))
+    columns += _range_indicators(frame["Amount"], (700, 1000, 1300))
+    columns += _range_indicators(frame["Seniority"], (2, 5, 12))
     columns += [frame["Job"] == "freelance", ~frame["Job"].isin(["fixed", "freelance"])]
     columns += [frame["Home"] == "rent", ~frame["Home"].isin(["owner", "rent"])]
-    columns += _levels(frame["Age"], (28, 36, 45))
+    columns += _range_indicators(frame["Age"], (28, 36, 45))
     values = np.stack([np.asarray(column, np.float64) for column in columns], axis=1)
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")  # statsmodels uses calls that numpy 1.25 deprecates.
@@ -166,6 +168,7 @@ def joined_odds() -> tuple[int, list[Pooled]]:
     return len(frame), [Pooled(float(value), float(error)) for value, error in pairs]
 
 
-def _levels(numbers: Any, cuts: tuple[int, ...]) -> list[Any]:
+def _range_indicators(numbers: Any, cuts: tuple[int, ...]) -> list[Any]:
+    """Return a mask of the numbers in each range from one cut point to the next; the last range has no end."""
     ends = (*cuts[1:], np.inf)
     return [(numbers >= low) & (numbers < high) for low, high in zip(cuts, ends, strict=True)]

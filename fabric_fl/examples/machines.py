@@ -113,6 +113,7 @@ def _risk(worn: Array) -> Array:
 
 
 def _state(worn: Array, work: Array) -> Array:
+    """Return the machines' state vectors for the policy: wear and workload, rescaled to about -1 to 1."""
     return np.stack([np.minimum(2 * worn - 1, 2), 2 * work - 1], axis=1)
 
 
@@ -122,7 +123,7 @@ def by_calendar(every: int) -> Rule:
 
 
 def by_model(task: TrainingTask, model: ModelBlob) -> Rule:
-    """Return the rule that a model has learnt."""
+    """Return the maintenance policy of a trained model: a function that says which machines to service."""
     return lambda state, _age: decisions(task, model, state) == 1
 
 
@@ -142,6 +143,7 @@ def training_task(policy: Policy = POLICY) -> TrainingTask:
 
 
 def _initial_model() -> ModelDescription:
+    """Return the description and initial weights of the example's Q network, which has one hidden layer."""
     return describe_mlp([len(POLICY.state), 16, len(POLICY.actions)], "mean_squared_error")
 
 
@@ -200,7 +202,10 @@ def write_files(home: Path) -> list[Path]:
 
 
 def trial(seed: int, rounds: int = ROUNDS) -> list[PolicyResult]:
-    """Return the performance of the common policy, each plant's own policy and each schedule, in this order."""
+    """Train and simulate the example's maintenance policies, and return each one's earnings and breakdowns.
+
+    The order is: the common policy, each plant's own policy, and each fixed schedule.
+    """
     task, logs = training_task(), [days.log for days in logs_of(seed)]
     rules = {COMMON: by_model(task, train_policy(task, logs, rounds))}
     rules |= {

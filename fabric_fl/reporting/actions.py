@@ -81,7 +81,7 @@ class Duty:
 
 
 def duty_of(action: Action, task: Mapping[str, Any] | None = None, me: str | None = None) -> Duty:
-    """Return in words what an organisation is to do, or may decide, in a task whose record is given.
+    """Describe a pending ledger action in words, with the command and buttons that perform it.
 
     Args:
         action: A pending action from the ledger.
@@ -99,7 +99,10 @@ def duty_of(action: Action, task: Mapping[str, Any] | None = None, me: str | Non
 def actions_to_offer(
     actions: Iterable[Action], me: str, left: Container[str] = (), declined: Container[tuple[str, str]] = ()
 ) -> Iterator[Action]:
-    """Yield the actions to offer a user, without votes on their own organisation and waits for those who are gone.
+    """Yield the pending ledger actions worth showing to a user, and omit those that make no sense for them.
+
+    Omitted are votes on their own organisation, invitations that it has declined, and waits for organisations that have
+    left or declined.
 
     Args:
         actions: The organisation's pending actions from the ledger.
@@ -166,7 +169,7 @@ def vote(kind: str, subject: str, request: str) -> tuple[str, tuple[Button, ...]
 
 
 def revoke(declaration: Declaration) -> tuple[str, tuple[Button, ...]]:
-    """Return the command and the button with which an organisation revokes what it has declared."""
+    """Return the command and the web button with which an organisation revokes one of its data declarations."""
     purpose, number = declaration.purpose, str(declaration.number)
     button = Button("Revoke", "revoke", {"purpose": purpose, "number": number})
     return command_line("participant", "revoke", purpose, number), (button,)

@@ -38,7 +38,7 @@ class BestModel:
 
 
 def best_model(board: ScoreBoard) -> BestModel | None:
-    """Return a task's best model; None where nobody has measured a loss."""
+    """Return the task's model with the lowest held-out loss; None if no validator has measured a loss."""
     losses = _losses(board)
     if not losses:
         return None
@@ -57,7 +57,7 @@ def number_to_use(ledger: FLLedger, task: str) -> int:
 
 
 def diverges(board: ScoreBoard) -> bool:
-    """Return whether the newest settled model's loss is beyond all bounds, or far above the best one before it."""
+    """Return whether training diverges: the newest loss has hit its cap, or is far above the best earlier loss."""
     losses = _losses(board)
     if not losses:
         return False

@@ -12,7 +12,7 @@ from fl_chaincode.records import RUNNING, Budget, Charge, Head, Task
 
 
 def privacy_sentences(ledger: FLLedger, task: Task) -> str:
-    """Return in sentences what a task's noise hides and costs its trainers; "" where there is none."""
+    """Describe a task's differential privacy and its trainers' spent privacy budgets; "" if it adds no noise."""
     if task.privacy is None:
         return ""
     budgets = [budget for trainer in task.trainers for budget in ledger.budgets(trainer)]
@@ -30,7 +30,7 @@ def privacy_sentences(ledger: FLLedger, task: Task) -> str:
 
 
 def _balance(task: Task, budget: Budget, running: Sequence[tuple[Task, Mapping[str, int]]]) -> str:
-    """Return what is spent of a budget, and what will be when all running tasks have had their rounds."""
+    """Return in words how much of a privacy budget is spent, and how much will be once all running tasks end."""
     begins = f"{spent_of(budget)} of {budget.epsilon} for {budget.purpose}"
     after, others = budget, []
     for other, paid in running:
@@ -92,13 +92,14 @@ def statement(ledger: FLLedger, budget: Budget, first: Mapping[str, int]) -> tup
     paid, lines = replace(budget, spent=(0,) * len(budget.spent)), []
     for task, models in sorted(charges, key=lambda each: first.get(each[0].id, 0)):
         paid = paid.after(task.cost, models)
-        lines.append(_line(paid, task.id, models, first.get(task.id)))
+        lines.append(_statement_line(paid, task.id, models, first.get(task.id)))
     if paid.spent != budget.spent:  # paid twice for a lost update, or said after the ledger was restored
-        lines.append(_line(budget, "", 0, None))
+        lines.append(_statement_line(budget, "", 0, None))
     return tuple(lines)
 
 
-def _line(budget: Budget, task: str, models: int, first: int | None) -> StatementLine:
+def _statement_line(budget: Budget, task: str, models: int, first: int | None) -> StatementLine:
+    """Return one line of a privacy budget's statement, with the epsilon spent so far and the epsilon left."""
     left = max(Decimal(0), Decimal(budget.epsilon) - Decimal(spent_of(budget)))
     return StatementLine(task, models, first, spent_of(budget), f"{left:.2f}")
 
@@ -110,7 +111,10 @@ def likelihood_factor(epsilon: str) -> str:
 
 
 def meaning(budget: Budget) -> str:
-    """Return what is promised to one patient, in a sentence: it follows from the budget, or from more that is spent."""
+    """Return a sentence that explains the guarantee that a differential privacy budget gives one patient.
+
+    If more was spent before the budget was lowered, the guarantee follows from the spent amount.
+    """
     spent = Decimal(budget.used) / 10**6
     lowered = spent > Decimal(budget.epsilon)
     shown = likelihood_factor(str(spent) if lowered else budget.epsilon)

@@ -112,6 +112,7 @@ def creation_notices(task: Task, *, in_form: bool = False) -> Iterator[str]:
 
 
 def _turn_notices(task: Task, in_form: bool) -> Iterator[str]:
+    """Yield warnings about payments if only some of the trainers are selected for each round."""
     count = len(task.trainers)
     if task.k >= count:
         return
@@ -131,6 +132,7 @@ def _turn_notices(task: Task, in_form: bool) -> Iterator[str]:
 
 
 def _krum_notices(task: Task) -> Iterator[str]:
+    """Yield a warning that Krum or Multi-Krum aggregation pays only the updates that it keeps, if a task uses it."""
     remedy = "To pay by contribution, use the rule `median`, `trimmed-mean` or `norm-bound`."
     if task.aggregation.rule == "krum":
         harm = ", in full even if it does harm" if task.scoring.is_cumulative else ""
@@ -143,6 +145,7 @@ def _krum_notices(task: Task) -> Iterator[str]:
 
 
 def _checking_notices(task: Task, in_form: bool) -> Iterator[str]:
+    """Yield a warning if some trainers are not validators, and so cannot earn the tokens for checking."""
     scoring, others = task.scoring, [trainer for trainer in task.trainers if trainer not in task.validators]
     if not others or not scoring.is_cumulative or not scoring.checking_percent:
         return
@@ -160,6 +163,7 @@ def _checking_notices(task: Task, in_form: bool) -> Iterator[str]:
 
 
 def _rule_notices(task: Task, in_form: bool) -> Iterator[str]:
+    """Yield a warning if the task's scoring rule or masking keeps payments from following contributions."""
     if task.scoring.rule == "leave-one-out":
         remedy = "choose merit under “How it trains”" if in_form else "use `scoring: {rule: merit}`"
         yield (
@@ -183,7 +187,7 @@ def _rule_notices(task: Task, in_form: bool) -> Iterator[str]:
 
 
 def _grades(task: Task, settlements: Iterable[Settlement]) -> Iterator[Mapping[str, float]]:
-    """Yield after each round every scored organisation's newest grade."""
+    """Yield, after each round, the latest cumulative contribution grade of each scored organisation."""
     grades: dict[str, float] = {}
     for settlement in settlements:
         # Validators without held-out records count as scorers, and leave every score at 0 and every grade at average.
@@ -195,7 +199,10 @@ def _grades(task: Task, settlements: Iterable[Settlement]) -> Iterator[Mapping[s
 
 
 def _mean_shares(_task: Task, settlements: Iterable[Settlement]) -> Iterator[Mapping[str, float]]:
-    """Yield after each round every organisation's mean share of a round's positive scores, which is what pays."""
+    """Yield, after each round, each organisation's mean share of the positive scores in the rounds so far.
+
+    Payments follow these shares.
+    """
     shares: dict[str, list[float]] = {}
     for settlement in settlements:
         positive = {msp_id: max(0, score) for msp_id, score in settlement.scores.items()}
@@ -211,6 +218,7 @@ def _trains(task: Task) -> bool:
 
 
 def _why_unscored(task: Task, *, has_settled: bool) -> str:
+    """Return a sentence that explains why a task has no contribution scores."""
     if not _trains(task):
         return "An analysis has no contribution scores: each organisation's totals are masked."
     if task.scoring.rule == "none":

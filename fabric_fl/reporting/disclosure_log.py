@@ -64,17 +64,21 @@ class Disclosure:
 
 
 def disclosures(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure, ...]:
-    """Return an organisation's disclosures: one for each task, and last its information about itself.
+    """Return what an organisation has sent to the consortium and who could read it, with one entry per task.
+
+    The last entry is what it has published about itself.
 
     Args:
         ledger: The ledger, or a local copy of it.
         msp_id: MSP ID of the organisation.
         times: Looks up when records were written, such as the result of `by_history`.
     """
-    updates = _by_task(ledger.records(Reveal, {"participant": msp_id}))
-    messages = _by_task(ledger.records(Exchange, {"organisation": msp_id}))
-    measured = _by_task(opening for opening in ledger.records(Opening, {"organisation": msp_id}) if opening.metrics)
-    checked = _by_task(ledger.records(Validation, {"participant": msp_id}))
+    updates = _group_by_task(ledger.records(Reveal, {"participant": msp_id}))
+    messages = _group_by_task(ledger.records(Exchange, {"organisation": msp_id}))
+    measured = _group_by_task(
+        opening for opening in ledger.records(Opening, {"organisation": msp_id}) if opening.metrics
+    )
+    checked = _group_by_task(ledger.records(Validation, {"participant": msp_id}))
     everything = list(ledger.tasks())
     # An analysis that holds out no records reports only how far its common coefficients have moved.
     held_out = {task.id for task in everything if kind_of(task.model.kind).holds_out}
@@ -85,14 +89,16 @@ def disclosures(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure
     for task in tasks:
         computed = [
             (_computed(task, len(updates.get(task.id, ()))), updates.get(task.id, ())),
-            _counted(messages.get(task.id, ()), "message", "with encrypted values, to compute with the others"),
+            _with_count_phrase(
+                messages.get(task.id, ()), "message", "with encrypted values, to compute with the others"
+            ),
         ]
         evaluations = [
-            _counted(
+            _with_count_phrase(
                 *(measured.get(task.id, ()), "measurement"),
                 "of a model on records that were held out, with their number",
             ),
-            _counted(checked.get(task.id, ()), "check", "of the model on your records, in rounded numbers"),
+            _with_count_phrase(checked.get(task.id, ()), "check", "of the model on your records, in rounded numbers"),
         ]
         readers = [*who_reads(task, msp_id, known)] if any(records for _, records in computed) else []
         if any(records for _, records in evaluations):
@@ -138,11 +144,13 @@ def _write_times(ledger: FLLedger, record: Record) -> Iterator[int]:
 def _disclosure(
     task: str, sent: Iterable[tuple[str, Sequence[Record]]], readers: Sequence[str], times: Times
 ) -> Disclosure:
+    """Build one entry of the disclosure log: what was sent in a task, when, and who could read it."""
     gone = [(what, times(records)) for what, records in sent if records]
     return Disclosure(task, tuple(what for what, _ in gone), tuple(readers), tuple(when for _, when in gone))
 
 
-def _by_task(records: Iterable[Reveal | Exchange | Opening | Validation]) -> dict[str, list[Record]]:
+def _group_by_task(records: Iterable[Reveal | Exchange | Opening | Validation]) -> dict[str, list[Record]]:
+    """Return ledger records in lists, keyed by their task's ID."""
     sorted_: dict[str, list[Record]] = {}
     for record in records:
         sorted_.setdefault(record.task, []).append(record)
@@ -150,20 +158,22 @@ def _by_task(records: Iterable[Reveal | Exchange | Opening | Validation]) -> dic
 
 
 def _computed(task: Task, number: int) -> str:
-    """Return what was computed from records: an update of a model, sums of a study, or counts."""
+    """Return a phrase that counts what an organisation sent in a task: model updates, sets of sums, or counts."""
     if task.model.kind == COUNTS:
-        return _several(number, "table", "of counts")
+        return _count_phrase(number, "table", "of counts")
     if kind_of(task.model.kind).results:
-        return _several(number, "set", "of sums")
-    return _several(number, "update", "of the model, each with the number of its records")
+        return _count_phrase(number, "set", "of sums")
+    return _count_phrase(number, "update", "of the model, each with the number of its records")
 
 
-def _several(number: int, one: str, what: str) -> str:
+def _count_phrase(number: int, one: str, what: str) -> str:
+    """Return a counted noun followed by a description, such as "2 sets of sums"."""
     return f"{count_of(number, one)} {what}"
 
 
-def _counted(records: Sequence[Record], one: str, what: str) -> tuple[str, Sequence[Record]]:
-    return _several(len(records), one, what), records
+def _with_count_phrase(records: Sequence[Record], one: str, what: str) -> tuple[str, Sequence[Record]]:
+    """Pair ledger records with a phrase that counts them, such as "2 declarations of data"."""
+    return _count_phrase(len(records), one, what), records
 
 
 def _self_disclosures(ledger: FLLedger, msp_id: str) -> Iterator[tuple[str, Sequence[Record]]]:
@@ -171,5 +181,5 @@ def _self_disclosures(ledger: FLLedger, msp_id: str) -> Iterator[tuple[str, Sequ
     own = [participant for participant in ledger.participants() if participant.msp_id == msp_id]
     yield "your organisation's name and contact", own
     declarations = ledger.declarations(msp_id)
-    yield _counted(declarations, "declaration", "of data: for what, how many records, and a keyed digest")
-    yield _counted(ledger.budgets(msp_id), "privacy budget", "and how much of it is spent")
+    yield _with_count_phrase(declarations, "declaration", "of data: for what, how many records, and a keyed digest")
+    yield _with_count_phrase(ledger.budgets(msp_id), "privacy budget", "and how much of it is spent")

@@ -58,7 +58,7 @@ class RoundMetrics:
         """Each metric's mean, weighted by held-out records. Empty if `examples` is None."""
         if self.examples is None:
             return {}
-        weighted = {name: self._weighted(name) for name in self.median}
+        weighted = {name: self._values_and_counts(name) for name in self.median}
         return {
             name: math.fsum(value * count for value, count in pairs) / sum(count for _, count in pairs)
             for name, pairs in weighted.items()
@@ -67,25 +67,26 @@ class RoundMetrics:
 
     @property
     def shown(self) -> Mapping[str, float]:
-        """The figures to show to people: `mean`, or `median` if there is no mean."""
+        """The metrics to display: the validators' weighted mean, or their median if record counts are unknown."""
         return self.mean or self.median
 
     @property
     def label(self) -> str:
-        """A phrase that says what `shown` is."""
+        """A phrase that says whether the displayed metrics are the validators' mean or their median."""
         return MEDIAN if self.examples is None else MEAN
 
     def range(self, name: str) -> tuple[float, float]:
         """Return the lowest and the highest value that a validator measured of one of the metrics in `median`."""
-        values = [value for value, _ in self._weighted(name)] or [self.median[name]]
+        values = [value for value, _ in self._values_and_counts(name)] or [self.median[name]]
         return min(values), max(values)
 
-    def _weighted(self, name: str) -> list[tuple[float, int]]:
+    def _values_and_counts(self, name: str) -> list[tuple[float, int]]:
+        """Return (value, number of held-out records) for each validator that measured the named metric."""
         return [(own.metrics[name], own.examples or 0) for own in self.validators.values() if name in own.metrics]
 
 
 def round_metrics(settlements: Iterable[Settlement], openings: Iterable[Opening]) -> dict[int, RoundMetrics]:
-    """Return the metrics of each settled round that has some, by its number.
+    """Return the validators' metrics for each settled round that has any, by round number.
 
     Args:
         settlements: The rounds to look at.
@@ -105,13 +106,13 @@ def round_metrics(settlements: Iterable[Settlement], openings: Iterable[Opening]
 
 
 def read_round_metrics(ledger: FLLedger, task: str, settlements: Iterable[Settlement]) -> dict[int, RoundMetrics]:
-    """Return `round_metrics` for a task's settlements, for which this reads all openings of the task."""
+    """Read the validators' revealed metrics of a task from the ledger, and return them by settled round."""
     measured = [settled for settled in settlements if settled.metrics]
     return round_metrics(measured, ledger.records(Opening, {"task": task}) if measured else ())
 
 
 def history_rows(ledger: FLLedger, task: str) -> list[dict[str, Any]]:
-    """Return a row for each committed round.
+    """Return a task's training history: a dict per committed round, with its model, trainers and metrics.
 
     A row has the numbers of `model` and `round`, the `trainers` by name, and the model's `digest`. Once validators have
     measured the model, it also has the median of each metric and of their numbers of `examples`; `validators`, with
@@ -126,7 +127,7 @@ def history_rows(ledger: FLLedger, task: str) -> list[dict[str, Any]]:
 
 
 def history_row(ledger: FLLedger, task: str, number: int) -> dict[str, Any]:
-    """Return the row of one committed model, for which this reads no other round.
+    """Return one committed model's row of the training history, without reading other rounds from the ledger.
 
     Raises:
         LedgerRefused: There is no such task or model.
@@ -144,7 +145,7 @@ def rows_of(
     models: Iterable[Model],
     measured: Mapping[int, RoundMetrics],
 ) -> list[dict[str, Any]]:
-    """Return `history_rows` of rounds whose models and metrics were already read."""
+    """Build the training history's rows from rounds, models and metrics that were already read from the ledger."""
     names = {member.msp_id: member.name for member in ledger.participants()}
     keys = distinct(names)  # Two organisations may have registered the same name.
     digests = {model.j: model.digest for model in models}
@@ -152,16 +153,18 @@ def rows_of(
     for scored in scored_rounds:
         row: dict[str, Any] = {"model": scored.j, "round": scored.round}
         if scored.settlement is not None and (metrics := measured.get(scored.round)):
-            row |= _cells(Figures(metrics.median, examples_in(scored.settlement.metrics)))
+            row |= _figures_as_dict(Figures(metrics.median, examples_in(scored.settlement.metrics)))
             row["mean"] = metrics.mean
-            row["validators"] = {keys.get(msp_id, msp_id): _cells(own) for msp_id, own in metrics.validators.items()}
+            row["validators"] = {
+                keys.get(msp_id, msp_id): _figures_as_dict(own) for msp_id, own in metrics.validators.items()
+            }
         row["trainers"] = tuple(names.get(msp_id, msp_id) for msp_id in scored.included or ())
         rows.append(row | {"digest": digests[scored.j]})
     return rows
 
 
 def metrics_of_row(row: Mapping[str, Any]) -> RoundMetrics:
-    """Return the metrics in one of `history_rows`, with the validators by name."""
+    """Convert a row of the training history back to `RoundMetrics`, with the validators keyed by name."""
     validators = {
         name: Figures({key: value for key, value in own.items() if key != "examples"}, own.get("examples"))
         for name, own in row.get("validators", {}).items()
@@ -175,5 +178,6 @@ def metric_text(value: float) -> str:
     return f"{value:.4f}" if value == 0 or 1e-3 <= abs(value) < 1e5 else f"{value:.3e}"
 
 
-def _cells(figures: Figures) -> dict[str, float]:
+def _figures_as_dict(figures: Figures) -> dict[str, float]:
+    """Return one validator's metrics as a dict, with its number of `examples` if that is known."""
     return {**figures.metrics} | ({} if figures.examples is None else {"examples": figures.examples})

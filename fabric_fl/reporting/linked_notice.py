@@ -12,7 +12,7 @@ ANY_TWO = "Any two of the other organisations together can read every record"
 
 
 def before_joining(task: Task) -> str:
-    """Return the notice that an organisation sees before it joins, without the final full stop."""
+    """Return the privacy notice shown before joining a linked analysis, without the final full stop."""
     schema, crossing = _linked_schema(task)
     holders = listed([part.name or part.owner for part in crossing.parts])
     return (
@@ -30,13 +30,14 @@ def column_privacy(task: Task) -> str:
 
 
 def _linked_schema(task: Task) -> tuple[Schema, LinkedLayout]:
+    """Return a linked task's schema, and the record of which organisation holds each column."""
     terms = DataSpec.from_text(task.data or "")
     assert terms.crossing is not None  # asked of tasks that have it
     return terms.schema, terms.crossing
 
 
 def _collusion_warning(schema: Schema, crossing: LinkedLayout) -> str:
-    """Return what organisations can read if they collude, or invent their columns."""
+    """Return a warning about what parties of a linked analysis can learn if they collude or fake their columns."""
     numbers = [
         column.name for column in schema.columns if isinstance(column, Number) and column.name not in crossing.cuts
     ]

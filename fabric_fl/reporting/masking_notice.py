@@ -32,6 +32,7 @@ def privacy(task: Task) -> str:
 
 
 def _has_group_of_three(task: Task) -> bool:
+    """Return whether any of a task's secure aggregation groups has only three members, the minimum."""
     return any(len(group) == MIN_GROUP_SIZE for group in task.groups)
 
 
@@ -75,7 +76,10 @@ def warnings(groups: tuple[Mapping[str, int], ...]) -> Iterator[str]:
 
 
 def awaited(round_: Round, submitted: tuple[str, ...]) -> str | None:
-    """Return for whom an open round waits. In a masked task, also say whose updates wait with them."""
+    """Return a phrase that names the trainers whose updates an open round still lacks; None if it does not apply.
+
+    In a masked task, it also names the members of their groups, whose updates cannot be summed without them.
+    """
     missing = [participant for participant in round_.selected if participant not in submitted]
     if round_.status != OPEN or not missing or not submitted:
         return None
@@ -92,7 +96,10 @@ def awaited(round_: Round, submitted: tuple[str, ...]) -> str | None:
 
 
 def difference(before: Task, after: Task) -> str:
-    """Return what two tasks on the same data reveal together, or when a repeated analysis begins."""
+    """Return a notice about what the masked sums of two tasks on the same data reveal together.
+
+    For a repeated analysis, the notice says when it begins instead.
+    """
     if after.series is not None:
         return (
             f"{after.id} begins once three organisations that took part before have enough new patients; others may "

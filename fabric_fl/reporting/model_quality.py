@@ -51,7 +51,7 @@ class Outcome:
 
 
 def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]]) -> Outcome | None:
-    """Return how good a task's models are; None before the first was measured.
+    """Summarise a task's model quality: main metric, best model and a sentence; None before any was measured.
 
     Args:
         loss: The name of the model's loss.
@@ -69,18 +69,23 @@ def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]
     best = min(known, key=lambda number: (-known[number] if is_higher_better(judge) else known[number], number))
     terms, count = terms_of(data), examples_in(settled[last])
     value, guess = measured[best].get(metric_name, newest[metric_name]), baseline_metrics(loss, terms).get(metric_name)
-    sentence = _DIVERGED if is_capped(newest.get("loss", 0)) else _sentence(metric_name, value, guess, terms, count)
+    sentence = (
+        _DIVERGED if is_capped(newest.get("loss", 0)) else _quality_sentence(metric_name, value, guess, terms, count)
+    )
     curve = curve_metric(newest, is_counted=count is not None)
     return Outcome(metric_name, curve, newest[metric_name], guess, best, last, count, sentence, value)
 
 
 def curve_metric(metrics: Collection[str], *, is_counted: bool) -> str:
-    """Return the metric to plot. A task that does not reveal its numbers of records rounds shares, but not the loss."""
+    """Return the name of the metric to plot over rounds: the main one, or the loss if record counts are hidden.
+
+    A task that hides its numbers of records rounds proportions such as accuracy, but not the loss.
+    """
     return "loss" if not is_counted and "loss" in metrics else main_metric(metrics)
 
 
 def main_metric(metrics: Collection[str]) -> str:
-    """Return the metric that describes a task, of the one or more that it has."""
+    """Return the name of the metric to show first: the most preferred known one, else the first alphabetically."""
     return next((name for name in _METRIC_PREFERENCE if name in metrics), min(metrics))
 
 
@@ -115,7 +120,7 @@ def baseline_metrics(loss: str, terms: DataSpec | None) -> dict[str, float]:
 
 
 def commonest_outcome(terms: DataSpec) -> str | None:
-    """Return the target's most frequent answer; None of a number, or where nobody has counted."""
+    """Return the target's most frequent class; None for a numeric target, or without initial counts."""
     target = terms.schema.column(terms.schema.target)
     if terms.counts is None or not target.answers:
         return None
@@ -147,7 +152,10 @@ def _mean_absolute_deviation(counts: tuple[int, ...], terms: DataSpec) -> float:
     return cells * (float(target.high) - float(target.low)) / CELLS / float(terms.scaling[target.name][1])
 
 
-def _sentence(metric: str, value: float, guess: float | None, terms: DataSpec | None, examples: int | None) -> str:
+def _quality_sentence(
+    metric: str, value: float, guess: float | None, terms: DataSpec | None, examples: int | None
+) -> str:
+    """Return a sentence with the common model's metric, beside that of a constant guess if it is known."""
     if metric == "accuracy":
         return _accuracy_sentence(value, guess, terms, examples)
     target = terms.schema.column(terms.schema.target) if terms else None
@@ -156,21 +164,26 @@ def _sentence(metric: str, value: float, guess: float | None, terms: DataSpec | 
         unit = f" {target.unit}" if target.unit else ""
         off = math.sqrt(value) if metric == "loss" else value
         usually = "on average" if metric == "mae" else "typically"
-        comparison = f"; always giving the average would be off by {_short(guess * scale)}{unit}" if guess else ""
-        return f"The common model is {usually} off by {_short(off * scale)}{unit}{comparison}."
+        comparison = (
+            f"; always giving the average would be off by {_three_significant_digits(guess * scale)}{unit}"
+            if guess
+            else ""
+        )
+        return f"The common model is {usually} off by {_three_significant_digits(off * scale)}{unit}{comparison}."
     digits = decimals(examples)
     comparison = f"; the simplest guess has {guess:.{digits}f}" if guess is not None else ""
     written = f"{value:.{digits}f}" if value == 0 or 10**-digits <= abs(value) < 1e5 else f"{value:.3g}"
     return f"The common model's {metric} is {written}{comparison}."
 
 
-def _short(value: float) -> str:
-    """Write a number with three digits that count: 0.0123, 5.61, 1,230."""
+def _three_significant_digits(value: float) -> str:
+    """Format a number with three significant digits: 0.0123, 5.61, 1,230."""
     places = 2 - math.floor(math.log10(value)) if value > 0 else 0
     return f"{round(value, places):,.{max(0, places)}f}"
 
 
 def _accuracy_sentence(value: float, guess: float | None, terms: DataSpec | None, examples: int | None) -> str:
+    """Return a sentence with the model's accuracy, beside that of always guessing the commonest class if known."""
     digits = 0 if examples is None else decimals(examples) - 2
     about = "about " if examples is None else ""  # a masked task opens rounded shares
     own = f"The common model is right for {about}{100 * value:.{digits}f} of 100 {'records' if terms else 'examples'}"

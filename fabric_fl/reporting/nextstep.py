@@ -94,7 +94,9 @@ def next_steps(
     runs: Runs = lambda _task: None,
     quiet_s: Quiet = lambda _task: None,
 ) -> tuple[Step, ...]:
-    """Return what is to be done, as one organisation sees it: the most urgent first.
+    """Return the to-do list of the consortium from one organisation's point of view, most urgent first.
+
+    Required steps come before optional ones; within each, the organisation's own come first.
 
     Its own come before those of others, and choices last.
 
@@ -149,7 +151,7 @@ def next_steps(
 
 
 def _membership(ledger: FLLedger, me: str, participants: Mapping[str, Participant]) -> Iterator[Step]:
-    """Yield who is to register, and what ends a suspension."""
+    """Yield to-do steps about membership: setting up the consortium, registering, and ending a suspension."""
     try:
         members = ledger.consortium().organisations
     except LedgerRefused:
@@ -256,7 +258,12 @@ def _absence_steps(ledger: FLLedger, status: TaskStatus, gone: frozenset[str], a
         if away.issuperset(status.absent):
             button = start_button(task.id)
             yield Step(
-                f"start {name} without " + all_of(left), (task.sponsor,), why, _start(task.id), name, buttons=(button,)
+                f"start {name} without " + all_of(left),
+                (task.sponsor,),
+                why,
+                _start_task_command(task.id),
+                name,
+                buttons=(button,),
             )
         return  # otherwise it is a choice, whether to wait for the others
     yield _continue_without(ledger, task, left, why)
@@ -281,7 +288,7 @@ def _continue_without(ledger: FLLedger, task: Task, left: tuple[str, ...], why: 
     return Step(what, (task.sponsor,), why, command, name, buttons=(button,))
 
 
-def _start(task: str) -> str:
+def _start_task_command(task: str) -> str:
     return command_line("task", "start", task)
 
 
@@ -296,7 +303,10 @@ def _rejected_update_steps(ledger: FLLedger, status: TaskStatus) -> Iterator[Ste
 
 
 def _stalled(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
-    """Yield the creator's option to cancel a task whose loss no longer improves, with the cost of its last rounds."""
+    """Yield an optional step for the creator to cancel a task whose loss no longer improves.
+
+    The step names the cost of the last rounds.
+    """
     task, head = status.task, status.head
     losses: list[float] = []
     for number in range(head.round, 0, -1):
@@ -330,7 +340,7 @@ def _uncreated_task_steps(ledger: FLLedger, heads: Mapping[str, Head]) -> Iterat
 def _votes(
     ledger: FLLedger, actions: tuple[Action, ...], me: str, left: frozenset[str], declines: set[tuple[str, str]]
 ) -> Iterator[Step]:
-    """Yield the votes that others wait for, and those that are a choice."""
+    """Yield to-do steps for the votes and other decisions that are pending on the ledger."""
     for action in actions_to_offer(actions, me, left, declines):
         duty = duty_of(action)
         if duty.who == "person":

@@ -70,10 +70,11 @@ class RoundPay:
 
     @property
     def paid(self) -> int:
+        """The tokens that the organisation earned in the round, for checking and for training together."""
         return self.checked + self.trained
 
     def to_json(self) -> dict[str, Any]:
-        """Return all numbers of the calculation by their names."""
+        """Return the round's payment and all intermediate values of its calculation as a JSON-compatible dict."""
         fields = {name: value for name, value in asdict(self).items() if name != "merit" or value is not None}
         return fields | {"settlement": self.settlement.to_json(), "paid": self.paid}
 
@@ -90,10 +91,10 @@ def pay_rounds(ledger: FLLedger, task: Task, msp_id: str) -> Iterator[RoundPay]:
             if opening is not None and attestation.organisation in scored.settlement.scorers
         }
         round_, model = ledger.round(task.id, scored.round), ledger.model(task.id, scored.j)
-        yield _round(task, msp_id, scored.settlement, round_, model, openings, cumulative)
+        yield _round_payment(task, msp_id, scored.settlement, round_, model, openings, cumulative)
 
 
-def _round(
+def _round_payment(
     task: Task,
     msp_id: str,
     settlement: Settlement,
@@ -102,6 +103,7 @@ def _round(
     openings: Mapping[str, Opening],
     cumulative: CumulativeScores,
 ) -> RoundPay:
+    """Recompute one organisation's payment for one settled round, with all intermediate values."""
     units = scored_units(model.included, round_.groups)
     own = next((unit for unit, members in units.items() if msp_id in members), None)
     if task.scoring.is_cumulative:
@@ -132,7 +134,7 @@ def _round(
 
 
 def _scores_from_others(units: Units, own: str | None, given: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
-    """Return the scores that the others gave a unit, by scorer."""
+    """Return the scores that a trainer or masked group received from validators outside it, by validator."""
     if own is None:
         return {}
     return {scorer: scores[own] for scorer, scores in given.items() if scorer not in units[own] and own in scores}
@@ -141,6 +143,10 @@ def _scores_from_others(units: Units, own: str | None, given: Mapping[str, Mappi
 def _by_merit(
     pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], cumulative: CumulativeScores
 ) -> RoundPay:
+    """Return a round's payment record with the scores and grades of the scoring rule `merit` filled in.
+
+    The cumulative scores in `cumulative` are updated too.
+    """
     assessed = merit_rule.assess(units, openings, cumulative.of(Merit, tuple(units)))
     cumulative.update(assessed.merits)
     if own is None:
@@ -160,6 +166,10 @@ def _by_merit(
 def _by_standing(
     pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], cumulative: CumulativeScores
 ) -> RoundPay:
+    """Return a round's payment record with the scores and grades that follow from cumulative standings.
+
+    The standings in `cumulative` are updated too.
+    """
     marks = {scorer: opening.scores for scorer, opening in openings.items()}
     before = cumulative.of(Standing, tuple(units))
     assessed = assess(units, marks, before)
@@ -176,6 +186,7 @@ def _by_standing(
 def _by_medians(
     pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], _cumulative: CumulativeScores
 ) -> RoundPay:
+    """Return a round's payment record with each update graded by its median score, or 0 if that is negative."""
     given = {scorer: opening.scores for scorer, opening in openings.items()}
     scores = {unit: rewards.lower_median(list(_scores_from_others(units, unit, given).values())) for unit in units}
     positive = {unit: max(0, score) for unit, score in scores.items()}

@@ -25,7 +25,7 @@ def explain(task: Task, msp_id: str, rounds: Sequence[RoundPay]) -> Iterator[str
         yield called(msp_id) + f" was paid nothing yet: no round of the task {task.id} has been settled."
         return
     shares, paid = sum(round_.settlement.share for round_ in rounds), sum(round_.paid for round_ in rounds)
-    rounds_of_it = f"{_count(len(rounds), 'round')} of the task {task.id}"
+    rounds_of_it = f"{_count_of(len(rounds), 'round')} of the task {task.id}"
     yield called(msp_id) + f" was paid {paid} of {shares} tokens for {rounds_of_it}."
     yield from masked(task)
     if scored_groups(task):
@@ -36,15 +36,18 @@ def explain(task: Task, msp_id: str, rounds: Sequence[RoundPay]) -> Iterator[str
         settled = round_.settlement
         yield ""
         yield f"Round {settled.round}: {round_.checking} tokens for checking and {round_.training} for training."
-        loss = _loss(by_model.get(settled.j - 1), settled)
-        yield from ("  " + line for line in (*loss, *_checking(round_, msp_id), *_training(task, msp_id, round_)))
+        loss = _loss_change_lines(by_model.get(settled.j - 1), settled)
+        yield from (
+            "  " + line
+            for line in (*loss, *_checking_pay_lines(round_, msp_id), *_training_pay_lines(task, msp_id, round_))
+        )
         then = settled.payments.get(msp_id, 0)
         if then != round_.paid:
             yield f"  The ledger paid {then} tokens instead; `fabric-fl audit {task.id}` checks the payment."
 
 
 def masked(task: Task) -> Iterator[str]:
-    """Yield how a masked task is scored; nothing for a plain one."""
+    """Yield sentences that explain how a task with secure aggregation is scored; nothing for other tasks."""
     if task.masking is None:
         return
     groups = scored_groups(task)
@@ -64,7 +67,8 @@ def loss_text(settlement: Settlement) -> str:
     return f"{loss:.{3 if abs(loss) >= 0.01 else 6}f}" if loss == 0 or 1e-4 <= abs(loss) <= 1e6 else f"{loss:.3e}"
 
 
-def _loss(before: Settlement | None, after: Settlement) -> Iterator[str]:
+def _loss_change_lines(before: Settlement | None, after: Settlement) -> Iterator[str]:
+    """Yield a sentence that says how the model's loss changed in a round, if the loss was measured."""
     first, second = before and loss_text(before), loss_text(after)
     if not second:
         return
@@ -76,36 +80,39 @@ def _loss(before: Settlement | None, after: Settlement) -> Iterator[str]:
         yield f"The loss {'fell' if float(second) < float(first) else 'rose'} from {first} to {second}."
 
 
-def _checking(round_: RoundPay, msp_id: str) -> Iterator[str]:
+def _checking_pay_lines(round_: RoundPay, msp_id: str) -> Iterator[str]:
+    """Yield the line that explains an organisation's payment for validating a round, if validation is paid."""
     if not round_.checking:
         return
     if msp_id in round_.checkers:
-        yield f"Checking: {round_.checking} / {_count(round_.validators, 'validator')} = {round_.checked} tokens."
+        yield f"Checking: {round_.checking} / {_count_of(round_.validators, 'validator')} = {round_.checked} tokens."
     else:
         yield "Checking: nothing. When the model was committed, it had not both checked it and scored every update."
 
 
-def _training(task: Task, msp_id: str, round_: RoundPay) -> Iterator[str]:
+def _training_pay_lines(task: Task, msp_id: str, round_: RoundPay) -> Iterator[str]:
+    """Yield the lines that explain an organisation's payment for training in a round, under the task's rule."""
     if msp_id not in round_.grades:
         yield "Training: nothing. The model includes no update from it."
         return
     if round_.merit is not None:
-        yield from _merit(round_.marks, round_.merit)
-        yield from _contribution(round_, msp_id, round_.merit.results)
+        yield from _merit_lines(round_.marks, round_.merit)
+        yield from _contribution_lines(round_, msp_id, round_.merit.results)
     elif round_.standing is not None:
-        yield from _standing(round_, round_.standing, round_.grades[msp_id])
-        yield from _contribution(round_, msp_id, round_.grades)
+        yield from _standing_lines(round_, round_.standing, round_.grades[msp_id])
+        yield from _contribution_lines(round_, msp_id, round_.grades)
     elif task.scoring.is_cumulative:
-        count = _count(len(round_.grades), "trainer")
+        count = _count_of(len(round_.grades), "trainer")
         yield f"Training: {round_.training} / {count} = {round_.trained} tokens, because all were masked in one group."
         return
     else:
-        yield from _leave_one_out(round_)
+        yield from _leave_one_out_lines(round_)
     if round_.trained and round_.trained == round_.training * task.scoring.cap_percent // (100 * len(round_.grades)):
         yield f"That is the limit: no organisation gets more than {task.scoring.cap_percent}% of an equal share."
 
 
-def _contribution(round_: RoundPay, msp_id: str, results: Mapping[str, int]) -> Iterator[str]:
+def _contribution_lines(round_: RoundPay, msp_id: str, results: Mapping[str, int]) -> Iterator[str]:
+    """Yield the lines that scale an organisation's result to a contribution, and convert that to tokens."""
     contribution, count = f"{relative(results)[msp_id]:.2f}", len(results)
     if any(results.values()):
         everybody = " + ".join(map(grade, results.values()))
@@ -118,26 +125,28 @@ def _contribution(round_: RoundPay, msp_id: str, results: Mapping[str, int]) -> 
     yield f"Training: {round_.training} x {contribution} / {count} = {round_.trained} tokens."
 
 
-def _merit(marks: Mapping[str, int], round_: MeritRound) -> Iterator[str]:
+def _merit_lines(marks: Mapping[str, int], round_: MeritRound) -> Iterator[str]:
+    """Yield the lines that explain an organisation's result under the rule `merit`, for help and for novelty."""
     accounts = round_.accounts
     if round_.helped is None or round_.new is None:
         yield _TOO_FEW
     else:
         usual, own = points(round_.helped.typical_disagreement), points(round_.new.disagreement)
         doubt = f"Scorers typically disagree by {usual}, and {merit_rule.CAUTION} times that is added to its doubt."
-        yield from _account("How much it helped", marks, round_.helped, doubt, accounts.helped)
+        yield from _account_lines("How much it helped", marks, round_.helped, doubt, accounts.helped)
         usual = points(round_.new.typical_disagreement)
         doubt = f"Scorers typically disagree by {usual}. Its own disagree by {own}, which is added to its doubt."
-        yield from _account("How much of that was new", round_.new_marks, round_.new, doubt, accounts.new)
+        yield from _account_lines("How much of that was new", round_.new_marks, round_.new, doubt, accounts.new)
     helped, new = grade(merit_rule.ratio(accounts.helped)), grade(merit_rule.ratio(accounts.new))
     result = grade(merit_rule.unscaled_contribution(accounts))
     yield f"Result: the lower of {helped} for helping and {merit_rule.NEW_WEIGHT} x {new} for new work is {result}."
 
 
-def _account(
+def _account_lines(
     title: str, marks: Mapping[str, int], tally: merit_rule.Tally, doubt: str, account: Account
 ) -> Iterator[str]:
-    yield f"{title}: " + _given(marks) + "."
+    """Yield the lines that derive one ratio of the rule `merit` (help or novelty) from the validators' scores."""
+    yield f"{title}: " + _scores_with_scorers(marks) + "."
     yield f"  The {_middle(marks)} score counts: {points(tally.score)}. The typical update has {points(tally.typical)}."
     if tally.counted != tally.score:
         yield f"  The typical update did harm too, and only harm beyond that counts: {points(tally.counted)}."
@@ -146,33 +155,36 @@ def _account(
     yield f"  {doubt}"
     yield f"  So far it has {own} points, and a typical member {typical}."
     yield f"  Its doubt so far adds neutral points to both: {points(account.doubt)}² / ({scale}) = {neutral}."
-    yield "  Ratio: " + _ratio(
+    yield "  Ratio: " + _ratio_formula(
         account.own, account.typical, merit_rule.neutral_points(account), merit_rule.ratio(account)
     )
 
 
-def _ratio(own: int, typical: int, neutral: int, result: int) -> str:
+def _ratio_formula(own: int, typical: int, neutral: int, result: int) -> str:
+    """Return the worked formula (neutral + own) / (neutral + typical) = result, as text with its numbers."""
     limited = "" if 0 <= own + neutral <= 2 * (typical + neutral) else ", because it is kept between 0 and 2"
     both = points(neutral)
     return f"({both} + {points(own)}) / ({both} + {points(typical)}) = {grade(result)}{limited}.".replace("+ -", "- ")
 
 
-def _standing(round_: RoundPay, after: Standing, result: int) -> Iterator[str]:
-    yield from _marks(round_)
+def _standing_lines(round_: RoundPay, after: Standing, result: int) -> Iterator[str]:
+    """Yield the lines that derive an organisation's result from its cumulative points and the average's."""
+    yield from _score_lines(round_)
     own, average, both = points(after.credit), points(after.mean), points(2 * after.doubt)
     yield f"So far it has {own} points, and an average organisation {average}. Doubt adds {both} to either."
     if 2 * after.doubt + after.mean:
-        yield "Result: " + _ratio(after.credit, after.mean, 2 * after.doubt, result)
+        yield "Result: " + _ratio_formula(after.credit, after.mean, 2 * after.doubt, result)
     else:
         yield "Result: 1, because there is nothing to compare."
 
 
-def _marks(round_: RoundPay) -> Iterator[str]:
+def _score_lines(round_: RoundPay) -> Iterator[str]:
+    """Yield the lines that list the validators' scores for an update, the one that counts, and their disagreement."""
     if len(round_.marks) < MIN_SCORERS:
         yield _TOO_FEW
         return
     gain, counting = round_.settlement.gain or 0, sorted(round_.marks.values())[len(round_.marks) // 2]
-    yield "Scores for what was new since the round before: " + _given(round_.marks) + "."
+    yield "Scores for what was new since the round before: " + _scores_with_scorers(round_.marks) + "."
     if gain > 0:
         limit = "" if round_.mark == counting else ", but for no more than all updates together"
         yield f"The {_middle(round_.marks)} score counts{limit}: {points(round_.mark)} points."
@@ -190,9 +202,10 @@ def _marks(round_: RoundPay) -> Iterator[str]:
         yield f"{doubt}. This is doubled."
 
 
-def _leave_one_out(round_: RoundPay) -> Iterator[str]:
+def _leave_one_out_lines(round_: RoundPay) -> Iterator[str]:
+    """Yield the lines that explain a payment for training from the update's leave-one-out scores."""
     if round_.marks:
-        yield "What the model would lose without its update: " + _given(round_.marks) + "."
+        yield "What the model would lose without its update: " + _scores_with_scorers(round_.marks) + "."
         yield f"The {_middle(round_.marks, 'lower')} score counts: {points(round_.mark)} points."
     if round_.mark <= 0:
         yield "Training: nothing, because only a score above 0 is paid."
@@ -201,27 +214,29 @@ def _leave_one_out(round_: RoundPay) -> Iterator[str]:
     yield f"Training: {round_.training} x {points(round_.mark)} / ({positive}) = {round_.trained} tokens."
 
 
-def _given(marks: Mapping[str, int]) -> str:
+def _scores_with_scorers(marks: Mapping[str, int]) -> str:
+    """Return the scores as text, highest first, such as "12 by North, 9 by South"."""
     ordered = sorted(marks.items(), key=lambda item: (-item[1], item[0]))
     return joined(", ", (f"{points(mark)} by " + called(scorer) for scorer, mark in ordered))
 
 
 def _middle(marks: Mapping[str, int], side: str = "higher") -> str:
-    """Return which score counts: the middle one, or of an even number that on one side of the middle."""
+    """Return the word for which of the sorted scores is the median, such as "middle" or "lower middle"."""
     return "middle" if len(marks) % 2 else side if len(marks) == 2 else f"{side} middle"
 
 
 def points(score: int) -> str:
-    """Write a score in points, with as many digits as a reader needs to follow."""
+    """Format a contribution score in points, with one decimal from 10 on and three decimals below."""
     value = score / _POINT
     text = f"{value:.1f}" if abs(value) >= 10 or not score else f"{value:.3f}"
     return text.rstrip("0").rstrip(".")
 
 
 def grade(value: int) -> str:
-    """Write a grade or ratio that is given in millionths."""
+    """Format a value that is given in millionths with two decimals: 1250000 is "1.25"."""
     return f"{value / 1e6:.2f}"
 
 
-def _count(number: int, what: str) -> str:
+def _count_of(number: int, what: str) -> str:
+    """Return a number with its noun in the singular or plural, such as "1 round" or "3 rounds"."""
     return f"{number} {what}" if number == 1 else f"{number} {what}s"

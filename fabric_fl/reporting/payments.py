@@ -21,6 +21,7 @@ class Payment:
 
     @property
     def total(self) -> int:
+        """The tokens received for training and for checking together."""
         return self.training + self.checking
 
 

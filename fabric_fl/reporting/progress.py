@@ -46,26 +46,27 @@ class RoundProgress:
 
     @property
     def values(self) -> dict[str, float]:
-        """The `metrics` as ordinary numbers."""
+        """The round's metrics as floats, decoded from the integers that the ledger stores."""
         return decode_metrics(self.metrics)
 
     def to_json(self) -> dict[str, Any]:
+        """Return the round's progress as a JSON-compatible dict."""
         return {name: list(value) if isinstance(value, tuple) else value for name, value in vars(self).items()}
 
 
 def progress(ledger: FLLedger, task: str, leave_out: Container[int] = ()) -> tuple[RoundProgress, ...]:
-    """Return the task's rounds, ascending, without those whose numbers are to be left out.
+    """Return the progress of each of a task's rounds in ascending order, except the rounds in `leave_out`.
 
     Raises:
         LedgerRefused: There is no such task.
     """
     settlements = {scored.round: scored.settlement for scored in ledger.scores(task).rounds}
     rounds = [round_ for round_ in ledger.rounds(task) if round_.number not in leave_out]
-    return tuple(_progress(ledger, round_, settlements.get(round_.number)) for round_ in rounds)
+    return tuple(_read_round_progress(ledger, round_, settlements.get(round_.number)) for round_ in rounds)
 
 
 def watch(ledger: FLLedger, task: str) -> Iterator[RoundProgress]:
-    """Yield a round whenever it has changed, until the task has ended and every round is settled.
+    """Yield a round's progress whenever it changes, until the task has ended and every round is settled.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -91,7 +92,8 @@ def watch(ledger: FLLedger, task: str) -> Iterator[RoundProgress]:
             next(happened, None)
 
 
-def _progress(ledger: FLLedger, round_: Round, settlement: Settlement | None) -> RoundProgress:
+def _read_round_progress(ledger: FLLedger, round_: Round, settlement: Settlement | None) -> RoundProgress:
+    """Read one round's status, updates, attestations and model from the ledger into a `RoundProgress`."""
     updates = ledger.updates(round_.task, round_.number)
     attestations = [attestation.attestation for attestation in ledger.attestations(round_.task, round_.number)]
     current = [attestation for attestation in attestations if attestation.attempt == round_.attempt]
@@ -111,12 +113,13 @@ def _progress(ledger: FLLedger, round_: Round, settlement: Settlement | None) ->
         q=round_.q,
         model="" if model is None else model.digest,
         metrics=dict(settlement.metrics) if settlement else {},
-        awaits=_awaits(ledger, round_, tuple(update.update.participant for update in updates)),
+        awaits=_waiting_phrase(ledger, round_, tuple(update.update.participant for update in updates)),
         refused=joined("; ", (refusal.reason for refusal in refused)),
     )
 
 
-def _awaits(ledger: FLLedger, round_: Round, submitted: tuple[str, ...]) -> str:
+def _waiting_phrase(ledger: FLLedger, round_: Round, submitted: tuple[str, ...]) -> str:
+    """Return a phrase that says which organisations a round is waiting for; "" if there is nothing to report."""
     if round_.status == WAITING:
         return joined(", ", map(str, waits(ledger.status(round_.task))))
     return awaited(round_, submitted) or ""
@@ -131,7 +134,9 @@ class ReleaseManager(Protocol):
 
 
 def watch_and_release(ledger: FLLedger, task: str, managers: Sequence[ReleaseManager]) -> Iterator[RoundProgress]:
-    """Yield what `watch` does, and release each round's metrics once, under its model's number.
+    """Yield each change in a task's rounds, and send each round's metrics once to the TFF release managers.
+
+    The metrics are released under the number of the round's model.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -145,4 +150,5 @@ def watch_and_release(ledger: FLLedger, task: str, managers: Sequence[ReleaseMan
 
 
 async def _release(managers: Sequence[ReleaseManager], values: dict[str, float], key: int) -> None:
+    """Send a round's metrics to all TFF release managers concurrently, under the given key."""
     await asyncio.gather(*(manager.release(values, key) for manager in managers))

@@ -74,7 +74,7 @@ class PurposeReport:
 
 
 def purpose_report(ledger: FLLedger, purpose: str) -> PurposeReport:
-    """Return who has seen what of the data for a purpose.
+    """Return a data protection report for one processing purpose: its tasks, their readers and privacy budgets.
 
     Raises:
         LedgerRefused: Nobody has declared data for it, and no task names it (FL-RECORD-UNKNOWN).
@@ -104,10 +104,10 @@ def purpose_report(ledger: FLLedger, purpose: str) -> PurposeReport:
     ]
     return PurposeReport(
         purpose=purpose,
-        tasks=tuple(_view(task, heads[task.id], masked) for task in tasks),
+        tasks=tuple(_task_view(task, heads[task.id], masked) for task in tasks),
         shown=tuple(shown.values()),
         budgets=tuple(
-            _budget(msp_id, declared.get(msp_id), budgets.get(msp_id))
+            _budget_view(msp_id, declared.get(msp_id), budgets.get(msp_id))
             for msp_id in people
             if msp_id in declared or msp_id in budgets
         ),
@@ -115,7 +115,8 @@ def purpose_report(ledger: FLLedger, purpose: str) -> PurposeReport:
     )
 
 
-def _view(task: Task, head: Head, known: MaskedTasks) -> TaskView:
+def _task_view(task: Task, head: Head, known: MaskedTasks) -> TaskView:
+    """Summarise one task for the data protection report: its state, its trainers, and who can read what."""
     return TaskView(
         id=task.id,
         state=head.status,
@@ -130,7 +131,8 @@ def _view(task: Task, head: Head, known: MaskedTasks) -> TaskView:
     )
 
 
-def _budget(msp_id: str, declared: Declaration | None, budget: Budget | None) -> BudgetView:
+def _budget_view(msp_id: str, declared: Declaration | None, budget: Budget | None) -> BudgetView:
+    """Summarise an organisation's declared records and spent privacy budget for the data protection report."""
     return BudgetView(
         msp_id=msp_id,
         records=None if declared is None or declared.revoked else declared.num_examples,

@@ -67,7 +67,7 @@ class Validities:
 
     @cached_property
     def _corrections(self) -> dict[str, str]:
-        """By the name of each correction that counts, the name of the question that it corrects."""
+        """A mapping from each valid corrected version of a question to the name of the question that it replaces."""
         corrections = {}
         for task in self._ledger.tasks():
             terms = terms_of(task.data) if '"replaces"' in (task.data or "") else None  # reading all terms is slow
@@ -82,6 +82,9 @@ class Validities:
 
 
 def warnings_about(ledger: FLLedger, task: str, number: int | None = None) -> tuple[Sentence, ...]:
-    """Return the warnings for users of a model, by default the newest: it is not valid, or has revoked data."""
+    """Return warnings if a task's result was withdrawn or replaced, or its model was trained on revoked data.
+
+    The model is the newest unless `number` is given.
+    """
     notice = Validities(ledger).of(Question.of(ledger, task)).notice
     return tuple(filter(None, (notice, *(data.sentence for data in revoked_data(ledger, task, number)))))

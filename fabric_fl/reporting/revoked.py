@@ -33,19 +33,19 @@ class RevokedData:
 
     @property
     def models(self) -> str:
-        """Return which models learnt from it: "model 1 of heart", or "models 1 to 5 of heart"."""
+        """Return a phrase for the models trained on the revoked data, such as "models 1 to 5 of heart"."""
         which = f"model {self.first}" if self.first == self.last else f"models {self.first} to {self.last}"
         return f"{which} of {self.task}"
 
     @property
     def notice(self) -> str:
-        """The notice that follows the organisation's name."""
+        """The warning about revoked data without its subject: " has revoked data from which this model …"."""
         data = f"declaration {self.number} for {self.purpose}, in {self.models}"
         return f" has revoked data from which this model has learnt ({data})."
 
     @property
     def sentence(self) -> Sentence:
-        """The warning for anyone who sees or uses the model."""
+        """The full warning that names the organisation which has revoked data that the model was trained on."""
         return called(self.participant) + self.notice
 
 
@@ -63,6 +63,7 @@ def revoked_data(ledger: FLLedger, task: str, j: int | None = None) -> tuple[Rev
 
 
 def _revoked_in_lineage(ledger: FLLedger, task: str, j: int | None, seen: set[str]) -> Iterator[RevokedData]:
+    """Yield the revoked data behind a model, and recursively behind the models from which its task started."""
     seen.add(task)
     model = ledger.latest_model(task) if j is None else ledger.model(task, j)
     reached: dict[tuple[str, str, int], list[int]] = {}

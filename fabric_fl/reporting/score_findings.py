@@ -1,4 +1,4 @@
-"""What the scores of the rule `merit` show besides a contribution: the one source for commands, pages and the SDK.
+"""Detect zero, copied and harmful updates from the contribution scores of the rule `merit`, and describe them.
 
 A contribution adds up a whole task, so it can stay near 1 while a member sends nothing useful, and it is near 1 for all
 members if the scorers disagree. Both are found here, from the opened scores on the ledger.
@@ -83,13 +83,15 @@ class ScoreFindings:
 
 
 def read_score_findings(ledger: FLLedger, task: Task, settlements: Sequence[Settlement]) -> ScoreFindings:
-    """Return the findings of a task's settlements, for which this reads all opened scores of the task."""
+    """Read a task's revealed scores from the ledger, and return whose updates were zero, copied or harmful."""
     is_scored = task.scoring.by_merit and any(settlement.scores for settlement in settlements)
     return score_findings(task, settlements, ledger.records(Opening, {"task": task.id}) if is_scored else ())
 
 
 def score_findings(task: Task, settlements: Sequence[Settlement], openings: Iterable[Opening]) -> ScoreFindings:
-    """Return what some rounds' scores show; nothing under another rule than `merit`.
+    """Return whose updates were zero, copied or harmful, and whether the scores can tell members apart.
+
+    The result is empty unless the task's scoring rule is `merit`.
 
     Args:
         task: The task.
@@ -119,7 +121,7 @@ def score_findings(task: Task, settlements: Sequence[Settlement], openings: Iter
 def _rounds(
     task: Task, groups: Units, settlements: Iterable[Settlement], openings: Iterable[Opening]
 ) -> Iterator[tuple[Units, Mapping[str, Opening]]]:
-    """Yield for each settlement what was scored, and the openings that counted."""
+    """Yield, for each settled round, the scored trainers or groups and the validators' scores that counted."""
     by_round: dict[int, list[Opening]] = defaultdict(list)
     for opening in openings:
         by_round[opening.round].append(opening)
@@ -171,16 +173,21 @@ def _is_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
 
 
 def _is_copy(scores: Sequence[tuple[int, int]], negligible: int) -> bool:
-    """Return whether the scorers that an update helped found nothing new in it."""
+    """Return whether an update looks copied: most validators that it helped found nothing new in it."""
     found_nothing = [abs(new) <= negligible for helped, new in scores if helped > 10 * negligible]
     return len(found_nothing) >= MIN_SCORERS and _is_majority(found_nothing)
 
 
 def _is_majority(votes: Sequence[bool]) -> bool:
+    """Return whether more than half of the boolean votes are true."""
     return 2 * sum(votes) > len(votes)
 
 
 def _idle_rounds(kinds: Counter[str]) -> IdleRounds | None:
+    """Return in how many rounds a member's update was zero, copied or harmful; None if there were none.
+
+    Harmful rounds count only if they are too frequent to be chance.
+    """
     scored = kinds.total()
     harmful = kinds["harmful"] if _BY_CHANCE * kinds["harmful"] > scored else 0
     rounds = IdleRounds(scored, kinds["zero"], kinds["copies"], harmful)
@@ -188,13 +195,17 @@ def _idle_rounds(kinds: Counter[str]) -> IdleRounds | None:
 
 
 def _idle_note(members: Sequence[str], rounds: IdleRounds) -> str:
+    """Return a sentence that says how often a member's or group's updates were zero, copied or harmful."""
     subject = "The updates of " if len(members) == 1 else "The combined updates of "
     doubt = " Updates can also look harmful if a member's records differ from the others'." if rounds.harmful else ""
     return subject + all_of(members) + f" were {rounds}.{doubt}"
 
 
 def _indistinct(accounts: Sequence[Merit]) -> str | None:
-    """Return a sentence if all results are near average, and would be so even for a member that did not help."""
+    """Return a notice if the scores are too uncertain to tell the members' contributions apart; otherwise None.
+
+    That is so if all results are near average, and would be even for a member that did not help.
+    """
     is_doubtful = all(merit_rule.neutral_points(each.helped) >= _DOUBTFUL * each.helped.typical for each in accounts)
     is_level = all(abs(merit_rule.unscaled_contribution(each) - AVERAGE) <= _NEAR_AVERAGE for each in accounts)
     return INDISTINCT if is_doubtful and is_level else None

@@ -19,19 +19,19 @@ from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 
 def newest_of(ledger: FLLedger, name: str) -> Task | None:
-    """Return the newest task of a file that calls it by this name: `cancer-2` where there is one, or `cancer`."""
+    """Return the newest task in the series `name`, `name-2`, `name-3` and so on; None if there is none."""
     numbered = {number: task for task in ledger.tasks() if (number := _number(task.id, name))}
     return numbered[max(numbered)] if numbered else None
 
 
 def next_name(ledger: FLLedger, name: str) -> str:
-    """Return the id that follows a task's, and that nobody has given yet."""
+    """Return the next unused task ID in the series `name`, `name-2`, `name-3` and so on."""
     newest = newest_of(ledger, name)
     return following_name(name if newest is None else newest.id, name)
 
 
 def following_name(newest: str, name: str) -> str:
-    """Return the id after that of the newest task of a file that calls it by this name."""
+    """Return the task ID that follows `newest` in the series of `name`: `cancer-3` follows `cancer-2`."""
     return _numbered(name, _number(newest, name) + 1)
 
 
@@ -68,7 +68,7 @@ def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str])
 
 
 def without_command(task: Task, name: str, absent: Collection[str], *, accept: bool = False) -> str | None:
-    """Return the command that continues without these trainers; None if models of this kind cannot continue.
+    """Return the command that continues a task without the absent trainers; None if it cannot be continued.
 
     Pass `accept` if there is a `disclosure`, and show that sentence with the command.
     """
@@ -82,7 +82,7 @@ def without_command(task: Task, name: str, absent: Collection[str], *, accept: b
 
 
 def without_button(task: Task, name: str, absent: Collection[str]) -> Button | None:
-    """Return the button that does what `without_command` returns."""
+    """Return the web button that continues a task without the absent trainers; None if it cannot be continued."""
     if not _can_continue(task, absent):
         return None
     plain = {"plain": "yes"} if _becomes_plain(task, absent) else {}
@@ -91,8 +91,10 @@ def without_button(task: Task, name: str, absent: Collection[str]) -> Button | N
 
 
 def _can_continue(task: Task, absent: Collection[str]) -> bool:
+    """Return whether a task can be continued without the absent trainers: some remain, and its kind allows it."""
     return not set(task.trainers).issubset(absent) and kind_of(task.model.kind).continues
 
 
 def _becomes_plain(task: Task, absent: Collection[str]) -> bool:
+    """Return whether a masked task would have too few trainers for secure aggregation without the absent ones."""
     return task.masking is not None and len(set(task.trainers).difference(absent)) < MIN_GROUP_SIZE

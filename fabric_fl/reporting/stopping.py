@@ -1,4 +1,4 @@
-"""Why a stop rule has ended a task, if that is not what its creator meant."""
+"""Explain that a task stopped early only because no validator measured the metric of its stop rule."""
 
 from __future__ import annotations
 

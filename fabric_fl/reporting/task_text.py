@@ -39,7 +39,9 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
     if kind_of(task["model"]["kind"]).own_code:
         work[0] = "Each trains with its own code. The task holds only the weights."
     if "decay" in training:
-        work.append(f"The learning rate is multiplied by {training['decay']} after {_every(training['decay_every'])}.")
+        work.append(
+            f"The learning rate is multiplied by {training['decay']} after {_every_n_models(training['decay_every'])}."
+        )
     if "algorithm" in training:
         name = f"FedProx, with mu {training['mu']}," if "mu" in training else "SCAFFOLD"
         work.append(f"{name} keeps the organisations' models from drifting apart.")
@@ -112,10 +114,11 @@ def _end(task: dict[str, Any], is_analysis: bool) -> str:
     stop, most = task.get("stop"), count_of(task["rounds"], "round" if is_analysis else "model")
     if is_analysis and stop and stop["metric"] == "step":
         return f"It ends when the numbers no longer change, after {most} at most."
-    return f"It ends after {most}" + (f", or earlier: {_stop(stop)}." if stop else ".")
+    return f"It ends after {most}" + (f", or earlier: {_stop_rule_phrase(stop)}." if stop else ".")
 
 
-def _stop(stop: dict[str, Any]) -> str:
+def _stop_rule_phrase(stop: dict[str, Any]) -> str:
+    """Return a task's early stopping rule in words, such as "when loss has not improved for 3 models"."""
     parts = []
     if stop["target"] is not None:
         parts.append(f"when {stop['metric']} reaches {stop['target'] / 1e6:g}")
@@ -124,10 +127,11 @@ def _stop(stop: dict[str, Any]) -> str:
     return " or ".join(parts)
 
 
-def _every(models: int) -> str:
+def _every_n_models(models: int) -> str:
+    """Return "each model" for 1, otherwise a phrase such as "every 5 models"."""
     return "each model" if models == 1 else f"every {models} models"
 
 
 def thousands(value: int) -> str:
-    """Return a number in groups of three digits."""
+    """Format an integer with narrow spaces between groups of three digits."""
     return f"{value:,}".replace(",", "\N{NARROW NO-BREAK SPACE}")

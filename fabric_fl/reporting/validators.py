@@ -18,7 +18,7 @@ def trust_notice(task: Task) -> str:
 
 
 def quorum_risk(quorum: int, count: int, what: str = "model") -> str:
-    """Return in a sentence how many of so many validators could commit a wrong model, or another wrong thing."""
+    """Return a clause that says how many colluding validators suffice to commit a wrong model or result."""
     if count == 1:
         return f"this single validator can commit a wrong {what}"
     who = f"any {in_words(quorum)} of these {in_words(count)}"
@@ -28,18 +28,19 @@ def quorum_risk(quorum: int, count: int, what: str = "model") -> str:
 
 
 def traffic_warning(task: Task, *, in_form: bool = False) -> str:
-    """Return in a sentence what many validators cost; "" where they are few."""
+    """Return a warning about the network traffic of a task with many validators; "" if it has few."""
     count = len(task.validators)
     if count <= _MANY:
         return ""
     remedy = f"{DRAWN} validators are usually enough" if in_form else f"a task file without `validators` has {DRAWN}"
     return (
         f"each of {count} validators reads the updates of {task.k} trainers, which moves about "
-        f"{_size(count * task.k * task.model.size)} in each round; {remedy}"
+        f"{_format_bytes(count * task.k * task.model.size)} in each round; {remedy}"
     )
 
 
-def _size(count: int) -> str:
+def _format_bytes(count: int) -> str:
+    """Format a number of bytes in kB, MB or GB, with three significant digits."""
     for unit, scale in (("GB", 1e9), ("MB", 1e6)):
         if count >= scale:
             return f"{count / scale:.3g} {unit}"

@@ -30,11 +30,15 @@ def who_reads(task: Task, member: str | None = None, known: MaskedTasks | None =
 
 
 def who_learns(task: Task, member: str | None, known: MaskedTasks | None = None) -> tuple[tuple[str, str], ...]:
-    """Return the clauses of `who_reads`, each paired with its level: `SINGLE`, `TWO` or `SEVERAL`."""
-    return tuple(_clauses(task, member if member in task.trainers else None, known))
+    """Return clauses on who can read what in a task, each with a level for how many parties or tasks that takes.
+
+    The levels are `SINGLE`, `TWO` and `SEVERAL`. The clauses are those of `who_reads`.
+    """
+    return tuple(_visibility_clauses(task, member if member in task.trainers else None, known))
 
 
-def _clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Iterator[tuple[str, str]]:
+def _visibility_clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Iterator[tuple[str, str]]:
+    """Yield (level, clause) for what one member, two colluding members, or several tasks together can reveal."""
     counts = task.model.kind == COUNTS
     if task.masking is None or task.crossing is not None or not (counts or kind_of(task.model.kind).results):
         single, two = (privacy(task), "") if member is None else reader_clauses(task, member)

@@ -24,7 +24,9 @@ TAKEN_BACK = "Nothing more is sent for this question. Totals that include your d
 
 
 def after_withdrawal(ledger: FLLedger, msp_id: str, store: str) -> Iterator[tuple[str, str]]:
-    """Yield what was deleted, what stays where, and how models are marked, each with its command or "".
+    """Yield (sentence, command) pairs that tell a withdrawn organisation what was deleted and what remains.
+
+    The pairs also say how its models are marked. Either part of a pair may be "".
 
     Args:
         ledger: The ledger.
@@ -44,7 +46,7 @@ def after_withdrawal(ledger: FLLedger, msp_id: str, store: str) -> Iterator[tupl
 
 
 def after_revocation(ledger: FLLedger, declaration: Declaration) -> Iterator[tuple[str, str]]:
-    """Yield which models have learnt from the data, and how they are rebuilt without it."""
+    """Yield (sentence, command) pairs on which models were trained on revoked data, and how to retrain them."""
     revoked = declaration.participant, declaration.purpose, declaration.number
     for task in ledger.tasks():
         for data in revoked_data(ledger, task.id):

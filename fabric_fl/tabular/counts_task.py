@@ -1,4 +1,4 @@
-"""The initial counts as a task of one round, whose model is the vector of all columns' histograms.
+"""The preliminary one-round task that sums all organisations' column histograms, called the initial counts.
 
 Each organisation's update is its own counts with weight 1, so that quorum, audit and masking (secure aggregation) work
 unchanged. The committed model is their mean; multiplying by the number of organisations and rounding gives the totals.
@@ -85,7 +85,7 @@ def totals_model(totals: list[int], organisations: int, *, masked: bool = False)
 
 
 def totals_of(model: ModelBlob, organisations: int, schema: Schema) -> Counts:
-    """Return the totals that a committed model holds.
+    """Decode the combined histogram of each column from a counting task's committed model.
 
     Raises:
         ModelError: It is not such a model.
@@ -123,19 +123,19 @@ class CountsTrainer:
 
         This also applies if counts are stored from before, because the main task will need the table.
         """
-        table, terms = self._own_table(task), DataSpec.from_text(task.data or "")
+        table, terms = self._require_table(task), DataSpec.from_text(task.data or "")
         if terms.population is not None:
             patients = patients_of(terms, table, AnalysisHistory(self._private))
             patients.require_answers()
             patients.remember(self._private)
-        self._counts(task)
+        self._load_or_compute_counts(task)
         if version_of(task.architecture) == 1:
             table.require_fitting(task.data or "")
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Return the counts as an update: initial minus final weights."""
+        """Return the histograms of the organisation's columns, encoded as a model update."""
         (name,) = model.tensors.names
-        return TrainResult(Tensors({name: -np.array(self._counts(task), np.float64)}), 1)
+        return TrainResult(Tensors({name: -np.array(self._load_or_compute_counts(task), np.float64)}), 1)
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
         """Raise an error, because counts are not scored."""
@@ -144,7 +144,8 @@ class CountsTrainer:
     def close(self) -> None:
         """Do nothing, because this trainer holds no resources."""
 
-    def _own_table(self, task: TrainingTask) -> OwnTable:
+    def _require_table(self, task: TrainingTask) -> OwnTable:
+        """Return the organisation's table, or raise `DataError` if the trainer was not given one."""
         if self._table is None:
             if DataSpec.from_text(task.data or "").policy is not None:
                 raise needs_log_error()
@@ -155,10 +156,13 @@ class CountsTrainer:
             )
         return self._table
 
-    def _counts(self, task: TrainingTask) -> list[int]:
+    def _load_or_compute_counts(self, task: TrainingTask) -> list[int]:
+        """Return the column histograms to send as a flat list. They are saved once, and reused from then on."""
         schema, version = DataSpec.from_text(task.data or "").schema, version_of(task.architecture)
         try:
-            counts, sent_before = counts_to_send(self._own_table(task), schema, self._folder, self._private, version)
+            counts, sent_before = counts_to_send(
+                self._require_table(task), schema, self._folder, self._private, version
+            )
         except TableError as error:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
         if not sent_before:

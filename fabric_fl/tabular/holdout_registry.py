@@ -31,22 +31,23 @@ class FirstSchemas:
 
     def __iter__(self) -> Iterator[Schema]:
         """Yield the schemas, oldest first."""
-        for text in self._texts():
+        for text in self._load_schema_texts():
             try:
                 yield DataSpec.from_text(text).schema
             except SchemaError as error:  # A later version may have written it.
                 logger.warning("%s: %s", self._file, error.message)
 
     def add(self, schema: Schema) -> None:
-        """Remember the schema of a table that none of the others can read."""
-        texts = [*self._texts(), DataSpec(schema).to_text()]
+        """Save the schema with which a new table is first split, so that the same records are held out later."""
+        texts = [*self._load_schema_texts(), DataSpec(schema).to_text()]
         try:
             self._file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             write_atomically(self._file, json.dumps(texts, ensure_ascii=False), mode=PRIVATE, durable=True)
         except OSError as error:
             logger.warning("a task with other columns may hold out other records: %s: %s", self._file, error.strerror)
 
-    def _texts(self) -> list[str]:
+    def _load_schema_texts(self) -> list[str]:
+        """Return the saved schemas as text; an empty list if the file is missing or unreadable."""
         try:
             return list(map(str, json.loads(self._file.read_text(encoding="utf-8"))))
         except FileNotFoundError:

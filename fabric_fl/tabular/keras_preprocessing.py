@@ -56,6 +56,7 @@ def _apply_model(model: Any, inputs: Any) -> Any:
 
 
 def _number_inputs(values: Any, column: Number, terms: DataSpec) -> list[Any]:
+    """Return Keras tensors for a numeric column: its standardised value, and any indicator of missing values."""
     tf = tensorflow()
     center, scale = map(float, terms.scaling[column.name])
     scaled = tf.keras.layers.Normalization(axis=None, mean=center, variance=scale**2)(values)
@@ -88,6 +89,7 @@ def _word_inputs(values: Any, column: Column, terms: DataSpec) -> Any:
 
 
 def _encoded_value(column: Column, value: int) -> list[float]:
+    """Return the model inputs that encode one stored value of a categorical or yes-no column."""
     return [float(part[0]) for part in column.inputs(np.array([value], np.int64))]
 
 

@@ -70,13 +70,13 @@ class OwnTable:
         self._parts: tuple[Table, Table | None] | None = None
 
     def belongs_to(self, private: Path, rules: OwnRules | None) -> None:
-        """Apply an organisation's rules, and remember in its private folder which records were held out."""
+        """Attach the table to an organisation: set its data rules, and the folder that remembers held-out records."""
         self.rules = rules or self.rules
         self.first, self.memory = FirstSchemas(private), HoldoutMemory(private)
 
     @property
     def source(self) -> tuple[Any, Any]:
-        """The data and the holdout, as they were given."""
+        """The `data` and `holdout` arguments with which this table was created."""
         return self._data, self._holdout
 
     def examples(self, data: str | None) -> tuple[Examples, Examples | None]:
@@ -97,7 +97,9 @@ class OwnTable:
             require_enough(trained, terms.schema.least)
         except TableError as error:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
-        return _examples(terms, trained), None if kept is None or not len(kept) else _examples(terms, kept)
+        return _encode_examples(terms, trained), None if kept is None or not len(kept) else _encode_examples(
+            terms, kept
+        )
 
     def require_fitting(self, data: str) -> None:
         """Refuse a table that does not fit a task's `data`, or has too few records.
@@ -115,7 +117,7 @@ class OwnTable:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
 
     def one_answer(self, data: str) -> str | None:
-        """Return what to ask before joining a task with this `data`; None if there is nothing.
+        """Return the questions about the table that its owner should see before joining a task; None if none.
 
         These are the table's open questions, and whether all records really have the same outcome.
 
@@ -232,7 +234,7 @@ class OwnTable:
         return whole
 
     def _without_held_out(self, whole: Table, other: Table | None) -> Table:
-        """Return the table without the patients or machines of which the other one has records."""
+        """Return the training table without the patients or machines that also occur in a separate holdout table."""
         group = whole.schema.group
         if (
             group is None or other is None or self._holdout is self._data
@@ -251,7 +253,8 @@ class OwnTable:
         return whole.take(~both)
 
 
-def _examples(terms: DataSpec, table: Table) -> Examples:
+def _encode_examples(terms: DataSpec, table: Table) -> Examples:
+    """Encode a table as model inputs and labels. A packed table's inputs are encoded on demand."""
     if not table.is_packed:
         return Examples(terms.inputs(table), terms.labels(table))
     labels = np.concatenate([terms.labels(stretch) for stretch in table.stretches()])
@@ -301,14 +304,15 @@ def _holdout_mask_by_values(table: Table, share: HoldoutFraction) -> Mask:
     is_target = np.array([column.name == table.schema.target for column in table.schema.columns])
     rows = (_canonical_values(stretch) for stretch in table.stretches())
     hashes: Array = np.fromiter(
-        (hash_ for part in rows for hash_ in zip(_hashes(part), _hashes(part[:, ~is_target]), strict=True)),
+        (hash_ for part in rows for hash_ in zip(_row_hashes(part), _row_hashes(part[:, ~is_target]), strict=True)),
         np.dtype((np.uint64, 2)),
         len(table),
     )
     return share.by_hashes(hashes[:, 0], hashes[:, 1])
 
 
-def _hashes(rows: Array) -> list[int]:
+def _row_hashes(rows: Array) -> list[int]:
+    """Return the first 64 bits of each row's SHA-256, as integers."""
     return [int.from_bytes(hashlib.sha256(row.tobytes()).digest()[:8], "big") for row in rows]
 
 

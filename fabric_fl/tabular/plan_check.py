@@ -58,6 +58,7 @@ def require_planned_model(task: Task) -> None:
 
 
 def _require_unchanged(task: Task, changes: Iterator[str]) -> None:
+    """Raise `PlanError` with the listed differences, if a task differs from its approved plan."""
     if changed := "; ".join(changes):
         raise PlanError(f"{name_of(task)} is not what was planned: {changed}")
 
@@ -69,7 +70,7 @@ def _counting_task(ledger: FLLedger, terms: DataSpec, task: Task) -> Task | None
 
 
 def _changes(terms: DataSpec, before: Plan | None, task: Task, agreed: Task | None) -> Iterator[str]:
-    """Yield what differs from the plan, in words."""
+    """Yield a phrase for each way in which a task differs from its approved analysis plan."""
     plan = terms.plan
     if agreed is not None and plan != before:
         old, new = ({} if each is None else each.to_json() for each in (before, plan))

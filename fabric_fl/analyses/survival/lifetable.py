@@ -98,7 +98,7 @@ class LifeCurve:
         )
 
     def records(self) -> Iterator[dict[str, Any]]:
-        """Yield a record for each step, with unrounded values."""
+        """Yield a machine-readable row for each time step: numbers at risk, events, survival and its interval."""
         for index in range(len(self.end)):
             event, within, last = self.ends[index].tolist()
             yield {
@@ -145,10 +145,12 @@ class LifeTable(GroupedSurvival):
     rounds = 2
 
     def _read(self, options: Options) -> None:
+        """Read the life table's options: its version, the time column and the grouping column."""
         options.whole("v", VERSION, VERSION, VERSION)
         self._names = options.name("time"), options.name("by")
 
     def _prepare(self) -> None:
+        """Look up the time and grouping columns in the schema, and compute the borders of the time intervals."""
         self.time, self.by = time_and_groups(self.terms, *self._names)
         self.design = None if self.by is None else Design(self.terms, [self.by.name], {}, ())
         low, high = self.time.bounds
@@ -204,7 +206,7 @@ class LifeTable(GroupedSurvival):
         return table.values[self.time.name].astype(np.int64)
 
     def _ends(self, table: Table) -> Counts:
-        """Return how each record's time ends.
+        """Return a code for how each record's follow-up ends: an event, censoring, or the end of the study.
 
         If enough records are censored at the organisation's latest time, that time is taken as the end of its
         follow-up.
@@ -226,7 +228,7 @@ class LifeTable(GroupedSurvival):
         return round_series(counts.tolist(), f"{self.target.name} by {self.time.name}", self.chance)[::-1]
 
     def steps(self, shared_state: Float64) -> Counts:
-        """Return the index of each step's last time interval."""
+        """Return the index of the last time interval in each life table step, chosen from the event counts."""
         event_counts = shared_state[-CELLS:].astype(np.int64)
         steps = steps_of(event_counts.tolist(), self.terms.schema.least, self.organisations)
         if len(steps) == 1 and self.terms.counts is not None:
@@ -250,7 +252,9 @@ class LifeTable(GroupedSurvival):
         return int(counted[cells[:-1] >= self.borders[part + 1]].sum())
 
     def _only_step_end(self, event_counts: Counts, end: int) -> int:
-        """Return the last interval of a curve's only step: the latest one before which at most half have left.
+        """Choose the time interval at which a life table with only one step ends.
+
+        It is the latest interval before which at most half of the people have left observation.
 
         If that gives too few events, return the first interval by which there are enough.
         """
@@ -313,7 +317,7 @@ class LifeTable(GroupedSurvival):
         return Report(
             title=f"{title}, {result.events:,} yes{until}",
             header=("", *(f"{time:g} {unit}".rstrip() for time in times), f"median{f', {unit}' if unit else ''}"),
-            lines=[_line(curve, times) for curve in result.curves],
+            lines=[_format_survival_row(curve, times) for curve in result.curves],
             records=rows,
             facts=facts,
             notes=(
@@ -358,7 +362,7 @@ def _borders(low: int, reached: int, high: int) -> Iterator[int]:
 
 
 def steps_of(event_counts: Sequence[int], least: int, organisations: int) -> list[int]:
-    """Return the last time interval of each step, so that each step has enough events.
+    """Merge time intervals into life table steps with enough events each; return each step's last interval.
 
     Steps are chosen from the end, because a long step loses least at the start, when few records are censored.
 
@@ -381,7 +385,7 @@ def steps_of(event_counts: Sequence[int], least: int, organisations: int) -> lis
 
 
 def headings(ends: Sequence[float]) -> list[float]:
-    """Return the step ends that are nearest to round times, far enough apart for their labels."""
+    """Return the times that head a survival table's columns: well-spaced step ends that are near round numbers."""
     last, chosen = max(ends, default=0.0), [0.0]
     for time in round_times(last) if ends else ():
         end = min(ends, key=lambda end: abs(end - time))
@@ -391,7 +395,7 @@ def headings(ends: Sequence[float]) -> list[float]:
 
 
 def _curve(group: str, borders: Float64, ends: Counts, after: int) -> LifeCurve:
-    """Return a group's curve up to its last reliable step.
+    """Return a group's life-table survival curve, up to its last reliable time step.
 
     The curve ends before a step in which more than half are censored, if their exact times would change it.
     """
@@ -418,8 +422,8 @@ def _curve(group: str, borders: Float64, ends: Counts, after: int) -> LifeCurve:
     )
 
 
-def _line(curve: LifeCurve, times: Sequence[float]) -> tuple[str, ...]:
-    """Return a curve's row of the table."""
+def _format_survival_row(curve: LifeCurve, times: Sequence[float]) -> tuple[str, ...]:
+    """Return one curve's table row as text: group, survival and number followed at each time, and the median."""
     known = dict(
         zip(curve.end.tolist(), zip(curve.survival.tolist(), curve.watched.tolist(), strict=True), strict=True)
     )

@@ -55,7 +55,7 @@ class GroupedSurvival(MultiRoundStudy):
 
     @property
     def left_out(self) -> str:
-        """Return the reason why an organisation's other records are excluded."""
+        """Return a phrase that explains why some of an organisation's records are excluded from the analysis."""
         return f"others lack a value, or fewer than {self.terms.schema.least} have all values"
 
     def counted(self, table: Table) -> list[int]:
@@ -66,7 +66,7 @@ class GroupedSurvival(MultiRoundStudy):
         return [len(table), *self.design.count(table, people, any_sums=True)]
 
     def verdicts(self, counts: Float64) -> Verdicts | None:
-        """Return the status of each group, given the combined counts; None if there is one curve for all."""
+        """Return whether each group is large enough for its own survival curve; None without a grouping column."""
         return None if self.design is None else self.design.select(counts.astype(np.int64), self.terms.schema.least)
 
     def merge_small_groups(self, table: Table, verdicts: Verdicts | None) -> Table:
@@ -109,12 +109,14 @@ class Curves(GroupedSurvival):
     design: Design
 
     def _read(self, options: Options) -> None:
+        """Read the survival curves' options: version, step length, time column and grouping column."""
         options.whole("v", VERSION, VERSION, VERSION)
         step = options.number("step", 1, 1e-9, 1e15)
         self._given = {"organisations": self.organisations, "time": options.name("time"), "step": step}
         self._by = options.name("by")
 
     def _prepare(self) -> None:
+        """Set up the Kaplan-Meier analyses by group and of all records, and require a grouping column."""
         self.by_group = Survival(self.kind, self._given | {"by": self._by}, self.terms)
         self.overall = Survival(self.kind, self._given, self.terms)
         if self.by_group.by is None:
@@ -142,6 +144,7 @@ class Curves(GroupedSurvival):
         return self.pack_update(shared_state, self._study(verdicts).totals(self.merge_small_groups(table, verdicts)))
 
     def _verdicts(self, shared_state: Float64) -> Verdicts:
+        """Return whether each group is large enough for its own survival curve, from the first round's counts."""
         return self.design.select(shared_state[1:].astype(np.int64), self.terms.schema.least)
 
     def _study(self, verdicts: Verdicts) -> Survival:
@@ -169,5 +172,5 @@ class Curves(GroupedSurvival):
 
 
 def _code(factor: Factor, values: Integers) -> int:
-    """Return the code that a table stores for a factor's group."""
+    """Return the integer by which a table stores a factor's level, or its missing value."""
     return missing_in(values) if factor.kind == "missing" else factor.level

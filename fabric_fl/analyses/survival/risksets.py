@@ -46,7 +46,7 @@ class Observed:
 
     @classmethod
     def of(cls, table: Table, time: str) -> Observed:
-        """Read a table whose target is the event, and whose column `time` has the stop."""
+        """Extract each record's start time, stop time, event flag and patient from a table."""
         schema, start = table.schema, np.zeros(len(table), np.int64)
         if schema.start is not None:
             start = table.values[schema.start].astype(np.int64)
@@ -54,7 +54,7 @@ class Observed:
         return cls(start, table.values[time].astype(np.int64), table.values[schema.target] == 1, table.by_group())
 
     def take(self, chosen: Mask) -> Observed:
-        """Return only these records."""
+        """Return the follow-up times and events of the records that `chosen` selects."""
         return Observed(self.start[chosen], self.stop[chosen], self.event[chosen], self.people[chosen])
 
 
@@ -160,6 +160,7 @@ class KaplanMeier:
         return float(after[0]), self._influence(after[1:])
 
     def _influence(self, weights: Float64) -> Float64:
+        """Return each record's influence on a statistic of the curve, as minus its weighted martingale residual."""
         return -self._sets.residuals(weights / self._survivors, self._hazards)
 
 

@@ -37,7 +37,9 @@ from fabric_fl.data.values import Mask
 
 
 def curve_sizes(times: int, settings: int, subgroups: int = 0, columns: int = 0) -> tuple[dict[str, int], ...]:
-    """Return the sizes of each stage's totals. Adjusted curves need the fit for stage three, and add a fourth.
+    """Return the names and sizes of the totals for standardised survival curves, as one dict per stage.
+
+    Cox-adjusted curves need the fitted model for the third stage, and add a fourth.
 
     Args:
         times: Number of times in the grid.
@@ -78,14 +80,20 @@ class StandardisedCurves:
     organisations: int
 
     def end(self, known: Known) -> int:
-        """Return the last time of the grid that curves may reach. A column that changes over time has no curves."""
+        """Return the index of the last grid time that the survival curves may reach; 0 if there are no curves.
+
+        There are none if a column's value changes between the periods of a patient.
+        """
         return 0 if known["changing"][0] else self.timeline.end(known["reach"].reshape(3, -1))
 
     def steps(self, known: Known) -> Steps:
-        """Return the published times."""
-        return self.timeline.steps(self.end(known), self._counts(known["events"]), self._counts(known["at risk"]))
+        """Return the grid times at which survival may be published, and the horizon at which risks are compared."""
+        return self.timeline.steps(
+            self.end(known), self._by_group_and_time(known["events"]), self._by_group_and_time(known["at risk"])
+        )
 
-    def _counts(self, totals: Float64) -> Float64:
+    def _by_group_and_time(self, totals: Float64) -> Float64:
+        """Reshape a flat vector of combined counts to `[groups, times]`."""
         return totals.reshape(-1, len(self.timeline))[: self.compared.groups]
 
     def _risks(self, known: Known, steps: Steps) -> Float64:
@@ -98,14 +106,15 @@ class StandardisedCurves:
         return np.hstack([np.minimum(risks[:, :at], risks[:, [at]]), np.maximum(risks[:, at:], risks[:, [at]])])
 
     def comparison(self, known: Known) -> Comparison | None:
-        """Return the risks at the time horizon."""
+        """Return the groups' standardised risks at the time horizon; None if there is no horizon or no data."""
         steps = self.steps(known)
         if steps.horizon is None or not known["weight"][0]:
             return None
         squares = known.get("adjusted squares" if self.uses_model else "curve squares")
-        return self._at(known, steps, steps.horizon, squares)
+        return self._comparison_at(known, steps, steps.horizon, squares)
 
-    def _at(self, known: Known, steps: Steps, time: int, squares: Float64 | None) -> Comparison:
+    def _comparison_at(self, known: Known, steps: Steps, time: int, squares: Float64 | None) -> Comparison:
+        """Return the groups' standardised risks at one grid time, with intervals if `squares` gives a covariance."""
         risks = self._risks(known, steps)[:, steps.ends.index(time)]
         covariance = None if squares is None else symmetric(squares, len(risks))
         means = Means.of(risks, covariance, known["weight"][:1], self.organisations * ROUNDING)
@@ -118,7 +127,7 @@ class StandardisedCurves:
         if not steps.ends or not weight:
             return None
         survival = 1 - self._risks(known, steps) / weight
-        at_risk = self._counts(known["at risk"])[:, [0, *steps.ends]].astype(np.int64).tolist()
+        at_risk = self._by_group_and_time(known["at risk"])[:, [0, *steps.ends]].astype(np.int64).tolist()
         curves = tuple(
             Curve(setting.level, setting.number, (1.0, *shares), tuple(at_risk[index * self.compared.has_levels]))
             for index, (setting, shares) in enumerate(zip(self.compared.settings, survival.tolist(), strict=True))
@@ -129,11 +138,12 @@ class StandardisedCurves:
         early = _least_proportional(survival[:, : steps.ends.index(steps.horizon) + 1])
         return replace(
             plain,
-            early=None if early is None else self._at(known, steps, steps.ends[early], None),
+            early=None if early is None else self._comparison_at(known, steps, steps.ends[early], None),
             mean_time=None if self.uses_model else self._mean_time(known, steps.horizon),
         )
 
     def _mean_time(self, known: Known, horizon: int) -> Comparison:
+        """Return the comparison of the groups' restricted mean survival times up to the horizon."""
         settings, time = len(self.compared.settings), self.timeline.times[horizon]
         squares = symmetric(known["mean time squares"], settings)
         weight = known["weight"][:1] / time.value
@@ -185,7 +195,10 @@ class _Groups:
         self.weight = min(self.people, 3 * self.smallest)
 
     def reach(self, borders: Integers, least: int) -> Float64:
-        """Return for each time the weight and `size_flags`, or zeros once a group is no longer observed."""
+        """Return, for each grid time, the organisation's weight and group size flags, or zeros past its follow-up.
+
+        Follow-up ends once any group is no longer observed. The flags are those of `size_flags`.
+        """
         some, many = size_flags(self.smallest, least)
         reaches = np.full(len(borders), bool(some))
         for mask in self.masks if some else ():
@@ -195,11 +208,14 @@ class _Groups:
         return np.outer([self.weight, some, many], reaches).astype(np.float64)
 
     def kaplan_meier(self) -> list[KaplanMeier]:
-        """Return each group's curve."""
+        """Return the Kaplan-Meier curve of each group of the organisation's records."""
         return [KaplanMeier(self._observed.take(mask)) for mask in self.masks]
 
     def weighted(self, influences: Sequence[Float64]) -> Float64:
-        """Return the influence of all records on each group's total, from that of its own records on its estimate."""
+        """Combine per-group influence values into one matrix, `[records, groups]`, times the organisation's weight.
+
+        A record's influence on the totals of other groups is 0.
+        """
         spread = np.zeros((len(self._observed.stop), len(self.masks)))
         for group, (mask, influence) in enumerate(zip(self.masks, influences, strict=True)):
             spread[mask, group] = self.weight * influence
@@ -228,7 +244,7 @@ class OwnCurves:
         self._label = f"{table.schema.target} by {time}, {mix.compared.name}"
 
     def totals(self, known: Known, columns: Sequence[str], fit: OwnFit | None = None) -> dict[str, Any]:
-        """Return the organisation's totals for the first unfinished stage.
+        """Return the organisation's totals for the next round of the standardised survival curves, by name.
 
         Args:
             known: The combined totals so far.
@@ -241,14 +257,16 @@ class OwnCurves:
         end = self._mix.end(known)
         contributes = bool(end and reach[0, end])
         if "events" not in known:
-            return self._counts(end) if contributes else {}
+            return self._by_group_and_time(end) if contributes else {}
         steps = self._mix.steps(known)
         if "curves" in known:
             return self._adjusted_squares(known, steps, fit, contributes=contributes) if fit else {}
         if not contributes or not steps.ends:
             return {}
-        curves = self._adjusted(steps, fit) if fit and self._mix.uses_model else self._kaplan_meier(steps)
-        return {"weight": [self._all.weight, self._all.people], **curves, **self._by_subgroup(known, steps.horizon)}
+        curves = (
+            self._cox_adjusted_totals(steps, fit) if fit and self._mix.uses_model else self._kaplan_meier_totals(steps)
+        )
+        return {"weight": [self._all.weight, self._all.people], **curves, **self._subgroup_totals(known, steps.horizon)}
 
     def _is_changing(self, column: str) -> bool:
         """Return whether a column differs between the periods of one patient."""
@@ -258,10 +276,11 @@ class OwnCurves:
         return bool((values != values[np.unique(people, return_index=True)[1]][people]).any())
 
     def _round_to_base_3(self, rows: Any, what: str) -> Float64:
+        """Randomly round each row of cumulative counts to multiples of three, for disclosure control."""
         rounded = [round_curve(row, f"{what} {self._label} {at}", self._chance) for at, row in enumerate(rows)]
         return np.array(rounded, np.float64)
 
-    def _counts(self, end: int) -> dict[str, Any]:
+    def _by_group_and_time(self, end: int) -> dict[str, Any]:
         """Return, for each group and time, how many people have had the event and how many are still observed."""
         events, at_risk = [], []
         for mask in self._all.masks:
@@ -283,20 +302,23 @@ class OwnCurves:
         return {name: total * (np.arange(len(self._borders)) <= end) for name, total in counts.items()}
 
     def _subgroup_reach(self) -> Float64:
+        """Return, for each grid time, the group size flags that the organisation meets in all its subgroups."""
         return np.asarray(np.min([each.reach(self._borders, self._least)[1:] for each in self._subgroups], axis=0))
 
-    def _squares(self, influence: Float64) -> Float64:
+    def _influence_products(self, influence: Float64) -> Float64:
+        """Return the rounded upper triangle of Σ u·uᵀ over patients, where u is a patient's summed influence."""
         influence = by_person(self._observed.people, influence)
         return np.asarray(np.rint(triangle(influence.T @ influence)))
 
     def _rounded(self, curves: Sequence[KaplanMeier | _CoxCurve], steps: Steps) -> Float64:
-        """Return the weighted risks at the end of each step, `[curves, steps]`."""
+        """Return the organisation's weighted, rounded risks at the end of each time step, `[curves, steps]`."""
         risks = [self._all.weight * (1 - curve.survival(self._borders[list(steps.ends)])) for curve in curves]
         return np.where(
             [end == steps.horizon for end in steps.ends], np.rint(risks), self._round_to_base_3(risks, "curve")
         )
 
-    def _kaplan_meier(self, steps: Steps) -> dict[str, Any]:
+    def _kaplan_meier_totals(self, steps: Steps) -> dict[str, Any]:
+        """Return the organisation's weighted Kaplan-Meier risks and restricted mean times, with their variances."""
         groups, curves = self._all, self._all.kaplan_meier()
         totals = {"curves": self._rounded(curves, steps)}
         if steps.horizon is None:
@@ -304,12 +326,13 @@ class OwnCurves:
         time = int(self._borders[steps.horizon])
         shares, influences = zip(*(curve.mean_share(time) for curve in curves), strict=True)
         return totals | {
-            "curve squares": self._squares(groups.weighted([curve.influence(time) for curve in curves])),
+            "curve squares": self._influence_products(groups.weighted([curve.influence(time) for curve in curves])),
             "mean times": np.rint(groups.weight * np.array(shares)),
-            "mean time squares": self._squares(groups.weighted(influences)),
+            "mean time squares": self._influence_products(groups.weighted(influences)),
         }
 
-    def _by_subgroup(self, known: Known, horizon: int | None) -> dict[str, Any]:
+    def _subgroup_totals(self, known: Known, horizon: int | None) -> dict[str, Any]:
+        """Return the organisation's weighted risks at the horizon in each subgroup; {} if groups are too small."""
         if not self._subgroups or horizon is None or not self._subgroup_reach()[0, horizon]:
             return {}
         if not are_enough(*known["subgroup reach"].reshape(2, -1)[:, horizon]):
@@ -322,17 +345,22 @@ class OwnCurves:
         return {
             "subgroup weights": [[groups.weight, groups.people] for groups in self._subgroups],
             "subgroup risks": np.rint(risks),
-            "subgroup squares": self._squares(np.hstack(influences)),
+            "subgroup squares": self._influence_products(np.hstack(influences)),
         }
 
-    def _adjusted(self, steps: Steps, fit: OwnFit) -> dict[str, Any]:
+    def _cox_adjusted_totals(self, steps: Steps, fit: OwnFit) -> dict[str, Any]:
+        """Return the organisation's weighted Cox-adjusted risks, and their gradients at the time horizon."""
         time = 0 if steps.horizon is None else int(self._borders[steps.horizon])
         curves = list(self._cox_curves(fit))
         gradients = [self._all.weight * curve.gradient(time) for curve in curves] if time else []
         return {"curves": self._rounded(curves, steps), "curve gradients": np.rint(gradients)}
 
     def _adjusted_squares(self, known: Known, steps: Steps, fit: OwnFit, *, contributes: bool) -> dict[str, Any]:
-        """Return the squares of each patient's influence: through the coefficients, and through the own baseline."""
+        """Return the organisation's totals for the variance of the Cox-adjusted risks at the time horizon.
+
+        They are the squares of each patient's influence, through the coefficients and through the local baseline
+        hazard.
+        """
         if steps.horizon is None or not self._mix.uses_model:
             return {}
         settings, time = len(self._mix.compared.settings), int(self._borders[steps.horizon])
@@ -340,9 +368,10 @@ class OwnCurves:
         influence = fit.scores(fit.inverse @ gradients.T)
         for index, curve in enumerate(self._cox_curves(fit) if contributes else ()):
             influence[curve.chosen, index] += self._all.weight * curve.influence(time)
-        return {"adjusted squares": self._squares(influence)}
+        return {"adjusted squares": self._influence_products(influence)}
 
     def _cox_curves(self, fit: OwnFit) -> Iterator[_CoxCurve]:
+        """Yield a Cox-adjusted survival curve for each compared level or value, as if all patients had it."""
         compared, x = self._mix.compared, np.concatenate([x for _, x in fit.records.chunks(fit.scale)])
         has_periods = self._table.schema.start is not None
         standard = np.unique(self._observed.people, return_index=True)[1] if has_periods else slice(None)
@@ -372,22 +401,28 @@ class _CoxCurve:
         self._at_risk = self._sets.at_risk(self._risk)
         self._hazards = self._sets.events / self._at_risk
 
-    def _baseline(self, times: Any) -> Float64:
+    def _cumulative_baseline_hazard(self, times: Any) -> Float64:
         return np.append(0.0, np.cumsum(self._hazards))[self._sets.until(times)]
 
     def _derivatives(self, time: int) -> Float64:
-        """Return the derivative of the mean curve at a time by the baseline, split by person."""
-        return np.asarray(-np.exp(-self._baseline(time) * self._ratios) * self._ratios / len(self._ratios))
+        """Return each person's term in the derivative of mean survival by the cumulative baseline hazard."""
+        return np.asarray(
+            -np.exp(-self._cumulative_baseline_hazard(time) * self._ratios) * self._ratios / len(self._ratios)
+        )
 
     def survival(self, times: Integers) -> Float64:
         """Return the mean survival probability at these times."""
-        return np.array([np.exp(-baseline * self._ratios).mean() for baseline in self._baseline(times)])
+        return np.array(
+            [np.exp(-baseline * self._ratios).mean() for baseline in self._cumulative_baseline_hazard(times)]
+        )
 
     def gradient(self, time: int) -> Float64:
         """Return the gradient of survival at a time with respect to the coefficients."""
         derivatives, weights = self._derivatives(time), (self._sets.moments <= time) * self._hazards / self._at_risk
         through_baseline = np.array([weights @ self._sets.at_risk(self._risk * column) for column in self._x.T])
-        return np.asarray(self._baseline(time) * (derivatives @ self._as_if) - derivatives.sum() * through_baseline)
+        return np.asarray(
+            self._cumulative_baseline_hazard(time) * (derivatives @ self._as_if) - derivatives.sum() * through_baseline
+        )
 
     def influence(self, time: int) -> Float64:
         """Return each chosen record's influence on survival at a time, through the baseline hazard."""

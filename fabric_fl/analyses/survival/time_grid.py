@@ -60,7 +60,7 @@ class Timeline:
         grid, planned = dict(_grid(column, max(observed, 1), high)), terms.plan.at if terms.plan else None
         at = None if planned is None else _border(planned, column)
         if at is not None:
-            grid.setdefault(at, Time(at / 10**column.decimals, at / 10**column.decimals, _plural(column)))
+            grid.setdefault(at, Time(at / 10**column.decimals, at / 10**column.decimals, _plural_unit(column)))
         self.borders: npt.NDArray[np.int64] = np.array(sorted(grid))
         self.times = tuple(grid[border] for border in self.borders.tolist())
         self._planned = None if at is None else int(np.searchsorted(self.borders, at))
@@ -81,7 +81,9 @@ class Timeline:
         return max(int(np.argmin(np.append(goes_on, False))) - 1, 0)
 
     def steps(self, end: int, events: Float64, at_risk: Float64) -> Steps:
-        """Return steps with at least `least` events in each group. A first step up to the horizon may have fewer.
+        """Choose the times at which curves are published, so that each step has enough events in every group.
+
+        A first step up to the horizon may have fewer than `least` events in a group.
 
         Args:
             end: The last possible time.
@@ -103,7 +105,11 @@ class Timeline:
         return Steps(tuple(ends), horizon)
 
     def _horizon(self, end: int, at_risk: Float64) -> int | None:
-        """Return the plan's time if anyone is observed then, or the latest whole year or month with 20 per group."""
+        """Return the index of the grid time at which risks are compared; None if no time qualifies.
+
+        It is the plan's time if anyone is still observed then. Otherwise it is the latest whole year, or month, at
+        which each group has twice the minimum cell size.
+        """
         if self._planned is not None and self._planned <= end and at_risk[:, self._planned].any():
             return self._planned
         observed = [at for at in range(1, end + 1) if at_risk[:, at].min() >= 2 * self._least]
@@ -125,7 +131,7 @@ def last_observed(low: int, high: int, counted: Sequence[int] | None) -> int:
 
 
 def events_needed(least: int, organisations: int) -> int:
-    """Return the rounded count of events at which a step has `least` of them, whatever the exact counts are.
+    """Return how large a sum of rounded event counts must be to guarantee at least `least` true events.
 
     An organisation's rounded count is too high by two at most, and only if it is at least three.
     """
@@ -133,8 +139,11 @@ def events_needed(least: int, organisations: int) -> int:
 
 
 def _grid(column: Number, observed: int, high: int) -> Iterator[tuple[int, Time]]:
-    """Yield round times with their borders. If two have the same border, the later one is the rounder."""
-    scale, unit = 10**column.decimals, _plural(column)
+    """Yield the candidate times for survival curves at round numbers, each after its value in the column's coding.
+
+    If two times have the same coded value, the later one is the rounder.
+    """
+    scale, unit = 10**column.decimals, _plural_unit(column)
     year = _IN_A_YEAR.get((column.unit or "").lower().removesuffix("s"))
     months = None if year is None else observed / scale / year * 12
     yield 0, Time(0.0, 0.0, unit)
@@ -154,7 +163,10 @@ def _grid(column: Number, observed: int, high: int) -> Iterator[tuple[int, Time]
 
 
 def _multiples(step: int, observed: float, highest: float) -> Iterator[int]:
-    """Yield each multiple of a step up to `observed` steps, and a few more on the way to `highest` steps."""
+    """Yield grid times: every multiple of `step` within the follow-up, then a few sparser ones beyond it.
+
+    `observed` and `highest` are the end of follow-up and the latest allowed time, counted in steps.
+    """
     last = math.ceil(observed)
     stride = max(1, math.ceil((highest - last) / _SPARE))
     yield from (
@@ -163,14 +175,16 @@ def _multiples(step: int, observed: float, highest: float) -> Iterator[int]:
 
 
 def _round_numbers() -> Iterator[int]:
+    """Return the endless sequence 1, 2, 5, 10, 20, 50, and so on."""
     return (factor * 10**power for power in count() for factor in (1, 2, 5))
 
 
 def _border(time: float, column: Number) -> int:
-    """Return the last value of the column that is not after a time."""
+    """Convert a time to the integer coding of the time column, rounding down to the column's last decimal."""
     return math.floor(time * 10.0**column.decimals + 1e-6)
 
 
-def _plural(column: Number) -> str:
+def _plural_unit(column: Number) -> str:
+    """Return a time column's unit, in the plural if it is day, week, month or year."""
     unit = column.unit or ""
     return f"{unit.lower()}s" if unit.lower() in ("day", "week", "month", "year") else unit

@@ -1,4 +1,4 @@
-"""Kaplan-Meier survival analysis, newest version: each organisation's curves, with one weight for all its groups.
+"""Survival analysis that averages the organisations' Kaplan-Meier curves, with the same weights in every group.
 
 The rounds count the groups, then their follow-up, then their events, and finally add the curves
 (`standardised_curves.py`) and the log-rank test, in which each organisation is a stratum.
@@ -44,10 +44,12 @@ class WeightedCurves(GroupedSurvival):
     rounds = 4
 
     def _read(self, options: Options) -> None:
+        """Read the survival curves' options: version, time column and grouping column."""
         options.whole("v", VERSION, VERSION, VERSION)
         self._names = options.name("time"), options.name("by")
 
     def _prepare(self) -> None:
+        """Look up the time and grouping columns in the schema, and check any start time column."""
         self.time, self.by = time_and_groups(self.terms, *self._names)
         check_start(self.terms.schema, self.time.name)
         self.design = None if self.by is None else Design(self.terms, [self.by.name], {}, ())
@@ -66,12 +68,12 @@ class WeightedCurves(GroupedSurvival):
 
     @cached_property
     def timeline(self) -> Timeline:
-        """Return the grid of times."""
+        """Return the grid of times at which the survival curves may be published."""
         return Timeline(self.terms, self.time, self.organisations)
 
     @cached_property
     def stages(self) -> Stages:
-        """Return the totals of each round."""
+        """Return the names and sizes of the totals that each round sums: counts, follow-up, events and curves."""
         groups = max_settings(self.by) or 1
         reach, events, curves, _ = curve_sizes(len(self.timeline), groups)
         counts = {"groups": 1 + (self.design.groups if self.design else 0), "people": 1, "outcomes": 1}
@@ -79,7 +81,7 @@ class WeightedCurves(GroupedSurvival):
 
     @property
     def length(self) -> int:
-        """Return the length of the shared state."""
+        """Return the length of the state that all organisations write identically into each round's model."""
         return self.stages.length
 
     @property
@@ -97,7 +99,7 @@ class WeightedCurves(GroupedSurvival):
         return self.stages.shared_state(known, is_adding=bool(self.stages.due(known)))
 
     def mix(self, known: Known) -> StandardisedCurves:
-        """Return the curves of the groups that have enough people, or one curve of all."""
+        """Return the object that computes the standardised curves: per large enough group, or one for everyone."""
         verdicts, compared = self.verdicts(known["groups"][1:]), None
         if self.design is not None and self.by is not None and verdicts is not None:
             compared = levels_of(self.design, verdicts, self.by, with_unknown=True)
@@ -107,10 +109,11 @@ class WeightedCurves(GroupedSurvival):
         """Return an organisation's update: the shared state, followed by its own totals."""
         known = self.known(before)
         return self.pack_update(
-            self.expected_state(before), self.stages.own(known, self._own(table, known) if len(table) else {})
+            self.expected_state(before), self.stages.own(known, self._local_totals(table, known) if len(table) else {})
         )
 
-    def _own(self, table: Table, known: Known) -> dict[str, Any]:
+    def _local_totals(self, table: Table, known: Known) -> dict[str, Any]:
+        """Return an organisation's totals for this round by name: counts first, later curves and log-rank sums."""
         observed = Observed.of(table, self.time.name)
         if not known:
             return {
@@ -168,17 +171,19 @@ class WeightedCurves(GroupedSurvival):
         return replace(
             report,
             header=("", *(f"{times[at]:g} {unit}".rstrip() for at in shown), f"median{f', {unit}' if unit else ''}"),
-            lines=[self._line(curve, times, shown) for curve in findings.curves.curves],
+            lines=[self._format_survival_row(curve, times, shown) for curve in findings.curves.curves],
             records=list(self._records(known, findings, findings.curves)),
             picture="curves",
         )
 
-    def _name(self, curve: Curve) -> str:
+    def _curve_label(self, curve: Curve) -> str:
+        """Return a survival curve's label, such as "therapy: yes", or "all" if there are no groups."""
         return f"{self.by.name}: {curve.level}" if self.by and curve.level else "all"
 
-    def _line(self, curve: Curve, times: list[float], shown: list[int]) -> tuple[str, ...]:
+    def _format_survival_row(self, curve: Curve, times: list[float], shown: list[int]) -> tuple[str, ...]:
+        """Return one curve's table row as text: label, survival and number at risk at each time, and the median."""
         cells = (f"{curve.survival[at]:.2f} ({curve.at_risk[at]:,})" for at in shown)
-        return self._name(curve), *cells, _median(times, curve)
+        return self._curve_label(curve), *cells, _median(times, curve)
 
     def _records(self, known: Known, findings: Findings, curves: Curves) -> Iterator[dict[str, Any]]:
         """Yield a record for each step of each curve. Only the time horizon has a confidence interval."""
@@ -187,7 +192,7 @@ class WeightedCurves(GroupedSurvival):
         )
         for index, curve in enumerate(curves.curves):
             for at, time in enumerate(curves.times[1:], 1):
-                record = {"group": self._name(curve), "from": curves.times[at - 1].value, "time": time.value}
+                record = {"group": self._curve_label(curve), "from": curves.times[at - 1].value, "time": time.value}
                 record |= {"at_risk": curve.at_risk[at - 1], "watched": curve.at_risk[at]}
                 step_events = round(events[index, at - 1])  # The counts are rounded, so that they need not add up.
                 left = max(curve.at_risk[at - 1] - curve.at_risk[at] - step_events, 0)
@@ -200,6 +205,7 @@ class WeightedCurves(GroupedSurvival):
                 yield record
 
     def _notes(self, known: Known, findings: Findings, test: Wald | None) -> Iterator[str]:
+        """Yield the survival table's footnotes: the log-rank test, what the cells mean, or why there are no curves."""
         if test is not None:
             name = "robust score test by patient" if findings.is_robust else "log-rank"
             result = f"χ²({test.freedom}) = {test.chi_squared:.2f}, {equals_p(test.p)}"
@@ -221,14 +227,19 @@ class WeightedCurves(GroupedSurvival):
 
 
 def _median(times: list[float], curve: Curve) -> str:
-    """Return the step in which half have had the event. The totals do not show where in the step that happens."""
+    """Return the median survival time as text: the time step that contains it, or "over" the last time.
+
+    The totals do not show where in the step it lies.
+    """
     at = next((at for at, share in enumerate(curve.survival) if share <= 0.5), None)
     return f"over {times[-1]:g}" if at is None else f"{times[at - 1]:g} to {times[at]:g}"
 
 
 def _is_robust(known: Known) -> bool:
+    """Return whether some patients have several records, so that the log-rank test must be clustered by patient."""
     return bool(known["people"][0] < known["groups"][0])
 
 
 def _log_rank(known: Known, size: int) -> Wald | None:
+    """Return the log-rank test from the combined observed-minus-expected events; None if there is one group."""
     return wald(known["log-rank"][:size], symmetric(known["log-rank"][size:], size)) if size else None

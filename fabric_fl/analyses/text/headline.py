@@ -54,7 +54,7 @@ def prediction_headline(terms: DataSpec, outcome: Outcome, benefit: Report | Non
 
 
 def _validator_headline(terms: DataSpec, outcome: Outcome) -> Headline:
-    """Return the headline with a model's AUC, or its accuracy compared with always guessing the commonest outcome."""
+    """Return a headline with a model's AUC, or its accuracy beside that of always guessing the commonest outcome."""
     usual = commonest_outcome(terms)
     measured_on = (
         "Measured on held-out records."

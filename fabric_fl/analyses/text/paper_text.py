@@ -48,11 +48,11 @@ class PaperText:
 
     @property
     def answer(self) -> Headline:
-        """Return the result in words."""
+        """Return the headline that states the analysis's result in words."""
         return self.analysis.answer(self.report, self.context)
 
     def methods(self, variables: str) -> Iterator[tuple[str, str]]:
-        """Yield the headings and paragraphs of the methods.
+        """Yield (heading, paragraph) for each part of the draft paper's methods section.
 
         Args:
             variables: Name of the paper's table that explains the columns.
@@ -67,14 +67,15 @@ class PaperText:
             "Variables",
             " ".join((*self.analysis.variables(self.report), f"{variables} says what each column means.")),
         )
-        if missing := " ".join(self._missing()):
+        if missing := " ".join(self._missing_data_sentences()):
             yield "Missing values", missing
         repeated = Look(self.context.look, self.analysis.plan.looks).sentence if self.analysis.is_test else ""
         pocock = repeated and f"{repeated} This is Pocock's limit."
         if statistics := " ".join(filter(None, (methods(self.task, self.head, self.report), pocock))):
             yield "Statistics", statistics
 
-    def _missing(self) -> Iterator[str]:
+    def _missing_data_sentences(self) -> Iterator[str]:
+        """Yield the paper's sentences about excluded people and the handling of missing values."""
         if isinstance(self.report.flow, Flow):
             yield f"{self.report.flow.sentence} No value was imputed."
         used = {column.name for column in self.report.findings.columns} if self.report.findings else set()
@@ -85,12 +86,12 @@ class PaperText:
             yield f"People with a missing value of {listed(flagged)} formed a separate category."
 
     def limits(self) -> Iterator[str]:
-        """Yield what may be wrong with the result, as far as the ledger shows it."""
+        """Yield the sentences of the draft paper's limitations section: the result's cautions and the method's."""
         yield from self.answer.cautions
         yield from self.analysis.limits(self.report)
 
     def open(self) -> Iterator[str]:
-        """Yield what a journal asks and the ledger does not know, with the items of STROBE."""
+        """Yield the reporting items that the authors must still write, such as eligibility, with STROBE's numbers."""
         is_trial = self.analysis.plan.trial
         for text, items in (
             ("who was eligible, how they were found, and from when to when", "items 5 and 6"),
@@ -107,10 +108,11 @@ class PaperText:
 def variables(terms: DataSpec) -> Iterator[tuple[str, str]]:
     """Yield each column's name with its range or levels."""
     for column in terms.schema.columns:
-        yield column.name, _meaning(column)
+        yield column.name, _range_or_levels(column)
 
 
-def _meaning(column: Column) -> str:
+def _range_or_levels(column: Column) -> str:
+    """Return a numeric column's range and unit, or another column's levels, as text."""
     if isinstance(column, Number):
         unit = f" {column.unit}" if column.unit else ""
         dates = f", {column.between}" if column.between else ""

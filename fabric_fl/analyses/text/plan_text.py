@@ -21,9 +21,12 @@ from fl_chaincode.records import Task
 
 
 def plan_clauses(task: Task) -> tuple[str, ...]:
-    """Return the plan of a task in clauses, in which `named` calls organisations by their names."""
+    """Return a task's analysis plan as clauses for approvers to read; () if the task has no schema.
+
+    `named` replaces the MSP IDs in them by the organisations' names.
+    """
     terms = terms_of(task.data)
-    return () if terms is None else tuple(_sentences(task, terms, terms.plan or Plan("")))
+    return () if terms is None else tuple(_all_plan_clauses(task, terms, terms.plan or Plan("")))
 
 
 def dropped_clauses(earlier: Task, correction: Task) -> tuple[str, ...]:
@@ -34,7 +37,7 @@ def dropped_clauses(earlier: Task, correction: Task) -> tuple[str, ...]:
         if terms is None or terms.plan is None:
             return []
         columns = (f"the column {_with_range(column)}" for column in terms.schema.columns)
-        return [terms.plan.question, *_patients(terms.plan), *columns, *_analysis(task, terms, terms.plan)]
+        return [terms.plan.question, *_population_clause(terms.plan), *columns, *_analysis(task, terms, terms.plan)]
 
     kept = clauses(correction)
     return tuple(clause for clause in clauses(earlier) if clause not in kept)
@@ -66,12 +69,13 @@ def _in_round_units(time: float, unit: str) -> Time:
     return Time(time, time, unit)
 
 
-def _sentences(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
+def _all_plan_clauses(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
+    """Yield the clauses of a task's plan, such as who asks what, who is invited and what is computed."""
     schema = terms.schema
     if plan.question:
         yield called(task.sponsor) + f" asks: {plan.question}"
     yield from filter(None, [correction_clause(plan)])
-    yield from _patients(plan)
+    yield from _population_clause(plan)
     begins = f"It starts when all {in_words(len(task.trainers))} have joined" if task.joined else "It starts at once"
     lapses = (
         f". It expires if they have not joined by {date_in_words(plan.until)}" if plan.until and task.joined else ""
@@ -89,13 +93,14 @@ def _sentences(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
         yield called(task.sponsor) + f" writes: {plan.message}"
 
 
-def _patients(plan: Plan) -> Iterator[str]:
+def _population_clause(plan: Plan) -> Iterator[str]:
+    """Yield a clause that names the plan's patient population, if it has one."""
     if plan.population is not None:
         yield f"the patients are: {plan.population.name}"
 
 
 def _analysis(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
-    """Yield what is computed, and what the result may conclude."""
+    """Yield the plan's clauses about what is computed, and whether the result may name a cause."""
     analysis, kind = analysis_in(task), plan.model.get("kind", task.model.kind)
     yield f"a model of the kind {kind} learns from these columns" if analysis is None else analysis.planned()
     yield from filter(None, [horizon_clause(terms, plan)])
@@ -115,7 +120,7 @@ def _analysis(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
 
 
 def _example_total(schema: Schema) -> str:
-    """Return an example of what an organisation sends."""
+    """Return a phrase for a typical total that an organisation sends, such as "how many had diabetes"."""
     target = next((column for column in schema.columns if column.name == schema.target), None)
     return f"how many had {as_words(target.name)}" if isinstance(target, YesNo) else "how many there are"
 
@@ -144,6 +149,7 @@ def disclosed_by_plan(terms: DataSpec) -> tuple[tuple[str, str], ...]:
 
 
 def _disclosed_details(column: Column) -> Iterator[str]:
+    """Yield phrases for what a column's schema entry reveals of the creator's table, such as levels and ranges."""
     if isinstance(column, Category):
         yield f"words that ten records share: {', '.join(column.answers)}"
     if isinstance(column, Number):

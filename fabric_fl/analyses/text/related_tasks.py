@@ -15,7 +15,7 @@ from fl_chaincode.records import Task
 
 
 def context_of(ledger: FLLedger, task: Task, curves: Report | None = None) -> Context:
-    """Return the context of a task's result.
+    """Return what else on the ledger bears on a result, such as earlier questions about the same outcome.
 
     Args:
         ledger: The ledger, on a network or as a local copy.
@@ -32,7 +32,10 @@ def context_of(ledger: FLLedger, task: Task, curves: Report | None = None) -> Co
 
 
 def look_of(ledger: FLLedger, task: Task) -> int:
-    """Return which run of a repeated analysis a task is. No other part of the context changes the first sentence."""
+    """Return a task's position among the runs of a repeated analysis, from 1, which sets its significance level.
+
+    No other part of the context changes the headline's first sentence.
+    """
     if task.series is None:
         return 1
     runs = [other for other in ledger.tasks() if task.series in (other.id, other.series)]
@@ -69,7 +72,7 @@ def _corrects(later: Task, earlier: Task) -> bool:
 
 
 def _before(ledger: FLLedger, task: Task, others: list[Task]) -> Iterator[Task]:
-    """Yield those of some tasks that were created before this one and have a committed model."""
+    """Yield the tasks among `others` that were created before `task` and have a committed model."""
     created = ledger.created_ms(task.id) if others else 0
     for other in others:
         if ledger.head(other.id).j and ledger.created_ms(other.id) < created:

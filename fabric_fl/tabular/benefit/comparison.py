@@ -137,7 +137,10 @@ def compare(
 def compare_predictions(
     holdout: HoldoutPredictions, task: TrainingTask, name: str, number: int, private: Path | None = None
 ) -> Comparison:
-    """Compare two models from their predictions, `holdout`. The other arguments are those of `compare`."""
+    """Compare the common model with an organisation's local model, from their predictions on held-out records.
+
+    The other arguments are those of `compare`.
+    """
     sums = holdout.differences()
     terms = None if task.data is None else DataSpec.from_text(task.data)
     tried = 1 if private is None else _record_attempt(private, holdout, terms, name)
@@ -169,11 +172,15 @@ def compare_predictions(
 
 
 def _relative_to_own_error(part: float, sums: Differences) -> float | None:
+    """Return an error difference as a fraction of the local model's total error; None if that is undefined."""
     return part / sums.own if sums.own and math.isfinite(part) else None
 
 
 def _score_models(holdout: HoldoutPredictions, terms: DataSpec | None) -> tuple[list[Scored], tuple[Mask, Mask]]:
-    """Return the scores of the common, own and baseline model, and masks of where the first two are right or closer."""
+    """Score the common model, the local model and the constant baseline on the held-out records.
+
+    Also return, for the first two, masks of the records on which each is right or closer.
+    """
     predictions = (holdout.common, holdout.own, holdout.guess)
     if holdout.classes:
         right = [holdout.right(part) for part in predictions]
@@ -215,7 +222,7 @@ def _baseline_label(holdout: HoldoutPredictions, terms: DataSpec | None) -> str:
 
 
 def _record_attempt(private: Path, holdout: HoldoutPredictions, terms: DataSpec | None, task: str) -> int:
-    """Record that a task's model was evaluated on these records, and return its position among such models."""
+    """Record that a task's model was evaluated on a holdout; return its position among the tasks evaluated on it."""
     truth = holdout.truth
     if terms is not None and not holdout.classes:  # Each task scales the target differently.
         center, scale = map(float, terms.scaling[terms.schema.target])
@@ -237,6 +244,6 @@ def _record_attempt(private: Path, holdout: HoldoutPredictions, terms: DataSpec 
 
 
 def _ordinal(number: int) -> str:
-    """Return 2nd, 3rd, 4th."""
+    """Format a number as an English ordinal, such as "2nd" or "11th"."""
     ending = "th" if number % 100 in (11, 12, 13) else {1: "st", 2: "nd", 3: "rd"}.get(number % 10, "th")
     return f"{number}{ending}"

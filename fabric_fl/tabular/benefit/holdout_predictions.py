@@ -53,7 +53,7 @@ class HoldoutPredictions:
 
     @classmethod
     def of(cls, trainer: Trainer, task: TrainingTask, common: ModelBlob, own: ModelBlob | Ridge) -> Self:
-        """Predict the trainer's held-out records with both models.
+        """Predict a trainer's held-out records with the common model, the local model and a constant baseline.
 
         Raises:
             DataError: There is no holdout, or the trainer returns no predictions for it (FL-DATA-HOLDOUT).
@@ -107,6 +107,7 @@ class HoldoutPredictions:
 
     @property
     def one_class(self) -> bool:
+        """Whether each record has exactly one true class, in contrast to multi-label data."""
         return bool((self.truth.sum(axis=1) == 1).all())
 
     def differences(self) -> Differences:

@@ -1,4 +1,4 @@
-"""Take part in the masked round that measures the benefit of a finished task."""
+"""Take part in the masked round that measures how much a finished task's common model beats the local models."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ from fabric_fl.tabular.local_table import OwnTable
 
 
 def benefit(member: OrganisationContext, task: str, stop: threading.Event | None = None) -> str:
-    """Take part in the task that measures a finished task's benefit, and return its sentence; "" if there is none."""
+    """Take part in the follow-up task that compares the common model with all local ones; return its summary.
+
+    The result is "" if no such comparison is made.
+    """
     record = member.ledger.task(task)
     if why := why_no_benefit(member.ledger, record):
         member.notify(f"{task} has ended. {why}")
@@ -45,7 +48,10 @@ def benefit(member: OrganisationContext, task: str, stop: threading.Event | None
 
 
 def report_benefit(member: OrganisationContext, task: str, stop: threading.Event | None) -> None:
-    """Take part in a finished task's benefit, and report it or the reason why there is none."""
+    """Take part in comparing a finished task's common model with local ones, and notify the user of the result.
+
+    If the comparison fails, the notice gives the reason.
+    """
     try:
         sentence = benefit(member, task, stop)
     except FabricFLError as error:  # The finished task's model is not affected.

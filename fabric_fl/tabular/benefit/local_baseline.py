@@ -38,7 +38,7 @@ _JITTER = 1e-9  # This keeps the matrix invertible if columns are collinear.
 
 
 def local_trainer(kind: str, data: Any, holdout: Any) -> Trainer:
-    """Make a trainer whose models stay with its organisation. The arguments are those of `make_trainer`."""
+    """Create a trainer for a local baseline model, which is never shared. The arguments are `make_trainer`'s."""
     trainer = make_trainer(kind, data, holdout)
     if (stay_in_process := abilities(trainer).stay_in_process) is not None:
         stay_in_process()
@@ -106,6 +106,7 @@ def train_local_baseline(
 def _better_ridge(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
 ) -> Ridge | None:
+    """Return a local ridge regression if it beats the task's network in cross-validation; otherwise None."""
     table = abilities(trainer).table
     if type(table) is not OwnTable or task.data is None:  # Devices do not share their records.
         return None

@@ -45,7 +45,7 @@ _COUNT = len(fields(Differences))
 
 
 def allows_benefit(task: Task) -> bool:
-    """Return whether a task's settings allow its combined benefit to be computed.
+    """Return whether a task's settings allow its common model to be compared with all local models in total.
 
     The task must be masked and use tables, because several sums must not reveal a patient. It must not use differential
     privacy, whose budgets bound everything that is published, or say `worth: false`.
@@ -67,6 +67,7 @@ def initial_model() -> bytes:
 
 
 def _zero_model() -> ModelBlob:
+    """Return a model of zeros, with room for the digits of the summed held-out errors."""
     return ModelBlob(Tensors.in_order([("sums", np.zeros(_COUNT * _WIDTH, np.float32))]))
 
 
@@ -95,7 +96,9 @@ def evaluated_model(benefit_task: Task) -> int:
 
 
 def prepare(private: Path, benefit_task: Task, predictions: HoldoutPredictions | None, held: Table | None) -> str:
-    """Store an organisation's sums for a benefit task, before any is sent. Return a notice for its staff, or "".
+    """Compute and save an organisation's held-out error sums for the common and its local model, before sending.
+
+    Return a notice for its staff, or "".
 
     Args:
         private: The organisation's private folder.
@@ -143,16 +146,16 @@ class BenefitTrainer:
         self._private = private
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse to join before the models were compared."""
-        self._sums(task)
+        """Raise `DataError` unless the organisation has saved its comparison of the common and the local model."""
+        self._load_saved_sums(task)
 
     def num_examples(self, _task: TrainingTask) -> int:
         """Return 1: all organisations' sums weigh the same."""
         return 1
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Return the sums as an update: initial minus final weights."""
-        totals = encoding.steps(np.array(self._sums(task), np.float64), _BITS)
+        """Return the organisation's saved held-out error sums, encoded as a model update."""
+        totals = encoding.steps(np.array(self._load_saved_sums(task), np.float64), _BITS)
         secret = secret_bytes(self._private, seed, (_WIDTH - 1) * _COUNT).reshape(_COUNT, -1)
         (name,) = model.tensors.names
         return TrainResult(Tensors({name: -encoding.digits(totals, _WIDTH, secret)}), 1)
@@ -164,7 +167,8 @@ class BenefitTrainer:
     def close(self) -> None:
         """Do nothing, because this trainer holds no resources."""
 
-    def _sums(self, task: TrainingTask) -> list[float]:
+    def _load_saved_sums(self, task: TrainingTask) -> list[float]:
+        """Load the held-out error sums that `prepare` saved for a task, or raise `DataError`."""
         try:
             written: list[float] = json.loads((self._private / task.id / _FILE).read_text(encoding="utf-8"))
         except (OSError, ValueError) as error:
@@ -214,6 +218,7 @@ def sentence(sums: Differences, organisations: int) -> str:
 
 
 def _rows(sums: Differences) -> Iterator[Mapping[str, Any]]:
+    """Yield the mean error and the accuracy of the common model, the local models and the constant guess."""
     for name, error, right in (
         ("common model", sums.common, sums.right_common),
         ("own models", sums.own, sums.right_own),

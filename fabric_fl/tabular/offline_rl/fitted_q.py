@@ -65,7 +65,7 @@ class LogTrainer:
         policy = terms_of(task)[1]
         _require_actions(self._log, policy)
         _require_scale(self._log, policy)
-        self._warn(policy)
+        self._warn_about_unused_actions(policy)
         self._fitting(task, model, self._log).check(task, model)
 
     def num_examples(self, _task: TrainingTask) -> int:
@@ -85,21 +85,22 @@ class LogTrainer:
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
         """Return the temporal-difference error as `loss`, and with an environment also the `reward`."""
-        measured = self._measuring(task, model).evaluate(task, model)
+        measured = self._holdout_trainer(task, model).evaluate(task, model)
         return measured if self._env is None else measured | {"reward": self._reward(task, model)}
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
-        """Return the gradient of that loss by each weight, with the targets held constant."""
-        return self._measuring(task, model).holdout_gradient(task, model)
+        """Return the gradient of the held-out temporal-difference loss, with the Q targets held constant."""
+        return self._holdout_trainer(task, model).holdout_gradient(task, model)
 
     def holdout_examples(self, _task: TrainingTask, _model: ModelBlob) -> int:
-        """Count the steps that `evaluate` measures on."""
+        """Return the number of held-out transitions on which `evaluate` measures the loss."""
         return 0 if self._holdout is None else len(self._holdout.action)
 
     def close(self) -> None:
         """Do nothing: this trainer holds no resources."""
 
-    def _measuring(self, task: TrainingTask, model: ModelBlob) -> NumpyTrainer:
+    def _holdout_trainer(self, task: TrainingTask, model: ModelBlob) -> NumpyTrainer:
+        """Return a supervised trainer that evaluates Q targets on the held-out transitions; fail if there are none."""
         if self._holdout is None:
             raise DataError(
                 "no part of the log is held out",
@@ -134,7 +135,8 @@ class LogTrainer:
 
         return float(np.mean([_episode_return(self._env, act, seed) for seed in range(_EPISODES)]))
 
-    def _warn(self, policy: Policy) -> None:
+    def _warn_about_unused_actions(self, policy: Policy) -> None:
+        """Log a warning, once, if some of the policy's actions never occur in the organisation's log."""
         counts = np.bincount(self._log.action, minlength=len(policy.actions))
         never = [action for action, count in zip(policy.actions, counts, strict=True) if not count]
         if never and not self._warned:
@@ -164,7 +166,7 @@ class ActionTable(OwnTable):
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
 
     def records(self, schema: Schema, *, held_out: bool = True) -> tuple[Table, Table | None]:
-        """Return a record for each step.
+        """Return the log as a table with a row per transition and a yes-no column per action, and no holdout.
 
         Raises:
             TableError: The log has another action than the task.
@@ -199,6 +201,7 @@ def _holdout_mask(steps: int, share: float | None) -> npt.NDArray[np.bool_]:
 
 
 def _episode_return(env: Any, act: Callable[[Array], int], seed: int) -> float:
+    """Run one episode of a Gymnasium environment under a policy, and return the sum of its rewards."""
     state, total = numbers_of(env.reset(seed=seed)[0]), 0.0
     for _ in range(_MAX_EPISODE_STEPS):
         observed, reward, ended, stopped, _ = env.step(act(state))
@@ -210,12 +213,14 @@ def _episode_return(env: Any, act: Callable[[Array], int], seed: int) -> float:
 
 
 def _require_actions(log: Log, policy: Policy) -> None:
+    """Raise `DataError` if the log has an action number that the task's policy does not define."""
     if log.action.max() >= len(policy.actions):
         message, remedy = _unknown_action_message(log.action, len(policy.actions))
         raise DataError(message, code="FL-DATA-LABELS", remedy=remedy)
 
 
 def _unknown_action_message(actions: Array, known: int) -> tuple[str, str]:
+    """Return the error message and remedy for a log whose action numbers exceed those of the task."""
     return (
         f"the log's actions run to {actions.max()}, the task's from 0 to {known - 1}",
         "Number the actions from 0, in the order of the task's `policy`.",

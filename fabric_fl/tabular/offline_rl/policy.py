@@ -72,7 +72,7 @@ def decide(task: TrainingTask, model: ModelBlob, state: Any) -> int:
 
 
 def decisions(task: TrainingTask, model: ModelBlob, states: Array) -> Array:
-    """Return the action that `decide` chooses for each of many states `[n, d]`."""
+    """Return the action with the highest Q value for each state `[n, d]`, among those that the logs have taken."""
     terms, policy = terms_of(task)
     expected = values(task, model, states)
     if terms.counts is not None:
@@ -83,7 +83,7 @@ def decisions(task: TrainingTask, model: ModelBlob, states: Array) -> Array:
 
 
 def play(env: Any, act: Callable[[Array], int], steps: int, seed: int) -> Log:
-    """Make a log with a simulator.
+    """Record a log of transitions by running a policy in a Gymnasium environment.
 
     Args:
         env: A gymnasium environment whose observations are numbers and whose actions are numbered.

@@ -33,12 +33,12 @@ class Log(NamedTuple):
 
     @classmethod
     def of(cls, given: Any) -> Log:
-        """Take an .npz file, or arrays as (state, action, reward, next_state), perhaps with `end`.
+        """Build a validated log from an .npz file, or from arrays (state, action, reward, next_state, optional end).
 
         Raises:
             DataError: It is not a log of decisions, or its numbers cannot be used.
         """
-        parts = _read(Path(given)) if isinstance(given, str | Path) else given
+        parts = _load_npz(Path(given)) if isinstance(given, str | Path) else given
         if not isinstance(parts, tuple | list) or len(parts) not in (4, 5):
             raise DataError(
                 "a log is given as a file, or as arrays (state, action, reward, next_state)",
@@ -50,14 +50,15 @@ class Log(NamedTuple):
             arrays = {name: array_of(part, name) for name, part in zip(names, parts, strict=True)}
         except ValueError as error:  # rows of different lengths
             raise DataError(f"the log is not arrays of numbers: {error}", code="FL-DATA-TYPE") from error
-        return cls(**_validate(arrays))
+        return cls(**_validate_log_arrays(arrays))
 
     def take(self, chosen: npt.NDArray[np.bool_]) -> Log:
         """Return the steps that a mask selects."""
         return Log(*(part[chosen] for part in self))
 
 
-def _read(path: Path) -> list[Array]:
+def _load_npz(path: Path) -> list[Array]:
+    """Load a log's arrays (state, action, reward, next state and any end flags) from an .npz file."""
     try:
         with np.load(path, allow_pickle=False) as arrays:  # a log is data, never code
             return [arrays[name] for name in Log._fields if name != "end" or name in arrays]
@@ -65,7 +66,8 @@ def _read(path: Path) -> list[Array]:
         raise DataError(f"{path} is not a log: {error}", code="FL-DATA-FILE", remedy=_REMEDY) from error
 
 
-def _validate(arrays: dict[str, Array]) -> dict[str, Array]:
+def _validate_log_arrays(arrays: dict[str, Array]) -> dict[str, Array]:
+    """Check a log's arrays for types, shapes and finite values; return them with integer actions and boolean ends."""
     for name, array in arrays.items():
         if array.dtype.kind not in "fiub" or array.ndim == 0:
             raise DataError(f"`{name}` holds {array.dtype} values, not an array of numbers", code="FL-DATA-TYPE")

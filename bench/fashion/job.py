@@ -10,6 +10,7 @@ import json
 import os
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -47,6 +48,7 @@ def _train_task(
     run: Run, finish: Finish, model: Any, fields: Mapping[str, Any], options: Mapping[str, Any]
 ) -> list[Weights]:
     import fabric_fl as fl
+    from fabric_fl.learning import TrainingError
 
     training, held_out = run.examples()
     with fl.local_network(list(training), tokens=_TOKENS, engine=run.engine) as network:
@@ -54,9 +56,11 @@ def _train_task(
         usual = {"k": len(training), "aggregation": {"rule": "none"}, "seed": run.seed, "budget": _TOKENS}
         usual |= {"min_updates": len(training), "patience_s": 600}  # No round leaves out a slow organisation.
         creator.create_task("fashion", model, rounds=run.rounds, horizon_rounds=run.rounds, **(usual | dict(fields)))
-        result = network.train("fashion", training, holdout=held_out, **options)
-        finish(digest=result.digest)
-        return [creator.model("fashion", number + 1).weights.tensors.arrays() for number in range(run.rounds)]
+        with suppress(TrainingError):  # That an algorithm diverges is a result, too.
+            network.train("fashion", training, holdout=held_out, **options)
+        last = creator.latest("fashion")
+        finish(digest=last.digest)
+        return [creator.model("fashion", number + 1).weights.tensors.arrays() for number in range(last.number)]
 
 
 def with_tff(run: Run, finish: Finish) -> list[Weights]:

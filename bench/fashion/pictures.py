@@ -18,7 +18,7 @@ _FRAMEWORKS = {"fabric-fl": "fabric-fl", "tff": "TensorFlow\nFederated", "flower
 
 def draw_comparison(saved: Saved, file: Path) -> None:
     figure = Figure((10, 3.2), layout="constrained")
-    curves, times, memories = figure.subplots(1, 3, width_ratios=(3, 2, 2))
+    curves, times, memories = figure.subplots(1, 3, width_ratios=(3, 2, 2), gridspec_kw={"wspace": 0.1})
     runs = {label: pair[1] for name, label in _FRAMEWORKS.items() if (pair := summary.compared(saved).get(name))}
     _draw_curves(curves, {label.replace("\n", " "): record["accuracy"] for label, record in runs.items()})
     curves.set_title("Accuracy on the test images", loc="left")
@@ -34,8 +34,8 @@ def draw_convergence(saved: Saved, file: Path) -> None:
     for axes, (split, runs) in zip(figure.subplots(1, len(splits), squeeze=False)[0], splits.items(), strict=True):
         _draw_curves(axes, {run.label: shares for run, shares in runs})
         axes.axhline(summary.pooled_accuracy(saved), color="#555555", linewidth=1, label="all images in one place")
-        lowest = min(min(shares[len(shares) // 10 :]) for _, shares in runs)  # The first rounds would flatten the rest.
-        axes.set_ylim(bottom=lowest - 0.02)
+        first = max(len(shares) for _, shares in runs) // 10  # The accuracy before it would flatten the rest.
+        axes.set_ylim(bottom=min(share for _, shares in runs for share in shares[first:]) - 0.02)
         axes.set_title(f"Accuracy with {summary.SPLIT_NAMES[split]}", loc="left")
     figure.legend(*figure.axes[0].get_legend_handles_labels(), frameon=False, loc="outside lower center", ncols=5)
     figure.savefig(file, dpi=110)
@@ -47,7 +47,7 @@ def _draw_curves(axes: Any, accuracies: dict[str, list[float]]) -> None:
     axes.set_xlabel("round")
     axes.xaxis.set_major_locator(MaxNLocator(integer=True, steps=(1, 2, 5, 10)))
     axes.yaxis.set_major_locator(MaxNLocator(steps=(1, 2, 5, 10)))
-    axes.yaxis.set_major_formatter(PercentFormatter(1))
+    axes.yaxis.set_major_formatter(PercentFormatter(1, decimals=0))
     axes.grid(axis="y", color="#e5e5e5")
     axes.spines[["top", "right"]].set_visible(False)
 

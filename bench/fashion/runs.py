@@ -102,19 +102,19 @@ def _algorithm(name: str, label: str, split: str, rate: float, server: Any = Non
     )
 
 
-def _algorithms(split: str, rate: float) -> list[Run]:
+def _algorithms(split: str, rate: float, scaffold_rate: float) -> list[Run]:
     return [
         _algorithm("fedavg", "FedAvg", split, rate),
         _algorithm("fedprox", "FedProx", split, rate, algorithm="fedprox", mu=0.01),
-        _algorithm("scaffold", "SCAFFOLD", split, rate, algorithm="scaffold"),
-        _algorithm("fedadam", "FedAdam", split, rate, {"step": "fedadam", "learning_rate": 0.01}),
+        _algorithm("scaffold", "SCAFFOLD", split, scaffold_rate, algorithm="scaffold"),
+        _algorithm("fedadam", "FedAdam", split, rate, {"step": "fedadam", "learning_rate": 0.01, "beta_1": 0.6}),
     ]
 
 
 CONVERGENCE = (
     Run("pooled", "all images in one place", "pooled", rounds=30),
-    *_algorithms("dirichlet", 0.1),
-    *_algorithms("two-classes", 0.03),
+    *_algorithms("dirichlet", 0.1, scaffold_rate=0.1),
+    *_algorithms("two-classes", 0.03, scaffold_rate=0.01),
 )
 
 SERIES = {"comparison": COMPARISON, "convergence": CONVERGENCE}

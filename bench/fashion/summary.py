@@ -108,7 +108,10 @@ def convergence(saved: Saved) -> str:
     cells: dict[str, dict[str, str]] = {}
     for split in SPLIT_NAMES:
         for run, shares in converged(saved, split):
-            cells.setdefault(run.label, {})[split] = f"{fmean(shares[-_LAST:]):.1%} after {len(shares)} rounds"
+            outcome = (
+                "diverged" if len(shares) < saved[run.key]["settings"]["rounds"] else f"{fmean(shares[-_LAST:]):.1%}"
+            )
+            cells.setdefault(run.label, {})[split] = f"{outcome} after {len(shares)} rounds"
     rows = [(label, *(own.get(split, "") for split in SPLIT_NAMES)) for label, own in cells.items()]
     return _table(("", *SPLIT_NAMES.values()), rows) if rows else ""
 

@@ -37,7 +37,8 @@ def test_tables_sentences_and_pictures_follow_from_the_runs(tmp_path):
         best = 0.9 if run.name == "pooled" else 0.5
         accuracy = [] if run.name == "steps" else [best] * 5 + [last.get(run.name, 0.8 + run.seed / 100)] * 5
         measured = {"seconds": seconds.get(run.name, 70), "processor_seconds": 99, "megabytes": 1200}
-        report.save(file, run.key, measured | {"accuracy": accuracy})
+        rounds = 11 if run.key == "scaffold/two-classes/0" else 10
+        report.save(file, run.key, measured | {"accuracy": accuracy, "settings": {"rounds": rounds}})
 
     printed, pages = report.write(file), report.blocks(report.read(file))
 
@@ -47,6 +48,7 @@ def test_tables_sentences_and_pictures_follow_from_the_runs(tmp_path):
     assert "| Flower's simulation | 80.0% | 80 s | 1.2 GB |" in pages["docs/measured.md"]
     assert "81.0% with fabric-fl and 83.0% with TensorFlow Federated" in pages["docs/measured.md"]
     assert "five epochs in a row reach 90.0%" in pages["docs/measured.md"]
+    assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["docs/measured.md"]
     assert "before tuning" not in pages["docs/measured.md"]
     assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/models.md"]
     assert sorted(path.name for path in tmp_path.glob("*.png")) == ["convergence.png", "fashion.png"]

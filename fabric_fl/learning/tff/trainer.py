@@ -23,7 +23,7 @@ from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.scratch_dir import remove_stale_folders
 from fabric_fl.learning.tff import executor_process as tff_service
 from fabric_fl.learning.tff.client_update import random_sources
-from fabric_fl.learning.tff.clients import Clients, client_seed, naming_client
+from fabric_fl.learning.tff.clients import SINGLE_CLIENT, Clients, client_seed, naming_client
 from fabric_fl.learning.tff.dp_sgd import DPSGDRunner
 from fabric_fl.learning.tff.executor import Executor
 from fabric_fl.learning.tff.in_process import Client, ClientRunner, InProcess
@@ -179,7 +179,8 @@ class TFFTrainer(BaseTrainer):
             deltas = prepared.work.train(weights, clients, seed)
         for name, delta in zip(prepared.clients, deltas, strict=True):
             if not all(np.isfinite(array).all() for array in delta):
-                raise TrainingError(f"training diverged at client {name}: the weights are not finite any more")
+                where = "" if name == SINGLE_CLIENT else f" at client {name}"
+                raise TrainingError(f"training diverged{where}: the weights are not finite any more")
         mean = weighted_mean(deltas, counts)
         return TrainResult(Tensors(dict(zip(model.tensors.names, mean, strict=True))), sum(counts))
 

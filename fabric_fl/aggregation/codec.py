@@ -240,7 +240,7 @@ def chunks(blob: Blob) -> Iterator[bytes | memoryview]:
 
 
 def encode(blob: Blob) -> bytes:
-    """Return the blob's canonical bytes."""
+    """Serialise a model, update or optimiser state to its canonical safetensors bytes."""
     return b"".join(chunks(blob))
 
 

@@ -144,6 +144,7 @@ def header_of(
 
 
 def _first_participant(row: tuple[UpdateInput, ...]) -> str:
+    """Return the MSP ID of the author of a masking group's first update, as a sort key."""
     return row[0].participant
 
 

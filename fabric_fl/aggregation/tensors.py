@@ -140,6 +140,7 @@ class Tensors(Mapping[str, Array]):
 
     @property
     def nbytes(self) -> int:
+        """The size of all tensors' data in bytes."""
         return self.layout.size * self.dtype.itemsize
 
     def arrays(self) -> list[Array]:
@@ -151,4 +152,5 @@ class Tensors(Mapping[str, Array]):
         return np.concatenate([array.reshape(-1) for array in self._arrays.values()])
 
     def astype(self, dtype: npt.DTypeLike) -> Tensors:
+        """Return a copy with every tensor converted to `dtype`."""
         return Tensors({name: array.astype(dtype) for name, array in self._arrays.items()})

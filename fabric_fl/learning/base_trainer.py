@@ -62,16 +62,20 @@ class BaseTrainer(ABC):
             self._hold(data, holdout)
             return
         self._share = share
-        self._split(self._to_train_on(data), share)
+        self._split_off_holdout(self._to_train_on(data), share)
 
     def hold_out_as_before(self, memory: HoldoutMemory) -> None:
-        """Split equal examples as the memory of the first organisation that uses this trainer requires."""
+        """Redo the split into training and held-out data so that duplicate records held out earlier stay held out.
+
+        Only the `memory` of the first organisation that uses this trainer takes effect.
+        """
         if self._share is not None and self._share.memory is None:
             self._share.memory = memory
             if self._unsplit is not None:
-                self._split(self._unsplit, self._share)
+                self._split_off_holdout(self._unsplit, self._share)
 
-    def _split(self, examples: Any, share: HoldoutFraction) -> None:
+    def _split_off_holdout(self, examples: Any, share: HoldoutFraction) -> None:
+        """Divide examples into training and held-out data by the fraction `share`, and store both parts."""
         self._data, self._holdout = examples.split(share)
         self._unsplit = examples if share.has_repetitions and share.memory is None else None
         if self._data is None:
@@ -103,6 +107,7 @@ class BaseTrainer(ABC):
             self._terms = task.data
 
     def _hold(self, data: Any, holdout: Any) -> None:
+        """Convert the training and held-out data to the trainer's own form, and store them."""
         self._data = self._to_train_on(data)
         self._holdout = None if holdout is None else self._to_score_on(holdout)
 

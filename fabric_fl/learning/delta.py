@@ -48,7 +48,7 @@ def align_to_weights(delta: Tensors, weights: Tensors, method: str) -> Tensors:
         TrainerError: Names or shapes are not those of the model.
     """
     if delta.layout != weights.layout:
-        arrays = _in_order(delta, weights, method)
+        arrays = _arrays_in_model_order(delta, weights, method)
         for (name, weight), array in zip(weights.items(), arrays, strict=True):
             if array.shape != weight.shape:
                 raise TrainerError(
@@ -58,7 +58,7 @@ def align_to_weights(delta: Tensors, weights: Tensors, method: str) -> Tensors:
     return delta if delta.dtype in (np.float32, np.float64) else delta.astype(np.float64)
 
 
-def _in_order(delta: Tensors, weights: Tensors, method: str) -> list[Array]:
+def _arrays_in_model_order(delta: Tensors, weights: Tensors, method: str) -> list[Array]:
     """Return the update's arrays in the order of the model's."""
     given, wanted = [_without_index(name) for name in delta], [_without_index(name) for name in weights]
     nameless = set(given) == {_NAMELESS}
@@ -73,11 +73,12 @@ def _in_order(delta: Tensors, weights: Tensors, method: str) -> list[Array]:
 
 
 def _without_index(name: str) -> str:
-    """Return a tensor's name without its number."""
+    """Return a tensor's name without its position prefix: `dense/kernel` for `000:dense/kernel`."""
     return _NUMBER.sub("", name, count=1) if _NUMBER.match(name) else name
 
 
 def _numeric_array(values: ArrayLike) -> Array:
+    """Convert one array of a trainer's update to numpy; raise TrainerError if it does not hold numbers."""
     try:
         array = np.asarray(values)
     except (TypeError, ValueError) as error:  # rows of different lengths

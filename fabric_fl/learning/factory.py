@@ -27,7 +27,9 @@ _REMEDY = "Write the file with numpy.savez(file, x=features, y=labels)."
 def trainer_for_task(
     task: Task, data: Any, holdout: Any, options: Mapping[str, Any], site: Callable[[], Site]
 ) -> Trainer:
-    """Return a trainer for a task, as `Participant.train` describes its arguments. `site` is for own code.
+    """Build the trainer for a task's kind of model from the data, holdout and options of `Participant.train`.
+
+    `site` is called only if the organisation trains with its own code.
 
     Raises:
         DataError: The data cannot be used.
@@ -44,9 +46,9 @@ def trainer_for_task(
     if task.data is not None and DataSpec.from_text(task.data).policy is not None:
         from fabric_fl.tabular.offline_rl.fitted_q import LogTrainer
 
-        _require_options([LogTrainer], options)
+        _require_known_options([LogTrainer], options)
         return LogTrainer(data, holdout)
-    _require_options([import_object(name) for name in require_trainer(task.model.kind).trainers], options)
+    _require_known_options([import_object(name) for name in require_trainer(task.model.kind).trainers], options)
     trainer = make_trainer(task.model.kind, load_npz(data), load_npz(holdout, held_out=True), **options)
     if "fit" in options:
         trainer.site = site()  # type: ignore[attr-defined]  # A trainer that takes `fit` has it.
@@ -65,14 +67,15 @@ def load_npz(data: Any, *, held_out: bool = False) -> Any:
 
     path = Path(data)
     try:
-        return _arrays(path, held_out=held_out) if not path.is_dir() and holds_arrays(path) else path
+        return _read_features_and_labels(path, held_out=held_out) if not path.is_dir() and holds_arrays(path) else path
     except OSError as error:
         raise DataError(
             f"{path} cannot be read: {error.strerror}", code="FL-DATA-FILE", remedy="Name a table or an .npz file."
         ) from error
 
 
-def _arrays(path: Path, *, held_out: bool) -> tuple[np.ndarray[Any, Any], np.ndarray[Any, Any]]:
+def _read_features_and_labels(path: Path, *, held_out: bool) -> tuple[np.ndarray[Any, Any], np.ndarray[Any, Any]]:
+    """Read `x` and `y` from an .npz file; with `held_out`, `x_holdout` and `y_holdout` if it has them."""
     try:
         # without pickle: a data set is data, never code
         with np.load(path, allow_pickle=False) as arrays:
@@ -87,7 +90,8 @@ def _arrays(path: Path, *, held_out: bool) -> tuple[np.ndarray[Any, Any], np.nda
         raise DataError(f"{path} has no arrays x and y: {error}", code="FL-DATA-FILE", remedy=_REMEDY) from error
 
 
-def _require_options(trainers: list[type], options: Mapping[str, Any]) -> None:
+def _require_known_options(trainers: list[type], options: Mapping[str, Any]) -> None:
+    """Raise OptionError for an option that none of these trainer classes takes as a keyword argument."""
     parameters = [parameter for kind in trainers for parameter in inspect.signature(kind).parameters.values()]
     if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters):
         return

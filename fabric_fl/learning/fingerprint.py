@@ -31,18 +31,21 @@ class Probe:
     answers: tuple[float, ...] = ()
 
     def inputs(self) -> Array:
-        """Return two inputs, float32 or int64 `[2, *shape]`."""
+        """Return the two fixed pseudo-random inputs with which models are compared, float32 or int64 `[2, *shape]`."""
         drawn = fixed_numbers((2, *self.shape), 0)
         return drawn if self.high is None else ((drawn + 1) / 2 * self.high).astype(np.int64)
 
     def sample_outputs(self, outputs: Array) -> tuple[float, ...]:
-        """Return those of a module's outputs that are compared."""
+        """Return up to 64 evenly spaced values of a model's outputs, to seven digits, for comparing models."""
         flat = outputs.reshape(-1)
         chosen = flat[np.linspace(0, len(flat) - 1, min(_COMPARED_OUTPUTS, len(flat))).astype(np.int64)]
         return tuple(float(f"{value:.7g}") for value in chosen)
 
     def distance(self, outputs: Array) -> float:
-        """Return the largest absolute difference from `answers`, divided by the largest magnitude in `answers`."""
+        """Return how far a model's outputs are from the reference outputs, relative to the largest of those.
+
+        It is the largest absolute difference, or infinity if the numbers of values differ or one is not finite.
+        """
         given, expected = np.array(self.sample_outputs(outputs)), np.array(self.answers)
         if given.shape != expected.shape or not np.isfinite(given).all():
             return float("inf")

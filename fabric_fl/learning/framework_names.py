@@ -44,19 +44,19 @@ def loss_name(loss: Any) -> str:
     if isinstance(loss, str):
         return _SHORT_NAMES.get(loss.lower(), loss)
     kind = type(loss)
-    if _package(loss) in _KERAS and getattr(loss, "__name__", "") in LOSSES:
+    if _top_level_package_name(loss) in _KERAS and getattr(loss, "__name__", "") in LOSSES:
         return str(loss.__name__)
-    if _package(kind) == "torch" and kind.__name__ in _TORCH_LOSSES:
-        _require_same(kind.__name__, _public(loss), _public(kind()))
+    if _top_level_package_name(kind) == "torch" and kind.__name__ in _TORCH_LOSSES:
+        _require_same_settings(kind.__name__, _torch_loss_settings(loss), _torch_loss_settings(kind()))
         return _TORCH_LOSSES[kind.__name__]
-    if _package(kind) in _KERAS and hasattr(loss, "get_config"):
+    if _top_level_package_name(kind) in _KERAS and hasattr(loss, "get_config"):
         given = loss.get_config()
         for name, (known, options) in LOSS_CLASSES.items():
             if known == kind.__name__ and options.get("from_logits", False) == given.get("from_logits", False):
                 usual = kind(**options).get_config()
                 if given["reduction"] == "sum_over_batch_size":  # which Keras 2 also calls "auto"
                     usual["reduction"] = given["reduction"]
-                _require_same(kind.__name__, given, usual)
+                _require_same_settings(kind.__name__, given, usual)
                 return name
     raise ModelError(
         f"a task cannot express the loss {getattr(loss, '__name__', kind.__name__)}, because it carries no code",
@@ -80,7 +80,7 @@ def optimizer_fields(optimizer: Any) -> dict[str, Any]:
         optimizer = optimizer()
     kind = type(optimizer)
     name = kind.__name__.strip("_").lower()
-    read = _READERS.get(_package(kind))
+    read = _READERS.get(_top_level_package_name(kind))
     if read is None or name not in DEFAULTS:
         raise ModelError(
             f"a task cannot express the optimizer {kind.__name__}",
@@ -91,45 +91,52 @@ def optimizer_fields(optimizer: Any) -> dict[str, Any]:
     if name == "sgd" and settings.get("momentum"):
         name = "sgdm"
     return {"optimizer": name} | {
-        setting: _decimal(settings[setting])
+        setting: _undo_float32_rounding(settings[setting])
         for setting in ("learning_rate", *DEFAULTS[name])
-        if _decimal(settings[setting]) != DEFAULTS[name].get(setting)
+        if _undo_float32_rounding(settings[setting]) != DEFAULTS[name].get(setting)
     }
 
 
 def metric_names(metrics: Iterable[Any]) -> tuple[list[str], list[str]]:
-    """Return a task's names for metrics, given as names or Keras objects, and the names of those that it lacks."""
+    """Translate metrics, given as names or Keras objects; return (names for the task, names it cannot express)."""
     known, unknown = [], []
     for metric in metrics:
         kind = type(metric)
         if isinstance(metric, str):
             known.append(_METRICS.get(metric, metric))
-        elif _package(kind) in _KERAS and kind.__name__ in _METRICS and not _differences(*_configs(metric)):
+        elif (
+            _top_level_package_name(kind) in _KERAS
+            and kind.__name__ in _METRICS
+            and not _differing_settings(*_given_and_default_config(metric))
+        ):
             known.append(_METRICS[kind.__name__])
         elif kind.__name__ not in _ADDED_BY_TFF:
             unknown.append(str(getattr(metric, "name", None) or getattr(metric, "__name__", kind.__name__)))
     return list(dict.fromkeys(known)), unknown
 
 
-def _of_tff(optimizer: Any, name: str) -> Mapping[str, Any]:
+def _tff_optimizer_settings(optimizer: Any, name: str) -> Mapping[str, Any]:
+    """Return a TensorFlow Federated optimizer's settings; raise ModelError if a task cannot express them."""
     state = optimizer.initialize(tensorflow().TensorSpec((), np.float32))
     settings: dict[str, Any] = dict(optimizer.get_hparams(state))
     name = "sgdm" if settings.get("momentum") else name
-    given = [(setting, repr(_number(settings[setting]))) for setting in DEFAULTS[name]]
-    rebuilt = make_optimizer(name, repr(_number(settings["learning_rate"])), given)
+    given = [(setting, repr(_constant_setting(settings[setting]))) for setting in DEFAULTS[name]]
+    rebuilt = make_optimizer(name, repr(_constant_setting(settings["learning_rate"])), given)
     if name != "sgd":  # which has a momentum of 0 or of None, and nothing else
-        _require_same(type(optimizer).__name__.strip("_"), vars(optimizer), vars(rebuilt))
+        _require_same_settings(type(optimizer).__name__.strip("_"), vars(optimizer), vars(rebuilt))
     return settings
 
 
-def _of_keras(optimizer: Any, name: str) -> Mapping[str, Any]:
+def _keras_optimizer_settings(optimizer: Any, name: str) -> Mapping[str, Any]:
+    """Return a Keras optimizer's settings; raise ModelError if a task cannot express them."""
     settings: dict[str, Any] = optimizer.get_config()
-    own = {setting: _number(settings[setting]) for setting in _expressed(name)}
-    _require_same(type(optimizer).__name__, settings, type(optimizer)(**own).get_config())
+    own = {setting: _constant_setting(settings[setting]) for setting in _supported_setting_names(name)}
+    _require_same_settings(type(optimizer).__name__, settings, type(optimizer)(**own).get_config())
     return settings
 
 
-def _of_torch(optimizer: Any, name: str) -> Mapping[str, Any]:
+def _torch_optimizer_settings(optimizer: Any, name: str) -> Mapping[str, Any]:
+    """Return a PyTorch optimizer's settings; raise ModelError if a task cannot express them."""
     from fabric_fl.learning.torch.trainer import make_optimizer as make_torch_optimizer
 
     if len(optimizer.param_groups) != 1:
@@ -141,21 +148,28 @@ def _of_torch(optimizer: Any, name: str) -> Mapping[str, Any]:
     (group,) = optimizer.param_groups
     beta_1, beta_2 = group.get("betas", (None, None))
     settings = {**group, "learning_rate": group["lr"], "epsilon": group.get("eps"), "beta_1": beta_1, "beta_2": beta_2}
-    given = [(setting, repr(settings[setting])) for setting in _expressed(name)[1:]]
+    given = [(setting, repr(settings[setting])) for setting in _supported_setting_names(name)[1:]]
     rebuilt = make_torch_optimizer("sgdm" if name == "sgd" else name, group["lr"], group["params"], given)
-    _require_same(type(optimizer).__name__, {**group, "params": None}, {**rebuilt.param_groups[0], "params": None})
+    _require_same_settings(
+        type(optimizer).__name__, {**group, "params": None}, {**rebuilt.param_groups[0], "params": None}
+    )
     return settings
 
 
-_READERS = {"tensorflow_federated": _of_tff, "torch": _of_torch, **dict.fromkeys(_KERAS, _of_keras)}
+_READERS = {
+    "tensorflow_federated": _tff_optimizer_settings,
+    "torch": _torch_optimizer_settings,
+    **dict.fromkeys(_KERAS, _keras_optimizer_settings),
+}
 
 
-def _expressed(name: str) -> tuple[str, ...]:
+def _supported_setting_names(name: str) -> tuple[str, ...]:
     """Return the settings that a task can give an optimizer class. The class SGD covers `sgd` and `sgdm`."""
     return ("learning_rate", *DEFAULTS["sgdm" if name == "sgd" else name])
 
 
-def _number(value: Any) -> float:
+def _constant_setting(value: Any) -> float:
+    """Return an optimizer's setting as a float; raise ModelError if it is a schedule instead of a number."""
     if isinstance(value, Real) or (is_from(value, "tensorflow") and not callable(value)):
         return float(value)
     raise ModelError(
@@ -165,28 +179,30 @@ def _number(value: Any) -> float:
     )
 
 
-def _decimal(value: Any) -> float:
+def _undo_float32_rounding(value: Any) -> float:
     """Return the number that was written: 0.1 for the 0.10000000149 that Keras keeps in float32."""
     number = float(value)
     return float(str(np.float32(number))) if float(np.float32(number)) == number else number
 
 
-def _package(thing: Any) -> str:
+def _top_level_package_name(thing: Any) -> str:
     return str(getattr(thing, "__module__", "")).partition(".")[0]
 
 
-def _public(module: Any) -> dict[str, Any]:
-    """Return the settings of a PyTorch loss, with a mark for each tensor that it has."""
+def _torch_loss_settings(module: Any) -> dict[str, Any]:
+    """Return the public attributes of a PyTorch loss, with the text "given" for each tensor such as `weight`."""
     tensors = {name: "given" for name, _ in module.named_buffers()}
     return {name: value for name, value in vars(module).items() if not name.startswith("_")} | tensors
 
 
-def _configs(metric: Any) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
+def _given_and_default_config(metric: Any) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
+    """Return a Keras metric's configuration and its class's default one, both ignoring `from_logits`."""
     # Keras approximates the AUC, and from_logits changes only that approximation.
     return {**metric.get_config(), "from_logits": None}, {**type(metric)().get_config(), "from_logits": None}
 
 
-def _differences(given: Mapping[str, Any], usual: Mapping[str, Any]) -> list[str]:
+def _differing_settings(given: Mapping[str, Any], usual: Mapping[str, Any]) -> list[str]:
+    """Return `name=value` for each setting that affects training and differs between `given` and `usual`."""
     return [
         f"{name.strip('_')}={value!r}"
         for name, value in given.items()
@@ -194,8 +210,9 @@ def _differences(given: Mapping[str, Any], usual: Mapping[str, Any]) -> list[str
     ]
 
 
-def _require_same(what: str, given: Mapping[str, Any], usual: Mapping[str, Any]) -> None:
-    if differences := _differences(given, usual):
+def _require_same_settings(what: str, given: Mapping[str, Any], usual: Mapping[str, Any]) -> None:
+    """Raise ModelError if a loss or optimizer has settings that differ from those which a task can express."""
+    if differences := _differing_settings(given, usual):
         raise ModelError(
             f"a task cannot express {what} with {', '.join(differences)}",
             code="FL-MODEL-OPTION",

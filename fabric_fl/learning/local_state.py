@@ -24,11 +24,11 @@ class LocalState:
         self._folder = folder
 
     def numbers(self) -> list[int]:
-        """Return the numbers for which tensors are stored, in ascending order."""
+        """Return the model numbers for which tensors are stored, in ascending order."""
         return sorted(int(path.stem) for path in self._folder.glob("[0-9]*.safetensors"))
 
     def newest(self, before: int | None = None) -> tuple[int, Tensors] | None:
-        """Return the newest number, or the newest before a given one, with its tensors; None if there is none.
+        """Return (model number, tensors) of the newest stored state, below `before` if given; None if there is none.
 
         Raises:
             LearningError: The file is damaged.
@@ -36,7 +36,7 @@ class LocalState:
         numbers = [number for number in self.numbers() if before is None or number < before]
         if not numbers:
             return None
-        path = self._path(numbers[-1])
+        path = self._state_file_path(numbers[-1])
         try:
             return numbers[-1], decode_model(path.read_bytes()).tensors
         except (OSError, BlobError) as error:
@@ -55,10 +55,10 @@ class LocalState:
         try:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             write_atomically(
-                self._path(number), encode(ModelBlob(tensors.astype(np.float32))), mode=PRIVATE, durable=True
+                self._state_file_path(number), encode(ModelBlob(tensors.astype(np.float32))), mode=PRIVATE, durable=True
             )
             for old in self.numbers()[:-_ROUNDS_KEPT]:
-                self._path(old).unlink()
+                self._state_file_path(old).unlink()
         except OSError as error:
             raise LearningError(
                 f"{self._folder} cannot be written: {error.strerror}",
@@ -66,5 +66,5 @@ class LocalState:
                 remedy="Free some space there, and start the job again. Nothing was sent.",
             ) from error
 
-    def _path(self, number: int) -> Path:
+    def _state_file_path(self, number: int) -> Path:
         return self._folder / f"{number:08d}.safetensors"

@@ -28,7 +28,7 @@ Flags = npt.NDArray[np.bool_]
 
 
 def check_metrics(loss: str, names: Iterable[str]) -> None:
-    """Refuse names that `measure` does not know for a model with this loss.
+    """Raise ModelError for a metric name that cannot be computed for a model with this loss.
 
     Raises:
         ModelError: There is such a name.
@@ -39,7 +39,7 @@ def check_metrics(loss: str, names: Iterable[str]) -> None:
             raise ModelError(
                 f"no metric {name!r} is known for the loss {loss}",
                 code="FL-MODEL-OPTION",
-                remedy=f"Choose among loss, {', '.join(_known(loss))}.{parts}",
+                remedy=f"Choose among loss, {', '.join(_metric_names_for_loss(loss))}.{parts}",
             )
 
 
@@ -58,11 +58,13 @@ def warn_of_logits(loss: str, outputs: Array) -> None:
 
 
 def is_known(loss: str, name: str) -> bool:
-    """Return whether `measure` knows a metric for a model with this loss."""
-    return name in ("loss", *_known(loss)) or ("crossentropy" in loss and _PER_CLASS_NAME.fullmatch(name) is not None)
+    """Return whether a metric of this name can be computed for a model with this loss."""
+    return name in ("loss", *_metric_names_for_loss(loss)) or (
+        "crossentropy" in loss and _PER_CLASS_NAME.fullmatch(name) is not None
+    )
 
 
-def _known(loss: str) -> tuple[str, ...]:
+def _metric_names_for_loss(loss: str) -> tuple[str, ...]:
     return ("accuracy", *_CLASS_METRICS) if "crossentropy" in loss else _REGRESSION_METRICS
 
 
@@ -143,6 +145,7 @@ class Classification:
         self.accuracy = float((self.true == self.chosen).mean())
 
     def overall(self, metric: _Metric) -> float | None:
+        """Return a metric for the whole classifier: that of class 1 if it is binary, else the macro average."""
         if self.classes == 2 and self.true.ndim == 1:
             return self.of(1, metric)
         known = [value for value in (self.of(number, metric) for number in range(self.classes)) if value is not None]
@@ -167,6 +170,7 @@ class Classification:
 
 
 def _auc(true: Flags, _chosen: Flags, certainty: Array) -> float | None:
+    """Return the area under the ROC curve for one class, from ranks; None if all or no examples belong to it."""
     of_class = int(np.count_nonzero(true))
     pairs = of_class * (len(true) - of_class)
     if not pairs:
@@ -177,14 +181,17 @@ def _auc(true: Flags, _chosen: Flags, certainty: Array) -> float | None:
 
 
 def _precision(true: Flags, chosen: Flags, _certainty: Array) -> float | None:
+    """Return the precision for one class; None if no example belongs to that class."""
     return float((true & chosen).sum() / max(1, int(chosen.sum()))) if true.any() else None
 
 
 def _recall(true: Flags, chosen: Flags, _certainty: Array) -> float | None:
+    """Return the recall for one class; None if no example belongs to that class."""
     return float((true & chosen).sum() / true.sum()) if true.any() else None
 
 
 def _f1(true: Flags, chosen: Flags, _certainty: Array) -> float | None:
+    """Return the F1 score for one class; None if no example belongs to that class."""
     return float(2 * (true & chosen).sum() / (true.sum() + chosen.sum())) if true.any() else None
 
 

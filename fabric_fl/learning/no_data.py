@@ -21,11 +21,11 @@ class NoData:
         raise no_data_error(task)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Refuse: there is nothing to train on."""
+        """Raise DataError, because the organisation has no data to train on."""
         raise no_data_error(task)
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Refuse: there is nothing to measure on. A validator then recomputes results, and scores nobody."""
+        """Raise DataError, because there are no held-out data. A validator then aggregates, but scores no updates."""
         raise no_data_error(task, "FL-DATA-HOLDOUT")
 
     def close(self) -> None:

@@ -31,13 +31,15 @@ _WIDTHS = "Give the widths from the features to the outputs, such as [30, 16, 1]
 
 
 def describe_mlp(layers: Sequence[int], loss: str = "binary_crossentropy", seed: int = 0) -> ModelDescription:
-    """Describe a network with these widths, inputs first, and draw its initial weights.
+    """Return the architecture and random initial weights of a multilayer perceptron with these layer widths.
+
+    The widths begin with the number of inputs.
 
     Raises:
         ModelError: The widths or the loss are not valid.
     """
     architecture = json.dumps({"layers": list(layers)}, separators=(",", ":"))
-    widths = _widths(architecture, loss)
+    widths = _parse_layer_widths(architecture, loss)
     generator = np.random.default_rng(seed)
     named: list[tuple[str, npt.NDArray[Any]]] = []
     for index, (inputs, outputs) in enumerate(pairwise(widths)):
@@ -83,7 +85,7 @@ class NumpyTrainer(BaseTrainer):
         require_max_examples(len(self._data), task.max_examples)
         for examples in (self._data, self._holdout):
             if examples is not None:
-                _require_compatible(task, model, examples)
+                _require_examples_fit_model(task, model, examples)
         require_weighted_classes(self._class_weight, task.loss, model.tensors.shapes[-1][0])
         require_sgd(task)
 
@@ -94,16 +96,20 @@ class NumpyTrainer(BaseTrainer):
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Train for the task's epochs; the same arguments give the same bits, unless the task asks for noise."""
         self.check(task, model)
-        initial = _float64(model)
+        initial = _weights_as_float64(model)
         with np.errstate(all="ignore"):  # what overflows is found below
-            weights = self._trained(initial, task, seed) if task.privacy is None else self._with_noise(initial, task)
+            weights = (
+                self._train_with_sgd(initial, task, seed)
+                if task.privacy is None
+                else self._train_with_dp_sgd(initial, task)
+            )
         if not all(np.isfinite(array).all() for array in weights):
             raise TrainingError("training diverged: the weights are not finite any more")
         delta = dict(zip(model.tensors.names, (a - b for a, b in zip(initial, weights, strict=True)), strict=True))
         return TrainResult(Tensors(delta), len(self._data), _measure(weights, self._data, task.loss, task.metrics))
 
-    def _trained(self, weights: Weights, task: TrainingTask, seed: int) -> Weights:
-        """Return the weights after the task's epochs."""
+    def _train_with_sgd(self, weights: Weights, task: TrainingTask, seed: int) -> Weights:
+        """Return the weights after the task's epochs of mini-batch SGD, with FedProx's or SCAFFOLD's term if any."""
         first = weights
         correction: list[Any] = [0.0] * len(first) if task.correction is None else task.correction.arrays()
 
@@ -123,7 +129,7 @@ class NumpyTrainer(BaseTrainer):
             )
         return weights
 
-    def _with_noise(self, weights: Weights, task: TrainingTask) -> Weights:
+    def _train_with_dp_sgd(self, weights: Weights, task: TrainingTask) -> Weights:
         """Return the weights after the task's epochs of DP-SGD."""
         assert task.privacy is not None
         noise = DPSGD.of(task.privacy)
@@ -150,11 +156,11 @@ class NumpyTrainer(BaseTrainer):
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
         """Return the loss, the accuracy if there are classes, and the task's metrics on the holdout."""
-        return _measure(_float64(model), self._fitting_holdout(task, model), task.loss, task.metrics)
+        return _measure(_weights_as_float64(model), self._checked_holdout(task, model), task.loss, task.metrics)
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
         """Gradient of the holdout's mean loss by each weight of a model, float64."""
-        holdout, weights = self._fitting_holdout(task, model), _float64(model)
+        holdout, weights = self._checked_holdout(task, model), _weights_as_float64(model)
         total: Weights = []
         with np.errstate(all="ignore"):
             for x, y in holdout.parts():
@@ -166,42 +172,46 @@ class NumpyTrainer(BaseTrainer):
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[npt.NDArray[Any], npt.NDArray[Any]]:
         """Return a model's prediction for each held-out example, and the labels."""
-        holdout = self._fitting_holdout(task, model)
+        holdout = self._checked_holdout(task, model)
         return np.concatenate([probabilities(task, model, x) for x, _ in holdout.parts()]), np.asarray(holdout.y)
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
-        """Count the examples that `evaluate` measures on."""
-        return len(self._fitting_holdout(task, model))
+        """Return the number of held-out examples on which `evaluate` measures a model."""
+        return len(self._checked_holdout(task, model))
 
-    def _fitting_holdout(self, task: TrainingTask, model: ModelBlob) -> Examples:
+    def _checked_holdout(self, task: TrainingTask, model: ModelBlob) -> Examples:
+        """Return the held-out examples, after checking that their shapes and labels fit the model."""
         self._read(task)
         holdout: Examples = self._held_out()
-        _require_compatible(task, model, holdout)
+        _require_examples_fit_model(task, model, holdout)
         return holdout
 
     def close(self) -> None:
         """Do nothing: this trainer holds no resources."""
 
     def _to_train_on(self, data: Any) -> Examples:
+        """Convert the training data to `Examples`, with the class weights applied."""
         examples = Examples.of(data)
         return examples.weighted(self._class_weight) if self._class_weight else examples
 
     def _to_score_on(self, data: Any) -> Examples:
+        """Convert the held-out data to `Examples`, rejecting sample weights."""
         return Examples.held_out(data)
 
 
-def _float64(model: ModelBlob) -> Weights:
+def _weights_as_float64(model: ModelBlob) -> Weights:
     return [array.astype(np.float64) for array in model.tensors.arrays()]
 
 
 def probabilities(task: TrainingTask, model: ModelBlob, x: npt.NDArray[Any]) -> Float64:
     """Return the network's outputs for features `[n, inputs]`: numbers, or probabilities of classes."""
-    _widths(task.architecture, task.loss)
-    output = network.forward(_float64(model), np.asarray(x, np.float64))[-1]
+    _parse_layer_widths(task.architecture, task.loss)
+    output = network.forward(_weights_as_float64(model), np.asarray(x, np.float64))[-1]
     return output if task.loss == "mean_squared_error" else network.probabilities_of(output, task.loss)
 
 
-def _widths(architecture: str, loss: str) -> list[int]:
+def _parse_layer_widths(architecture: str, loss: str) -> list[int]:
+    """Return the layer widths in an MLP's architecture JSON; raise ModelError if they or the loss are invalid."""
     try:
         fields = json.loads(architecture)
         widths = fields["layers"]
@@ -233,7 +243,7 @@ def widths_of(task: TrainingTask, model: ModelBlob) -> list[int]:
         ModelError: The model is not an MLP, or its weights do not match the architecture.
     """
     require_kind(task, KIND)
-    widths = _widths(task.architecture, task.loss)
+    widths = _parse_layer_widths(task.architecture, task.loss)
     shapes = [shape for pair in pairwise(widths) for shape in (pair, pair[1:])]
     if list(model.tensors.shapes) != shapes:
         raise ModelError("the weights do not have the shapes of the architecture's layers", code="FL-MODEL-SHAPE")
@@ -251,7 +261,7 @@ def require_sgd(task: TrainingTask) -> None:
         raise ModelError(message, code="FL-MODEL-OPTION")
 
 
-def _require_compatible(task: TrainingTask, model: ModelBlob, examples: Examples) -> None:
+def _require_examples_fit_model(task: TrainingTask, model: ModelBlob, examples: Examples) -> None:
     widths = widths_of(task, model)
     examples.require_features((widths[0],))
     if task.loss == "mean_squared_error":

@@ -16,15 +16,15 @@ Or keep your own training code, which works with any model, loss and optimizer (
 
 @contextmanager
 def offering_own_code() -> Iterator[None]:
-    """End the remedy of a `ModelError` from this block with `OWN_CODE_HINT`, and that of an error that reports one."""
+    """Append a hint about training with one's own code to any error from the block that a `ModelError` caused."""
     try:
         yield
     except FabricFLError as error:
-        if _is_about_model(error) and not error.remedy.endswith(OWN_CODE_HINT):
+        if _is_caused_by_model_error(error) and not error.remedy.endswith(OWN_CODE_HINT):
             error.remedy = f"{error.remedy}\n{OWN_CODE_HINT}"
             error.add_note(OWN_CODE_HINT)
         raise
 
 
-def _is_about_model(error: BaseException | None) -> bool:
-    return error is not None and (isinstance(error, ModelError) or _is_about_model(error.__context__))
+def _is_caused_by_model_error(error: BaseException | None) -> bool:
+    return error is not None and (isinstance(error, ModelError) or _is_caused_by_model_error(error.__context__))

@@ -47,21 +47,24 @@ def own_names(names: Iterable[str], patterns: Sequence[str]) -> list[str]:
 
 
 def with_own_layers(task: Task, model: ModelBlob, private: Path) -> ModelBlob:
-    """Return a model with an organisation's newest own layers; the model itself if it has none in this task."""
-    return model if task.own is None else _with_stored_layers(model, task.own, _state(task, private).newest())
+    """Return a model with the organisation's newest personalised layers inserted; unchanged if it has none."""
+    return model if task.own is None else _with_stored_layers(model, task.own, _own_layer_store(task, private).newest())
 
 
 def tasks_with_own_layers(private: Path) -> list[str]:
-    """Return the IDs of the tasks in which an organisation has own layers."""
+    """Return the IDs of the tasks for which the private folder holds personalised layers."""
     return sorted({path.parents[1].name for path in private.glob("*/own/*.safetensors")})
 
 
 def inherit_own_layers(task: Task, initial: ModelBlob, earlier: Task, number: int, private: Path) -> None:
-    """Let a task begin with the own layers that belong to an earlier task's model, or else with its newest ones."""
-    state = _state(earlier, private)
+    """Initialise a task's personalised layers from those stored for model `number` of an earlier task.
+
+    If none are stored for that model or one before it, the earlier task's newest ones are used.
+    """
+    state = _own_layer_store(earlier, private)
     start = _with_stored_layers(initial, earlier.own or (), state.newest(before=number + 1) or state.newest())
     own = own_names(initial.tensors.names, task.own or ())
-    _state(task, private).save(0, Tensors.in_order((name, start.tensors[name]) for name in own))
+    _own_layer_store(task, private).save(0, Tensors.in_order((name, start.tensors[name]) for name in own))
 
 
 class OwnLayers:
@@ -74,7 +77,7 @@ class OwnLayers:
     """
 
     def __init__(self, trainer: Trainer, task: Task, private: Path) -> None:
-        self._trainer, self._patterns, self._state = trainer, task.own or (), _state(task, private)
+        self._trainer, self._patterns, self._state = trainer, task.own or (), _own_layer_store(task, private)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Train all layers, store the personalisation layers, and return the update with zeros in their place."""
@@ -83,29 +86,35 @@ class OwnLayers:
         own = own_names(model.tensors.names, self._patterns)
         last = ((name, np.subtract(start.tensors[name], result.delta[name])) for name in own)
         self._state.save(task.round, Tensors.in_order(last))
-        return replace(result, delta=self._shared(result.delta))
+        return replace(result, delta=self._zero_own_layers(result.delta))
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._trainer, name)
         if name == "holdout_gradient":
-            return lambda task, model: self._shared(
-                validate_gradient(self._trainer, self._on(method, task, model), model.tensors)
+            return lambda task, model: self._zero_own_layers(
+                validate_gradient(self._trainer, self._call_with_own_layers(method, task, model), model.tensors)
             )
-        return partial(self._on, method) if name in _MEASURING else method
+        return partial(self._call_with_own_layers, method) if name in _MEASURING else method
 
-    def _on(self, method: Callable[[TrainingTask, ModelBlob], Any], task: TrainingTask, model: ModelBlob) -> Any:
+    def _call_with_own_layers(
+        self, method: Callable[[TrainingTask, ModelBlob], Any], task: TrainingTask, model: ModelBlob
+    ) -> Any:
+        """Call a trainer's method on the model with the organisation's newest personalised layers inserted."""
         return method(task, _with_stored_layers(model, self._patterns, self._state.newest()))
 
-    def _shared(self, tensors: Tensors) -> Tensors:
+    def _zero_own_layers(self, tensors: Tensors) -> Tensors:
+        """Return the tensors with zeros in place of the personalised layers, which are never sent."""
         own = own_names(tensors.names, self._patterns)
         return Tensors({name: np.zeros_like(array) if name in own else array for name, array in tensors.items()})
 
 
-def _state(task: Task, private: Path) -> LocalState:
+def _own_layer_store(task: Task, private: Path) -> LocalState:
+    """Return the store, in the private folder, of the organisation's personalised layers for a task."""
     return LocalState(private / task.id / "own")
 
 
 def _with_stored_layers(model: ModelBlob, patterns: Sequence[str], stored: tuple[int, Tensors] | None) -> ModelBlob:
+    """Return the model with stored personalised layers in place of the tensors whose names match `patterns`."""
     if stored is None:
         return model
     own = dict(zip(own_names(model.tensors.names, patterns), stored[1].arrays(), strict=True))

@@ -134,7 +134,7 @@ class Kind:
     answers = is_analysis  # Released programs use this name.
 
     def fixed(self, trainers: int) -> dict[str, Any]:
-        """Return the fields that the kind fixes in a task of so many trainers."""
+        """Return the task settings that this kind of model prescribes, given the number of trainers."""
         return {**({"k": trainers, "min_updates": trainers} if self.everybody else {}), **self.task}
 
 
@@ -337,7 +337,7 @@ def _added_kind(name: str, made: Any) -> Kind | None:
 
 
 def require_kind(name: str, architecture: str = "") -> None:
-    """Refuse a kind that another package adds, unless it is installed here and can be used.
+    """Raise an error if a kind of model comes from a plugin package that is missing or unusable here.
 
     Args:
         name: The kind of a task's model.
@@ -363,7 +363,7 @@ def import_object(text: str) -> Any:
 
 
 def part_of(kind: str, part: str, architecture: str = "") -> Any:
-    """Import the code that an attribute of a kind names, such as its `outputs`.
+    """Import and return the function that a model kind's registry entry names under `part`, such as `outputs`.
 
     Args:
         kind: Name of the model's kind.
@@ -406,7 +406,10 @@ def require_loss(kind: str, loss: str) -> None:
 
 
 def _require_one_of(text: str, name: str, begins: str, everywhere: bool = False) -> None:
-    """Reject a name that is not in the list that `text` names. Unless `everywhere`, suggest kinds that support it."""
+    """Raise ModelError if an optimizer or loss name is not in the list that `text` names as `module:name`.
+
+    Unless `everywhere` is set, the error suggests other kinds of model that support the name.
+    """
     known: tuple[str, ...] = import_object(text) if text else (name,)
     if name in known:
         return
@@ -500,5 +503,6 @@ def export_of(kind: str, form: str) -> Export:
 
 
 def _missing_part_error(kind: str, part: str) -> ModelError:
+    """Return the error for a kind of model that lacks a capability, such as a trainer or predictions."""
     what, remedy = _OWN_CODE if part == "trainers" and kind_of(kind).own_code else _MISSING[part]
     return ModelError(f"the task's model is of the kind {kind!r}: {what}", code="FL-MODEL-KIND", remedy=remedy)

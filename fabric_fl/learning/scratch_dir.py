@@ -36,7 +36,7 @@ class TrainingFolder:
                 lock(self._lock, wait=False)
 
     def remove(self) -> None:
-        """Remove it with all that it holds."""
+        """Delete the scratch folder with all its files, and release its lock."""
         shutil.rmtree(self.path, ignore_errors=True)
         if self._lock is not None:
             self._lock.close()

@@ -25,7 +25,7 @@ _ROUNDING = 4 * np.finfo(np.float32).eps
 
 
 def require_same_steps(what: str, names: Sequence[str], start: Sequence[Array], own: Step, rebuilt: Step) -> None:
-    """Reject a description with which training gives other weights than with the user's own objects.
+    """Raise ModelError if training with the user's objects and with the task's rebuilt ones gives other weights.
 
     Args:
         what: `MODEL` or `OPTIMIZER`, for the message.
@@ -38,9 +38,9 @@ def require_same_steps(what: str, names: Sequence[str], start: Sequence[Array], 
         ModelError: It names the weights that differ (FL-MODEL-OPTION).
     """
     expected = own(start)
-    differing = _differing(names, start, expected, rebuilt(start))
+    differing = _differing_weight_names(names, start, expected, rebuilt(start))
     # A model with its own random generator differs even from itself, which does not show that anything was lost.
-    if differing and not _differing(names, start, expected, own(start)):
+    if differing and not _differing_weight_names(names, start, expected, own(start)):
         more = f" and {len(differing) - _MAX_NAMES_SHOWN} more" if len(differing) > _MAX_NAMES_SHOWN else ""
         raise ModelError(
             f"{what} has something that this task would lose: a training step with your objects gives other weights "
@@ -50,22 +50,22 @@ def require_same_steps(what: str, names: Sequence[str], start: Sequence[Array], 
         )
 
 
-def _differing(
+def _differing_weight_names(
     names: Sequence[str], start: Sequence[Array], expected: Sequence[Array], actual: Sequence[Array]
 ) -> list[str]:
     """Return the names of the weights in which two steps from the same start differ by more than rounding."""
     with np.errstate(all="ignore"):  # Enlarged weights may overflow; what is not finite is not compared.
-        moves = [_largest(abs(after - before)) for after, before in zip(expected, start, strict=True)]
+        moves = [_largest_finite_or_zero(abs(after - before)) for after, before in zip(expected, start, strict=True)]
         # A gradient that is 0 in theory is rounding noise, which is small only beside the other gradients.
         return [
             name
             for name, before, mine, theirs, move in zip(names, start, expected, actual, moves, strict=True)
-            if _largest(abs(mine - theirs) - _ROUNDING * abs(before)) > 1e-3 * move + 1e-5 * max(moves)
+            if _largest_finite_or_zero(abs(mine - theirs) - _ROUNDING * abs(before)) > 1e-3 * move + 1e-5 * max(moves)
         ]
 
 
 def enlarged(weights: Sequence[Array], factor: float) -> list[Array]:
-    """Return weights near the given ones, of which none is 0, multiplied by a factor."""
+    """Return test weights: the given ones with a little fixed noise, to avoid zeros, multiplied by `factor`."""
     return [np.asarray(factor * (array + fixed_numbers(array.shape, n) / 20)) for n, array in enumerate(weights)]
 
 
@@ -75,7 +75,10 @@ def synthetic_gradient(shape: Sequence[int], step: int, factor: float) -> Array:
 
 
 def synthetic_labels(loss: str, shape: Sequence[int], class_axis: int) -> Array:
-    """Return labels that a loss takes beside outputs of a shape. Numbers reach beyond the limit of Huber's loss."""
+    """Return made-up labels in the format that the named loss expects for outputs of the given shape.
+
+    Regression targets are large enough to reach the linear part of Huber's loss.
+    """
     numbers = fixed_numbers(tuple(shape), 3)
     if loss.startswith("sparse_"):
         return np.asarray(numbers.argmax(class_axis))
@@ -84,6 +87,6 @@ def synthetic_labels(loss: str, shape: Sequence[int], class_axis: int) -> Array:
     return np.asarray(numbers > 0 if loss.startswith("binary_") else 5 * numbers, np.float32)
 
 
-def _largest(values: Array) -> float:
+def _largest_finite_or_zero(values: Array) -> float:
     """Return the largest finite value, or 0 if that is larger."""
     return float(np.max(values, initial=0, where=np.isfinite(values)))

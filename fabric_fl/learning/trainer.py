@@ -88,12 +88,12 @@ class TrainingTask:
 
     @property
     def setup(self) -> Self:
-        """The task without what changes from round to round: what a trainer compiles for."""
+        """These settings without the learning rate and SCAFFOLD correction, as a cache key for compiled models."""
         return replace(self, learning_rate="", correction=None)
 
     @classmethod
     def from_spec(cls, task: Task) -> Self:
-        """Take the part of a task's record that training needs."""
+        """Extract the settings that a trainer needs from a task's record on the ledger."""
         return cls(
             kind=task.model.kind,
             architecture=task.model.architecture,
@@ -203,13 +203,13 @@ class OptionalMethods(Protocol):
         """
 
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
-        """Return the number of the organisation's table: it rises by one with ten new patients.
+        """Return the version number of the organisation's table, which rises by one when ten patients are new.
 
         `tables` has the numbers with which the organisation has joined other tasks. Without this method it is 1.
         """
 
     def answers_at_once(self, task: TrainingTask, model: ModelBlob, seed: int | None = None) -> bool:
-        """Return whether `train` would return at once; without a seed, whether `check` and `num_examples` would.
+        """Return whether `train` can return without waiting; with no seed, whether `check` and `num_examples` can.
 
         If not, start their work in the background; this method is called again. Without this method the organisation
         does nothing else while it trains.
@@ -255,10 +255,10 @@ class OptionalMethods(Protocol):
         """
 
     def keep_in(self, private: Path) -> None:
-        """Write files of training below this folder from now on, and remove there what killed processes have left."""
+        """Use this private folder for temporary training files, and delete those that killed processes left there."""
 
     def hold_out_as_before(self, memory: HoldoutMemory) -> None:
-        """Choose a share of the data with the organisation's memory of the equal records that it has held out."""
+        """Split off the held-out fraction so that duplicate records which `memory` lists as held out stay so."""
 
     def stay_in_process(self) -> None:
         """Train without starting other processes from now on, which may change the last bits.
@@ -272,7 +272,7 @@ class GradientTrainer(Protocol):
     """A trainer with the optional method `holdout_gradient`."""
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
-        """See `OptionalMethods`."""
+        """Return the gradient of the mean held-out loss with respect to each of the model's weights."""
 
 
 @runtime_checkable
@@ -280,7 +280,7 @@ class CountingTrainer(Protocol):
     """A trainer with the optional method `holdout_examples`."""
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
-        """See `OptionalMethods`."""
+        """Return the number of held-out examples on which `evaluate` measures a model."""
 
 
 @dataclass(frozen=True)
@@ -331,7 +331,7 @@ def make_update(
     bound: int,
     rule: Mapping[str, str | int] = MappingProxyType({"rule": "none"}),
 ) -> UpdateBlob:
-    """Quantise a result, clip it to the task's norm bound if there is one, and add the update's header.
+    """Quantise a training result, clip it to the task's norm bound if any, and return it as an update blob.
 
     Raises:
         NotFiniteError: It holds NaN or infinity.

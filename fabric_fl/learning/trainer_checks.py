@@ -34,7 +34,7 @@ def train_and_validate(trainer: Trainer, task: TrainingTask, model: ModelBlob, s
         DataError: It has trained on more examples than the task allows.
         LearningError: What the trainer itself refuses.
     """
-    method = _method(trainer, "train")
+    method = _method_label(trainer, "train")
     result: Any = trainer.train(task, model, seed)
     if not hasattr(result, "delta") or not hasattr(result, "num_examples"):
         raise TrainerError(f"{method} returned {_short_repr(result)}; {_RESULT}")
@@ -60,7 +60,7 @@ def require_change(trainer: Trainer, task: TrainingTask, result: TrainResult) ->
     """
     if any(array.any() for array in result.delta.arrays()):
         return
-    message = f"{_method(trainer, 'train')} has changed no weight in round {task.round}"
+    message = f"{_method_label(trainer, 'train')} has changed no weight in round {task.round}"
     if task.round > 1:
         logger.warning("%s: the update only slows the common model down", message)
         return
@@ -72,7 +72,7 @@ def require_change(trainer: Trainer, task: TrainingTask, result: TrainResult) ->
 
 
 def require_count(count: Any, prefix: str) -> int:
-    """Return a number of examples.
+    """Return a trainer's reported number of examples as an int, after checking that it is at least 1.
 
     Raises:
         TrainerError: It is not a number, or below 1. The message begins with `prefix`.
@@ -98,13 +98,13 @@ class Metrics(dict[str, float]):
 
 
 def evaluate_and_validate(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Metrics:
-    """Measure a model on the holdout, for others to read.
+    """Call a trainer's `evaluate` on a model, and return the metrics after checking that they are valid numbers.
 
     Raises:
         TrainerError: The trainer returned something else than numbers by name.
         LearningError: What the trainer itself refuses.
     """
-    method = _method(trainer, "evaluate")
+    method = _method_label(trainer, "evaluate")
     metrics: Any = trainer.evaluate(task, model)
     if not hasattr(metrics, "items"):
         raise TrainerError(f"{method} returned {_short_repr(metrics)}; {_METRICS}")
@@ -134,7 +134,7 @@ def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob
     """
     if type(trainer).__module__.startswith("fabric_fl."):
         return
-    method = _method(trainer, "evaluate")
+    method = _method_label(trainer, "evaluate")
     if not hasattr(trainer, "evaluate"):
         raise TrainerError(f"there is no {method}(task, model), with which this organisation validates; {_METRICS}")
     try:
@@ -163,7 +163,7 @@ def validate_gradient(trainer: Trainer, gradient: Any, weights: Tensors) -> Tens
     Raises:
         TrainerError: These are not numbers for each weight.
     """
-    method = _method(trainer, "holdout_gradient")
+    method = _method_label(trainer, "holdout_gradient")
     if isinstance(gradient, Tensors) and gradient.size == weights.size:
         return gradient
     if gradient is None:
@@ -177,7 +177,7 @@ def validate_predictions(trainer: Trainer, answers: Any) -> tuple[Array, Array]:
     Raises:
         TrainerError: These are not answers and labels of as many examples.
     """
-    prefix = f"{_method(trainer, 'holdout_answers')} returned"
+    prefix = f"{_method_label(trainer, 'holdout_answers')} returned"
     wanted = "it must return the model's prediction for each held-out example, and the labels"
     if not isinstance(answers, tuple | list) or len(answers) != 2:
         raise TrainerError(f"{prefix} {_short_repr(answers)}; {wanted}")
@@ -187,7 +187,8 @@ def validate_predictions(trainer: Trainer, answers: Any) -> tuple[Array, Array]:
     return predictions, labels
 
 
-def _method(trainer: Trainer, name: str) -> str:
+def _method_label(trainer: Trainer, name: str) -> str:
+    """Return the name of a trainer's method as error messages show it, such as `NumpyTrainer.train`."""
     if isinstance(organisation := getattr(trainer, "own_code_of", None), str):
         return f"`{'fit' if name == 'train' else name}` of {organisation}"
     return f"{type(trainer).__name__}.{name}"
@@ -202,6 +203,6 @@ def _is_number(value: Any) -> bool:
 
 
 def _short_repr(value: Any) -> str:
-    """Return a short value as it is, and the type of any other."""
+    """Return a value's `repr` if it is short and on one line, and otherwise "a" and the name of its type."""
     text = repr(value)
     return text if len(text) <= 30 and "\n" not in text else f"a {type(value).__name__}"

@@ -1,1 +1,1 @@
-"""The calls of a training job that `Participant` offers, and a network for trying them on one computer."""
+"""The Python SDK: the code behind `Participant`'s methods, and `LocalNetwork` for trials on one computer."""

@@ -1,4 +1,4 @@
-"""Distribute the options of `LocalNetwork.train`, which are single values or dicts by organisation."""
+"""Split the options of `LocalNetwork.train` by organisation: each is one value for all, or a dict by name."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def options_by_organisation(
         named = _by_name(option, value, name_of)
         is_shared = named is None or len({id(item) for item in named.values()}) < len(named)
         if named is None:
-            named = dict.fromkeys((*trainers, *others), _for_all(option, value, trainers))
+            named = dict.fromkeys((*trainers, *others), _shared_option_value(option, value, trainers))
         elif missing := [name for name in trainers if name not in named]:
             raise OptionError(
                 f"`{option}` is given by organisation, but not for {listed(missing)}",
@@ -40,7 +40,7 @@ def options_by_organisation(
             )
         for name, item in named.items():
             if item is not None:
-                own.setdefault(name, {})[option] = _copied(item) if option == "model" and is_shared else item
+                own.setdefault(name, {})[option] = _copy_user_model(item) if option == "model" and is_shared else item
     return own
 
 
@@ -66,7 +66,8 @@ def _by_name(option: str, value: Any, name_of: Callable[[str], str]) -> dict[str
     return {str(names[key]): item for key, item in value.items()}
 
 
-def _for_all(option: str, value: Any, trainers: Sequence[str]) -> Any:
+def _shared_option_value(option: str, value: Any, trainers: Sequence[str]) -> Any:
+    """Return an option's value for use by all trainers: reject a shared `client`, and wrap a shared `fit` to warn."""
     if value is None or len(trainers) < 2:
         return value
     if option == "client":
@@ -98,7 +99,7 @@ def _warning_of_equal_data(fit: Callable[[Any, Any], object]) -> Callable[[Any, 
     return checked
 
 
-def _copied(model: Any) -> Any:
+def _copy_user_model(model: Any) -> Any:
     from fabric_fl.learning.own_code.models import copy_of
 
     return copy_of(model)

@@ -22,7 +22,10 @@ from hlf.profile import ConnectionProfile
 
 
 def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStack) -> dict[str, Any]:
-    """Return the arguments of `Participant` that come from an organisation's folder; `resources` gets the gateway."""
+    """Connect to an organisation's peer and blob stores, and return the keyword arguments for `Participant`.
+
+    The gateway connection is added to `resources`, which closes it.
+    """
     settings = profile.participant
     gateway = resources.enter_context(connect_gateway(profile))
     query = partial(query_peer, profile.peer, profile.identity, settings.channel, "qscc")

@@ -50,7 +50,7 @@ class Creator:
         self.modules: dict[str, Any] = {}
 
     def create(self, task: str, model: Any, fields: Mapping[str, Any], *, accept: Accept) -> Task:
-        """Create a task, as `Participant.create_task` describes it."""
+        """Create a task on the ledger from a model and settings, and return its record."""
         existing = self._ledger.find_task(task)
         trainers = self._default_trainers(model) if existing is None else existing.trainers
         given = {**fields, "id": task, "trainers": fields.get("trainers") or trainers}
@@ -85,7 +85,7 @@ class Creator:
 
     def _default_trainers(self, model: Any) -> tuple[str, ...]:
         """Return all organisations that can train; in a task that continues another, those of that task."""
-        able, source = self._registered(), model.get("from") if isinstance(model, Mapping) else None
+        able, source = self._active_trainers(), model.get("from") if isinstance(model, Mapping) else None
         earlier = next((task for task in self._ledger.tasks() if task.id == source), None) if source else None
         return tuple(msp_id for msp_id in (earlier.trainers if earlier else ()) if msp_id in able) or able
 
@@ -96,7 +96,7 @@ class Creator:
         is_own = existing.sponsor == self._msp_id
         return is_own and model["initial"] != existing.model.initial and is_same_task(same, existing)
 
-    def _registered(self) -> tuple[str, ...]:
+    def _active_trainers(self) -> tuple[str, ...]:
         """Return the MSP IDs of the organisations that can train."""
         members = self._ledger.participants()
         able = [member.msp_id for member in members if member.status == ACTIVE and "trainer" in member.roles]
@@ -143,6 +143,6 @@ class Creator:
 
 
 def _could_be_own_code(model: Any, fields: Mapping[str, Any]) -> bool:
-    """Return whether `weights_of` is another way to the task: it has a model object, and needs no noise."""
+    """Return whether to suggest training with the user's own code: a model object is given, and no privacy noise."""
     is_already = isinstance(model, ModelDescription) and bool(kind_of(model.kind).own_code)
     return not (model is None or isinstance(model, Mapping) or is_already or fields.get("privacy"))

@@ -25,11 +25,12 @@ def declare(
     delta: float | None,
     reading: ReadingOptions | None,
 ) -> Declaration:
-    """Implement `Participant.declare` for one organisation."""
+    """Declare on the ledger that an organisation's data may be used for a purpose; optionally set a privacy budget."""
     if epsilon is None and delta is not None:
         raise OptionError("delta has no effect without epsilon", remedy="Add for example epsilon=3.")
     limits = [
-        None if value is None else _decimal(name, value) for name, value in (("epsilon", epsilon), ("delta", delta))
+        None if value is None else _positive_decimal_text(name, value)
+        for name, value in (("epsilon", epsilon), ("delta", delta))
     ]
     ledger, msp_id = member.ledger, member.msp_id
     if isinstance(data, str | os.PathLike):
@@ -42,7 +43,8 @@ def declare(
     return declared
 
 
-def _decimal(name: str, value: object) -> str:
+def _positive_decimal_text(name: str, value: object) -> str:
+    """Return epsilon or delta as decimal text without an exponent; raise OptionError unless it is above 0."""
     if isinstance(value, bool) or not isinstance(value, Real) or not 0 < float(value) < np.inf:
         raise OptionError(f"{name} is {value!r}", remedy="Give a number above 0, such as epsilon=3 or delta=1e-5.")
     return np.format_float_positional(float(value), trim="-")

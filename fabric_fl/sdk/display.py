@@ -17,6 +17,7 @@ class PrintableTable(ABC):
         """Return the headings and the rows."""
 
     def _notes(self) -> Sequence[str]:
+        """Return the sentences to print below the table."""
         return [self.note] if self.note else []
 
     def __repr__(self) -> str:
@@ -24,6 +25,7 @@ class PrintableTable(ABC):
         return "\n".join((*aligned(headings, rows), *self._notes()))
 
     def _repr_html_(self) -> str:
+        """Return the table and its notes as HTML, which Jupyter displays."""
         headings, rows = self._cells()
         lines = ["".join(f"<th>{html.escape(heading)}</th>" for heading in headings)]
         lines += ["".join(f"<td>{html.escape(cell)}</td>" for cell in row) for row in rows]

@@ -1,4 +1,4 @@
-"""Errors of the calls of a training job."""
+"""The error that the SDK raises for an unknown organisation name."""
 
 from fabric_fl.errors import FabricFLError
 

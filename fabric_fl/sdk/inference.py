@@ -14,7 +14,10 @@ from fabric_fl.models import CommittedModel
 
 
 def predictions(model: CommittedModel, record: Any, trainer: Trainer, module: Callable[[], Any]) -> Any:
-    """Return what `Participant.predict` returns. `module` builds the model in its own library."""
+    """Predict with a committed model for one record, a table or feature arrays, as `Participant.predict` does.
+
+    `module` builds the model in its own library.
+    """
     task, table = TrainingTask.from_spec(model.task), abilities(trainer).table
     if kind_of(task.kind).own_code:
         raise ModelError(
@@ -33,14 +36,14 @@ def predictions(model: CommittedModel, record: Any, trainer: Trainer, module: Ca
 
 
 def best_action(model: CommittedModel, state: Any) -> int:
-    """Return the number of the best action in a state."""
+    """Return the index of the action that a reinforcement learning model rates best in the given state."""
     from fabric_fl.tabular.offline_rl.policy import decide
 
     return decide(TrainingTask.from_spec(model.task), model.weights, state)
 
 
 def table_of(model: CommittedModel) -> Any:
-    """Return the table of an analysis as a DataFrame."""
+    """Return the statistical results of an analysis, such as regression coefficients, as a DataFrame."""
     about = model.task.model
     results = part_of(about.kind, "results", about.architecture)
     return results(TrainingTask.from_spec(model.task), model.weights).frame()

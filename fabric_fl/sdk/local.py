@@ -84,14 +84,14 @@ def local_network(
     Raises:
         NetworkError: The arguments are not valid, or the network does not start.
     """
-    _require_names(names)
+    _require_distinct_names(names)
     if not isinstance(tokens, int) or tokens < 0:
         raise NetworkError(f"tokens is {tokens!r}", remedy="Give a whole number, 0 or more.")
     with ExitStack() as resources:
-        profiles = resources.enter_context(_running(len(names), engine, directory))
+        profiles = resources.enter_context(_running_network(len(names), engine, directory))
         notify = _Notices()
         members = [resources.enter_context(Participant.connect(profile, on_wait=notify)) for profile in profiles]
-        _register(members, names)
+        _register_organisations(members, names)
         for me in members[: len(members) // 2 + 1] if tokens else ():
             me.ledger.issue(f"local-{tokens}", members[0].msp_id, tokens)
         return LocalNetwork(dict(zip(names, members, strict=True)), resources.pop_all(), notify)
@@ -112,7 +112,7 @@ class LocalNetwork(Mapping[str, Participant]):
 
     def __getitem__(self, name: str) -> Participant:
         """Return an organisation by its name or MSP ID."""
-        return self._members[self._name_of(name)]
+        return self._members[self._registered_name(name)]
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._members)
@@ -143,10 +143,12 @@ class LocalNetwork(Mapping[str, Participant]):
         """
         record = Question(next(iter(self.values())).ledger, task).current
         is_share = holdout is None or isinstance(holdout, int | float)
-        given = {} if data is None else self._by_name(data, "data", record)
+        given = {} if data is None else self._keyed_by_task_member(data, "data", record)
         trainers = [name for name, me in self.items() if me.msp_id in record.trainers]
         sharing = given or (trainers if record.crossing is None else ())
-        held_out = dict.fromkeys(sharing, holdout) if is_share else self._by_name(holdout, "holdout", record)
+        held_out = (
+            dict.fromkeys(sharing, holdout) if is_share else self._keyed_by_task_member(holdout, "holdout", record)
+        )
         is_own_code = bool(kind_of(record.model.kind).own_code)
         needs_data = record.crossing is None and not (is_own_code and data is None) and "client" not in options
         if needs_data and (missing := [name for name in trainers if name not in given]):
@@ -160,7 +162,7 @@ class LocalNetwork(Mapping[str, Participant]):
         self._notices.forget()
         shown = options.pop("progress", None)
         stop = options.pop("stop", None) or threading.Event()
-        chosen, caller = self._chosen(options, record, given, held_out) if options else ({}, None)
+        chosen, caller = self._options_and_callback_thread(options, record, given, held_out) if options else ({}, None)
         jobs: dict[str, Callable[[], Any]] = {}
         for name, me in self.items():
             if me.msp_id in (*record.trainers, *record.validators):
@@ -176,7 +178,7 @@ class LocalNetwork(Mapping[str, Participant]):
 
     def declare(self, purpose: str, data: Any, *, epsilon: float | None = None, delta: float | None = None) -> None:
         """Call `Participant.declare` for each organisation in `data`, which maps their names to their data."""
-        for name, own in self._named(data, "data").items():
+        for name, own in self._keyed_by_organisation(data, "data").items():
             self[name].declare(purpose, own, epsilon=epsilon, delta=delta)
 
     def close(self) -> None:
@@ -194,10 +196,10 @@ class LocalNetwork(Mapping[str, Participant]):
     def __repr__(self) -> str:
         return f"LocalNetwork({list(self._members)})"
 
-    def _chosen(
+    def _options_and_callback_thread(
         self, options: dict[str, Any], task: Task, data: Mapping[str, Any], held_out: Mapping[str, Any]
     ) -> tuple[dict[str, dict[str, Any]], CallerThread | None]:
-        """Return each organisation's options, and the `CallerThread` for `on_round` if any organisation has one."""
+        """Return each organisation's training options, and the object that relays `on_round` calls, if any."""
         from fabric_fl.sdk.by_organisation import options_by_organisation
         from fabric_fl.sdk.rounds import CallerThread
 
@@ -206,7 +208,9 @@ class LocalNetwork(Mapping[str, Participant]):
         scoring = [name for name in dict.fromkeys((*data, *held_out)) if name not in trainers]
         if not isinstance(options.get("on_round", {}), Mapping):
             options = options | {"on_round": dict.fromkeys(training) | {trainers[0]: options["on_round"]}}
-        chosen = self._by_name(options_by_organisation(options, training, scoring, self._name_of), "an option", task)
+        chosen = self._keyed_by_task_member(
+            options_by_organisation(options, training, scoring, self._registered_name), "an option", task
+        )
         caller, calling = CallerThread(), [own for own in chosen.values() if "on_round" in own]
         for own in calling:
             own["on_round"] = caller.relayed(own["on_round"])
@@ -242,7 +246,8 @@ class LocalNetwork(Mapping[str, Participant]):
                     caller.close()
                 raise
 
-    def _named(self, data: Any, what: str) -> dict[str, Any]:
+    def _keyed_by_organisation(self, data: Any, what: str) -> dict[str, Any]:
+        """Return a dict or `ClientData` as a dict by registered organisation name; raise DataError for other types."""
         if is_client_data(data):
             data = {name: data.create_tf_dataset_for_client(name) for name in data.client_ids}
         if not isinstance(data, Mapping):
@@ -251,10 +256,11 @@ class LocalNetwork(Mapping[str, Participant]):
                 code="FL-DATA-TYPE",
                 remedy=f"Map the names to the data, such as {{{next(iter(self))!r}: (x, y), …}}.",
             )
-        return {self._name_of(name): item for name, item in data.items()}
+        return {self._registered_name(name): item for name, item in data.items()}
 
-    def _by_name(self, data: Any, what: str, task: Task) -> dict[str, Any]:
-        named = self._named(data, what)
+    def _keyed_by_task_member(self, data: Any, what: str, task: Task) -> dict[str, Any]:
+        """Return data or options by registered organisation name, rejecting organisations outside the task."""
+        named = self._keyed_by_organisation(data, what)
         if idle := [name for name in named if self[name].msp_id not in (*task.trainers, *task.validators)]:
             raise DataError(
                 f"{what} names {listed(idle)}, but the task does not",
@@ -263,7 +269,8 @@ class LocalNetwork(Mapping[str, Participant]):
             )
         return named
 
-    def _name_of(self, given: str) -> str:
+    def _registered_name(self, given: str) -> str:
+        """Return an organisation's registered name, given its name or MSP ID; raise UnknownNameError otherwise."""
         for name, me in self._members.items():
             if given == me.msp_id or folded(str(given)) == folded(name):
                 return name
@@ -291,13 +298,15 @@ class _Notices:
 
 
 def _raise_first_error(ended: Mapping[str, Future[Any]]) -> None:
+    """Raise the first exception among the organisations' finished jobs, with a note that names the organisation."""
     for name, future in ended.items():
         if (error := future.exception()) is not None:
             error.add_note(f"This happened at {name}. The other organisations were stopped.")
             raise error
 
 
-def _require_names(names: Sequence[str]) -> None:
+def _require_distinct_names(names: Sequence[str]) -> None:
+    """Raise NetworkError unless the organisations' names are a non-empty list of distinct, non-blank strings."""
     remedy = 'Give a list of different names, such as ["North", "South", "East"].'
     if isinstance(names, str) or not isinstance(names, Sequence) or not names:
         raise NetworkError(f"the names of the organisations are {names!r}", remedy=remedy)
@@ -307,7 +316,8 @@ def _require_names(names: Sequence[str]) -> None:
         raise NetworkError("two organisations have the same name", remedy=remedy)
 
 
-def _register(members: Sequence[Participant], names: Sequence[str]) -> None:
+def _register_organisations(members: Sequence[Participant], names: Sequence[str]) -> None:
+    """Register each organisation's name on the ledger; raise NetworkError if it already has another name there."""
     known = {member.msp_id: member.name for member in members[0].ledger.participants()}
     for me, name in zip(members, names, strict=True):
         if me.msp_id not in known:
@@ -320,14 +330,14 @@ def _register(members: Sequence[Participant], names: Sequence[str]) -> None:
 
 
 @contextmanager
-def _running(count: int, engine: str, directory: str | Path | None) -> Iterator[list[Path]]:
+def _running_network(count: int, engine: str, directory: str | Path | None) -> Iterator[list[Path]]:
     """Run a network, and yield each organisation's folder."""
     with ExitStack() as resources:
         temporary = [] if directory else [resources.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-"))]
         home = Home.at(directory or temporary[0])
         consortium = Consortium.default(count).on_free_ports()
         if home.record.exists():
-            consortium = _continued(home, count)
+            consortium = _stored_consortium(home, count)
         # A separate session keeps Ctrl-C from reaching the guard.
         command = [sys.executable, "-c", _GUARD, str(home.root), *temporary]
         guard = subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True)
@@ -337,7 +347,7 @@ def _running(count: int, engine: str, directory: str | Path | None) -> Iterator[
         yield network.up(consortium, home=home.root, engine=engine, memory=in_memory, timeout_s=_READY_S).profiles()
 
 
-def _continued(home: Home, count: int) -> Consortium:
+def _stored_consortium(home: Home, count: int) -> Consortium:
     """Return the consortium of a network that was started before, and that no other program is using."""
     if network.status(home.root).processes:
         raise NetworkError(

@@ -25,7 +25,7 @@ def organisation_id(ledger: FLLedger, given: str, *, unregistered: bool = False)
     """
     participants = ledger.participants()
     is_name = any(folded(each.name) == folded(given) for each in participants)
-    if MSP_ID.fullmatch(given) and (given in _members(ledger) if is_name else unregistered):
+    if MSP_ID.fullmatch(given) and (given in _consortium_msp_ids(ledger) if is_name else unregistered):
         return given
     try:
         return msp_id_of(given, participants, "organisation")
@@ -33,7 +33,7 @@ def organisation_id(ledger: FLLedger, given: str, *, unregistered: bool = False)
         raise UnknownNameError(error.message, remedy=error.remedy) from None
 
 
-def _members(ledger: FLLedger) -> tuple[str, ...]:
+def _consortium_msp_ids(ledger: FLLedger) -> tuple[str, ...]:
     try:
         return tuple(ledger.consortium().organisations)
     except LedgerRefused:  # The consortium has not been recorded yet.

@@ -97,6 +97,7 @@ class Scores(PrintableTable, Mapping[str, Score]):
         return len(self._scores)
 
     def _cells(self) -> tuple[Sequence[str], Sequence[Sequence[str]]]:
+        """Return the headings and rows of the printed table of contributions and payments."""
         payments = {name: Payment(score.training, score.checking) for name, score in self._scores.items()}
         columns = ("training", "checking", "payment") if is_checking_uneven(payments) else ("payment",)
         return ("organisation", "contribution", *columns), [
@@ -109,6 +110,7 @@ class Scores(PrintableTable, Mapping[str, Score]):
         ]
 
     def _notes(self) -> Sequence[str]:
+        """Return the sentences to print below the table: why nobody was scored, and findings about the updates."""
         return [*super()._notes(), *self.findings]
 
 
@@ -138,12 +140,14 @@ class History(PrintableTable, list[dict[str, Any]]):
         return plot_history(self._task, self, metric)
 
     def _cells(self) -> tuple[Sequence[str], Sequence[Sequence[str]]]:
+        """Return the headings and rows of the printed table, with one row per committed round."""
         last = ("trainers", "digest")
         rows = [_history_cells(row) for row in self]
         headings = [*dict.fromkeys(("model", "round", *(name for row in rows for name in row if name not in last)))]
         return [*headings, *last], [[row.get(name, "-") for name in (*headings, *last)] for row in rows]
 
     def _notes(self) -> Sequence[str]:
+        """Return the sentence below the table that says how several validators' metrics were combined, if any were."""
         labels = {measured.label for row in self if len((measured := metrics_of_row(row)).validators) > 1}
         return [f"Metrics: the {' or the '.join(sorted(labels))}; in brackets, the range."] if labels else []
 
@@ -174,7 +178,7 @@ class Result:
         openings = list(ledger.records(Opening, {"task": task.id})) if is_measured else []
         earlier = [scored for scored in rounds if scored.j <= model.number]
         rows = rows_of(ledger, earlier, ledger.models(task.id), round_metrics(settled, openings))
-        return cls(model, _scores(ledger, task, rounds, openings), History(rows, task), build)
+        return cls(model, _read_scores(ledger, task, rounds, openings), History(rows, task), build)
 
     @classmethod
     def of_model_only(cls, model: CommittedModel, build: Callable[[], Any]) -> Result:
@@ -214,15 +218,17 @@ class Result:
 
 
 def _from_task(model: CommittedModel) -> Any:
+    """Build a committed model in its own library from the task's record only, without a trainer."""
     return module_builder(model.task, NoData())(model)
 
 
 def _given(model: Any) -> Any:
+    """Return the argument unchanged. Unlike a lambda, this function can be pickled."""
     return model
 
 
 def _history_cells(row: Mapping[str, Any]) -> dict[str, str]:
-    """Return a row as it is printed: with the validators' mean and range, and all their examples."""
+    """Format one round of a task's history as text cells, with each metric's value and its range over validators."""
     measured = metrics_of_row(row)
     cells = {
         name: metric_text(value) if isinstance(value, float) else str(value)
@@ -237,7 +243,8 @@ def _history_cells(row: Mapping[str, Any]) -> dict[str, str]:
     return cells | {"trainers": ", ".join(row["trainers"]), "digest": row["digest"][:12]}
 
 
-def _scores(ledger: FLLedger, task: Task, rounds: Sequence[ScoredRound], openings: Sequence[Opening]) -> Scores:
+def _read_scores(ledger: FLLedger, task: Task, rounds: Sequence[ScoredRound], openings: Sequence[Opening]) -> Scores:
+    """Return each organisation's contribution and payment in a task, with findings about its updates."""
     settled = [scored.settlement for scored in rounds if scored.settlement is not None]
     contributed, findings = contributions(task, settled), score_findings(task, settled, openings)
     names = {member.msp_id: member.name for member in ledger.participants()}

@@ -65,7 +65,7 @@ class RoundCaller:
         self._oldest = 0  # the first model within the task's horizon
 
     def report_settled(self, status: TaskStatus) -> None:
-        """Report the models whose rounds are settled."""
+        """Call `on_round` for each model not yet reported whose round is settled, so that its metrics are final."""
         if status.task.id == self._task:
             self._called = self._called or 0
             self._oldest = status.head.j - status.task.horizon_rounds
@@ -74,16 +74,19 @@ class RoundCaller:
                 self.report([self._row(self._called + 1)])
 
     def report(self, history: Sequence[Mapping[str, Any]]) -> None:
-        """Report the models of a history that were not reported yet."""
+        """Call `on_round` for each row of a task's history whose model has not been reported yet."""
         for row in history:
             if self._called is not None and row["model"] > self._called:
                 self._called = number = row["model"]
                 numbers = {name: value for name, value in row.items() if isinstance(value, int | float)}
                 metrics = {name: value for name, value in numbers.items() if name not in _NO_METRICS}
-                _call(self._on_round, CommittedRound(number, metrics, partial(self._model, number)))
+                _call_on_round(self._on_round, CommittedRound(number, metrics, partial(self._load_model, number)))
 
-    def _model(self, number: int) -> Any:
-        """Return a model. If it was deleted, leave out all that are past the horizon: each would be waited for."""
+    def _load_model(self, number: int) -> Any:
+        """Load a committed model for `on_round`. If retention deleted it, raise an error and skip all such old models.
+
+        Otherwise the job would wait for each of them in turn.
+        """
         try:
             return self._load(number)
         except BlobUnavailableError as error:
@@ -107,7 +110,7 @@ class CallerThread:
         self._is_closed = False
 
     def relayed(self, on_round: OnRound) -> OnRound:
-        """Return the function that a job calls instead."""
+        """Wrap `on_round` so that a job's thread queues the call for the starting thread, and waits for it."""
         require_function(on_round)
 
         def relay(round_: CommittedRound) -> None:
@@ -125,15 +128,16 @@ class CallerThread:
         except queue.Empty:
             return
         with GLOBAL_RNG_LOCK:  # It may use the random numbers on which another organisation's `fit` depends.
-            _call(on_round, round_)
+            _call_on_round(on_round, round_)
         done.set()
 
     def close(self) -> None:
-        """Let the jobs continue without their calls."""
+        """Stop relaying `on_round` calls, so that jobs which wait for one can continue."""
         self._is_closed = True
 
 
-def _call(on_round: OnRound, round_: CommittedRound) -> None:
+def _call_on_round(on_round: OnRound, round_: CommittedRound) -> None:
+    """Call the user's `on_round`. Only warn if its model was deleted; add a note to any other exception."""
     try:
         on_round(round_)
     except BlobMissingError as error:  # Otherwise, no call with this function could continue a long task.

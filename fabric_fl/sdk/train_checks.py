@@ -13,7 +13,7 @@ logger = logging.getLogger(__name__)
 
 
 def require_stop_signal(stop: object) -> None:
-    """Reject a `stop` that is no event, such as the stop rule that `create_task` takes under this name."""
+    """Raise OptionError if `stop` is not a `threading.Event`, such as a stop rule meant for `create_task`."""
     if stop is not None and not hasattr(stop, "is_set"):
         raise OptionError(
             f"`stop` of train is a threading.Event that interrupts the job, not a {type(stop).__name__}",

@@ -72,6 +72,7 @@ def file_from_json(value: Json) -> BlobFile:
 
 
 def error_to_json(error: FabricFLError) -> Json:
+    """Serialise an error of the aggregation worker, so that the parent process can raise it again."""
     fields = {"kind": type(error).__name__, "message": error.message, "code": error.code, "remedy": error.remedy}
     if isinstance(error, AggregationError):
         return fields | {"participants": list(error.participants), "refused": error.refused}
@@ -79,6 +80,7 @@ def error_to_json(error: FabricFLError) -> Json:
 
 
 def error_from_json(value: Mapping[str, Any]) -> FabricFLError:
+    """Rebuild an error that the aggregation worker sent as JSON. An unknown class becomes a `WorkerError`."""
     kind = _ERRORS.get(value["kind"], WorkerError)
     if kind is AggregationError:
         return AggregationError(

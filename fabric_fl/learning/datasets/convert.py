@@ -18,7 +18,7 @@ _MAX_COLUMNS_SHOWN = 5  # names of columns in a message
 
 
 def array_of(values: Any, what: str) -> Array:
-    """Make an array of numbers; true and false count as 1 and 0.
+    """Convert an array, list or DataFrame to a numeric numpy array; true and false count as 1 and 0.
 
     Args:
         values: An array, or what numpy makes one of; or a DataFrame, whose columns may be of different types.
@@ -27,19 +27,22 @@ def array_of(values: Any, what: str) -> Array:
     Raises:
         DataError: A column holds something that is not a number, or NaN or infinity. It names the columns.
     """
-    if _is_frame(values):
-        return _stack_columns({str(name): np.asarray(column) for name, column in _columns(values)}, len(values), what)
+    if _is_data_frame(values):
+        return _stack_columns(
+            {str(name): np.asarray(column) for name, column in _named_columns(values)}, len(values), what
+        )
     array = np.asarray(values)
     if array.dtype != object:
         return array
     if array.ndim == 2:  # as `DataFrame.values` gives it where columns are of different types
         return _stack_columns({str(number): column for number, column in enumerate(array.T)}, len(array), what)
-    flat = _numbers(array.reshape(-1))
+    flat = _as_numeric_column(array.reshape(-1))
     return array if flat is None else flat.reshape(array.shape)
 
 
 def _stack_columns(columns: Mapping[str, Array], length: int, what: str) -> Array:
-    converted = {name: _numbers(column) for name, column in columns.items()}
+    """Stack named columns into a matrix; raise DataError for columns with text, missing values or infinity."""
+    converted = {name: _as_numeric_column(column) for name, column in columns.items()}
     _reject_columns(what, "no numbers", [name for name, column in converted.items() if column is None], "FL-DATA-TYPE")
     numbers = {name: column for name, column in converted.items() if column is not None}
     unfit = [name for name, column in numbers.items() if column.dtype.kind == "f" and not np.isfinite(column).all()]
@@ -47,15 +50,16 @@ def _stack_columns(columns: Mapping[str, Array], length: int, what: str) -> Arra
     return np.column_stack(list(numbers.values())) if numbers else np.zeros((length, 0))
 
 
-def _is_frame(values: Any) -> bool:
+def _is_data_frame(values: Any) -> bool:
     return hasattr(values, "columns") and hasattr(values, "dtypes")
 
 
-def _columns(frame: Any) -> Iterable[tuple[Any, Any]]:
+def _named_columns(frame: Any) -> Iterable[tuple[Any, Any]]:
+    """Return the (name, column) pairs of a pandas or polars DataFrame."""
     return frame.items() if hasattr(frame, "items") else zip(frame.columns, frame.iter_columns(), strict=True)
 
 
-def _numbers(values: Array) -> Array | None:
+def _as_numeric_column(values: Array) -> Array | None:
     """Return a column as numbers, None where it holds anything else; what is missing becomes NaN."""
     if values.dtype.kind in "fiub":
         return values
@@ -74,6 +78,7 @@ def _numbers(values: Array) -> Array | None:
 
 
 def _reject_columns(what: str, why: str, columns: list[str], code: str) -> None:
+    """Raise a DataError that names these columns and what is wrong with them; do nothing if the list is empty."""
     if columns:
         more = f" and {len(columns) - _MAX_COLUMNS_SHOWN} more" if len(columns) > _MAX_COLUMNS_SHOWN else ""
         noun = "column" if len(columns) == 1 else "columns"

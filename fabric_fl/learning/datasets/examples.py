@@ -94,7 +94,9 @@ class Examples:
 
     @classmethod
     def held_out(cls, data: Any) -> Examples:
-        """Take a holdout, whose examples all count the same: organisations compare what they measure.
+        """Return `(features, labels)` as held-out examples, which may not have sample weights.
+
+        All held-out examples count equally, because organisations compare what they measure.
 
         Raises:
             DataError: As `of`, or it has weights.
@@ -139,23 +141,23 @@ class Examples:
             raise DataError(message, code="FL-DATA-LABELS")
 
     def batches(self, size: int, seed: int, epochs: int) -> list[npt.NDArray[np.int64]]:
-        """Return the indices of each batch, as `batches_of` does."""
+        """Return the example indices of each shuffled training batch, for all epochs."""
         return batches_of(len(self), size, seed, epochs)
 
     def read(self, batches: Iterable[npt.NDArray[np.int64]]) -> Iterator[LoadedBatches]:
-        """Yield the examples of these batches, of as many at once as fit into memory."""
+        """Load the examples of the given batches of indices, and yield them a few megabytes at a time."""
         size, some, count = read_size(self.x), list[npt.NDArray[np.int64]](), 0
         for batch in batches:
             if some and count + len(batch) > size:
-                yield self._read(some)
+                yield self._load_batches(some)
                 some, count = [], 0
             some.append(batch)
             count += len(batch)
         if some:
-            yield self._read(some)
+            yield self._load_batches(some)
 
     def take(self, places: npt.NDArray[np.int64] | slice) -> Examples:
-        """Return these examples, in memory."""
+        """Return the examples at the given indices or slice, loaded into memory."""
         return Examples(self.x[places], self.y[places], None if self.weights is None else self.weights[places])
 
     def only(self, chosen: npt.NDArray[np.bool_]) -> Examples:
@@ -177,7 +179,8 @@ class Examples:
         for start in range(0, len(self), size):
             yield self.x[start : start + size], self.y[start : start + size]
 
-    def _read(self, batches: list[npt.NDArray[np.int64]]) -> LoadedBatches:
+    def _load_batches(self, batches: list[npt.NDArray[np.int64]]) -> LoadedBatches:
+        """Load several batches of examples into memory with one read, and return each batch's indices into them."""
         places = np.concatenate(batches)
         ends = list(accumulate(map(len, batches), initial=0))
         return LoadedBatches(
@@ -202,7 +205,7 @@ def _count_non_finite_rows(part: Array) -> int:
 
 
 def checked_class_weight(given: Any) -> dict[int, float] | None:
-    """Return the option `class_weight` by the numbers of classes, which JSON gives as text; None if it is empty.
+    """Validate the option `class_weight`, and return it as weights by integer class number; None if it is empty.
 
     Raises:
         DataError: It is not a mapping of such numbers to weights of 0 or more.
@@ -223,7 +226,7 @@ def checked_class_weight(given: Any) -> dict[int, float] | None:
 
 
 def require_weighted_classes(class_weight: Mapping[int, float] | None, loss: str, outputs: int | None) -> None:
-    """Reject a weight for a class that a model with this loss and so many outputs does not have.
+    """Raise DataError if `class_weight` names a class number that the model's outputs do not have.
 
     Raises:
         DataError: `class_weight` names such a class (FL-DATA-WEIGHTS).

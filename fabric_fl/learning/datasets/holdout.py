@@ -46,20 +46,26 @@ class HoldoutMemory:
         self._rule = private / ".equal-records"  # No task has such an ID.
 
     def may_divide(self) -> bool:
-        """Return whether equal records may be divided: not if an earlier version has worked in this folder."""
+        """Return whether duplicate records may be split between training and held-out data.
+
+        They may not if an earlier version of fabric-fl, which kept duplicates together, has used this private folder.
+        """
         try:
             return self._rule.read_bytes() == b"divided"
         except OSError:
             return not any(any(self._private.glob(pattern)) for pattern in _EARLIER_WORK)
 
     def begin(self) -> None:
-        """Record what `may_divide` returns, before a job leaves the same files as an earlier version would."""
+        """Store, on the first job, whether duplicate records may be split between training and held-out data.
+
+        This must happen before the job writes files, which would look like those of an earlier version.
+        """
         with suppress(OSError):  # The job reports a folder that cannot be written.
             if not self._rule.exists():
-                self._write(self._rule, b"divided" if self.may_divide() else b"together")
+                self._write_private_file(self._rule, b"divided" if self.may_divide() else b"together")
 
     def with_earlier(self, share: float, repetitions: Hashes, held: npt.NDArray[np.bool_]) -> npt.NDArray[np.bool_]:
-        """Return which repetitions are held out now or were before with this share, and remember them.
+        """Return which duplicate records are held out now or were earlier with this fraction, and store them.
 
         Whether few records differ can change as data grow, and with it the side that a repetition would get.
 
@@ -71,7 +77,7 @@ class HoldoutMemory:
             earlier = np.frombuffer(file.read_bytes() if file.exists() else b"", "<u8")
             known = np.isin(repetitions, earlier)
             if (held & ~known).any():
-                self._write(file, np.union1d(earlier, repetitions[held]).astype("<u8").tobytes())
+                self._write_private_file(file, np.union1d(earlier, repetitions[held]).astype("<u8").tobytes())
         except OSError as error:
             raise DataError(
                 f"the held-out records cannot be remembered in {file}: {error.strerror}",
@@ -80,7 +86,7 @@ class HoldoutMemory:
             ) from error
         return np.asarray(held | known)
 
-    def _write(self, file: Path, content: bytes) -> None:
+    def _write_private_file(self, file: Path, content: bytes) -> None:
         self._private.mkdir(parents=True, exist_ok=True, mode=0o700)
         write_atomically(file, content, mode=PRIVATE, durable=True)
 
@@ -124,7 +130,7 @@ class HoldoutFraction:
         return self.by_hashes(np.array(whole, np.uint64), np.array(features, np.uint64))
 
     def by_hashes(self, whole: Hashes, features: Hashes) -> npt.NDArray[np.bool_]:
-        """Return for each example whether it is held out, given 64 bits of a hash of all of it and of its features.
+        """Return whether each example is held out, from 64-bit hashes of the whole example and of its features.
 
         Among data of categories or counts, different people have equal examples. Holding all of them out would remove
         one outcome of one kind of person from training. So there, each repetition is hashed with its running number.
@@ -136,8 +142,8 @@ class HoldoutFraction:
         self.has_repetitions |= bool(is_repeated.any())
         if self.memory is None or not is_repeated.any():
             return held
-        numbered = np.fromiter(_numbered(whole[is_repeated]), np.uint64)
-        if _few_differ(whole, features):
+        numbered = np.fromiter(_hashes_with_occurrence_number(whole[is_repeated]), np.uint64)
+        if _has_many_duplicates(whole, features):
             if self.memory.may_divide():
                 held[is_repeated] = numbered < limit
             logger.warning(_DIVIDED if self.memory.may_divide() else _TOGETHER)
@@ -145,7 +151,7 @@ class HoldoutFraction:
         return held
 
     def empty_side_error(self, *, is_held_out: bool) -> DataError:
-        """Return the error for a side of the share that has no examples."""
+        """Return the error for a holdout fraction that leaves no held-out examples, or none to train on."""
         return DataError(
             f"a share of {self.value:g} holds out {'none' if is_held_out else 'all'} of the examples",
             code="FL-DATA-HOLDOUT" if is_held_out else "FL-DATA-EMPTY",
@@ -164,8 +170,8 @@ def _first_64_bits(digest: bytes) -> int:
     return int.from_bytes(digest[:8], "big")
 
 
-def _few_differ(whole: Hashes, features: Hashes) -> bool:
-    """Return whether equal examples are so common that keeping them together would distort the share or the model."""
+def _has_many_duplicates(whole: Hashes, features: Hashes) -> bool:
+    """Return whether duplicate examples are so common that keeping them on one side would distort the holdout split."""
     _, first, counts = np.unique(whole, return_index=True, return_counts=True)
     pairs = float(np.square(counts, dtype=np.float64).sum())
     # Large groups leave so few independent draws that the share is off by more than 5 points in 100.
@@ -176,8 +182,8 @@ def _few_differ(whole: Hashes, features: Hashes) -> bool:
     return 2 * len(counts) <= len(whole) and 10 * int(counts[labels[kind] > 1].sum()) > len(whole)
 
 
-def _numbered(repetitions: Hashes) -> Iterator[int]:
-    """Yield a hash of each repetition with its running number among the equal ones."""
+def _hashes_with_occurrence_number(repetitions: Hashes) -> Iterator[int]:
+    """Yield a distinct hash for each duplicate example, made from its hash and how often that has occurred so far."""
     seen: Counter[int] = Counter()
     for hash_ in repetitions.tolist():
         seen[hash_] += 1

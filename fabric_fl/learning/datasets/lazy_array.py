@@ -74,6 +74,7 @@ class LazyRows:
 
 
 def _as_indices(chosen: Any) -> np.ndarray[Any, Any]:
+    """Convert a boolean mask to the indices of its true entries; return indices as an array unchanged."""
     places = np.asarray(chosen)
     return np.flatnonzero(places) if places.dtype == np.bool_ else places
 
@@ -109,6 +110,6 @@ def read_size(values: Array | LazyRows) -> int:
 
 
 def chunks_of(values: Array | LazyRows) -> Iterator[Array]:
-    """Yield all rows in their order, some at a time."""
+    """Yield an array's rows in order, in chunks that fit into memory."""
     size = rows_per_chunk(values)
     return (values[start : start + size] for start in range(0, len(values), size))

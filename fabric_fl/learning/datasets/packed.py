@@ -12,15 +12,15 @@ from fabric_fl.learning.errors import DataError
 
 
 def open_packed(data: Any) -> Any:
-    """Return the examples of a packed folder of arrays; anything else as it is.
+    """Open a folder of arrays written by `fabric-fl data pack` as `Examples`; return other data unchanged.
 
     Raises:
         DataError: The folder's files are missing or damaged.
     """
-    return _examples(Path(data)) if is_folder(data) and not holds_table(Path(data)) else data
+    return _open_packed_arrays(Path(data)) if is_folder(data) and not holds_table(Path(data)) else data
 
 
-def _examples(folder: Path) -> Examples:
+def _open_packed_arrays(folder: Path) -> Examples:
     try:
         arrays = open_arrays(folder)
     except TableError as error:

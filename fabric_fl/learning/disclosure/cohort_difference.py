@@ -40,7 +40,7 @@ class CohortDifference:
 
     @classmethod
     def of(cls, now: RecordHashes, before: RecordHashes) -> Self:
-        """Compare two analyses."""
+        """Match the hashed records of a new and an earlier analysis, and return how their patients differ."""
         common = sorted(now.columns.keys() & before.columns.keys())
         has_patient_numbers = now.has_patient_numbers and before.has_patient_numbers
         if not has_patient_numbers:
@@ -66,11 +66,11 @@ class CohortDifference:
         return cls(here, new, both, len(others), len(np.setdiff1d(there, here)), changed, has_patient_numbers, pairs)
 
     def count(self, records: Mask) -> int:
-        """Return how many patients have one of these records."""
+        """Return the number of distinct patients among the records that a boolean mask selects."""
         return len(np.unique(self.patients[records]))
 
     def is_too_small(self, least: int) -> bool:
-        """Return whether the difference of both analyses would describe fewer than `least` patients."""
+        """Return whether two analyses differ in some but fewer than `least` patients, whom subtraction would expose."""
         if self.differing:
             return self.differing < least  # in as many patients every column differs, too
         return any(0 < self.count(records) < least for records in self.changed.values() if records.any())
@@ -135,7 +135,7 @@ class RecordChoice:
     study: str = ""
 
     def then(self, step: RecordChoice) -> RecordChoice:
-        """Return the choice after further records were excluded."""
+        """Return this selection of records narrowed by a further exclusion `step`, with the counts of both combined."""
         taken = self.taken.copy()
         taken[taken] = step.taken
         return RecordChoice(
@@ -172,7 +172,7 @@ class RecordChoice:
 
 
 def exclusion(difference: CohortDifference, task: str, least: int, draws: Hashes) -> RecordChoice:
-    """Return whom to exclude because an analysis differs from an earlier one in too few patients.
+    """Choose the records to leave out of an analysis that differs from an earlier one in too few patients.
 
     Args:
         difference: The difference between the two analyses.

@@ -42,7 +42,7 @@ class PatientNumbers:
 
 
 def compare_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -> Verdict:
-    """Compare patient numbers: they match if half of the smaller table's are in the other one."""
+    """Return whether two tables' hashed patient numbers match: half of the smaller table's are in the other."""
     if now is None or before is None:
         return Verdict.UNKNOWN
     if np.isin(now.hashes, before.hashes).sum() >= _MIN_MATCH_FRACTION * min(len(now.hashes), len(before.hashes)):
@@ -51,7 +51,9 @@ def compare_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -
 
 
 def compare_columns(now: RecordHashes, before: RecordHashes) -> Verdict:
-    """Compare the shared columns, also without any one or two of them.
+    """Judge from the hashed values of their shared columns whether two tables hold the same people.
+
+    The columns are compared all together, and also without any one or two of them.
 
     The people are the same if one of these comparisons finds them, clearly more often than it would find strangers.
     They are others only if that does not rest on a single column, which may just be written differently.
@@ -62,7 +64,7 @@ def compare_columns(now: RecordHashes, before: RecordHashes) -> Verdict:
     shared = sorted(now.columns.keys() & before.columns.keys())
     shared = sorted(shared, key=lambda name: -len(np.unique(now.columns[name][sample])))[:_COLUMNS]
     verdict = Verdict.OTHERS if len(shared) > 1 else Verdict.UNKNOWN
-    for ignored, own, earlier in _records(now, before, shared):
+    for ignored, own, earlier in _hashes_per_column_subset(now, before, shared):
         looked_up = own[sample]
         distinguished = looked_up[_occurrences(looked_up, own) == 1]
         if len(distinguished) < _MIN_UNIQUE_FRACTION * len(sample):
@@ -82,8 +84,10 @@ def _chance_of_a_match(hashes: Hashes) -> float:
     return float(np.mean(_occurrences(hashes[:: 1 + len(hashes) // _SAMPLE], hashes) > 1))
 
 
-def _records(now: RecordHashes, before: RecordHashes, shared: list[str]) -> Iterator[tuple[int, Hashes, Hashes]]:
-    """Yield how many columns are ignored, and a hash of each record of both tables without them."""
+def _hashes_per_column_subset(
+    now: RecordHashes, before: RecordHashes, shared: list[str]
+) -> Iterator[tuple[int, Hashes, Hashes]]:
+    """For each subset of the shared columns, yield how many it omits and both tables' record hashes over it."""
     for ignored in range(min(_MAX_IGNORED_COLUMNS + 1, len(shared))):
         for names in combinations(shared, len(shared) - ignored):
             yield ignored, now.combined_hashes(names) - now.people, before.combined_hashes(names) - before.people

@@ -36,13 +36,15 @@ class DifferencingGuard(AnalysisHistory):
     _patients = Patients()
 
     def about(self, patients: Patients) -> Self:
-        """Return the same analyses, to be compared with a new one about these patients."""
+        """Return a copy of this guard that compares earlier analyses with a new one about the given patients."""
         studies = copy(self)
         studies._patients = patients
         return studies
 
     def choose(self, study: str, read: RecordHashes, least: int) -> RecordChoice:
-        """Return the records with which an analysis differs from each earlier one in enough patients, or in none.
+        """Choose the records that a new analysis may use without exposing patients by comparison with earlier ones.
+
+        With these records, it differs from each earlier analysis in enough patients, or in none.
 
         Args:
             study: A text that identifies the analysis.
@@ -55,7 +57,7 @@ class DifferencingGuard(AnalysisHistory):
         choice = RecordChoice(np.ones(len(read), np.bool_))
         draws = random_sort_keys(read.patients, self.hasher.of("draw", study))
         for _ in range(_MAX_EXCLUSION_STEPS):
-            step = self._step(study, read.take(choice.taken), least, draws[choice.taken])
+            step = self._next_exclusion(study, read.take(choice.taken), least, draws[choice.taken])
             if step is None:
                 if np.count_nonzero(choice.taken) < min(least, len(read)):
                     break
@@ -69,8 +71,8 @@ class DifferencingGuard(AnalysisHistory):
             remedy=f"Use the earlier table again, or wait until {in_words(choice.least)} patients are new.",
         )
 
-    def _step(self, study: str, read: RecordHashes, least: int, draws: Hashes) -> RecordChoice | None:
-        """Return whom to exclude because of the newest analysis that is too similar; None if there is none."""
+    def _next_exclusion(self, study: str, read: RecordHashes, least: int, draws: Hashes) -> RecordChoice | None:
+        """Return the records to exclude because the newest similar analysis differs in too few patients, or None."""
         for earlier in self.others(study):
             if self._patients.can_be_subtracted(read, earlier):
                 difference, needed = CohortDifference.of(read, earlier.read), max(least, earlier.least)
@@ -111,11 +113,13 @@ class DifferencingGuard(AnalysisHistory):
         return True
 
     def newest(self, study: str) -> PastAnalysis | None:
-        """Return the newest other analysis, except those of other populations."""
+        """Return the most recent analysis other than `study`, ignoring those about a different patient population."""
         return next((each for each in self.others(study) if not self._patients.is_other_population(each)), None)
 
     def number(self, study: str, read: RecordHashes, least: int, tables: Mapping[str, int]) -> int:
-        """Return the number of a table: it grows with enough patients who are new, or have new values in each column.
+        """Return the version number of the organisation's table, which rises when enough patients are new or changed.
+
+        A changed patient counts only with a new value in each column.
 
         Args:
             study: As for `choose`.

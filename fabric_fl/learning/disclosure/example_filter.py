@@ -1,4 +1,6 @@
-"""Choose a masked task's training examples so that they differ from each earlier task's in at least ten, or in none.
+"""Filter the training examples of a masked task, so that comparing it with earlier tasks exposes no single record.
+
+The examples differ from each earlier task's in at least ten, or in none.
 
 Subtracting the sums of two masked tasks reveals the contribution of the examples in which they differ. So masked
 training (secure aggregation) uses the `DifferencingGuard`, as analyses do.
@@ -30,10 +32,10 @@ class FilterableExamples(Protocol):
     """An organisation's examples, as trainers hold them."""
 
     def parts(self) -> Parts:
-        """Yield all examples."""
+        """Yield the features and labels of all examples in order, in chunks."""
 
     def only(self, chosen: Mask) -> Self:
-        """Return some of them."""
+        """Return the examples that a boolean mask selects."""
 
 
 class ExampleFilter:
@@ -61,10 +63,10 @@ class ExampleFilter:
             DataError: The organisation cannot take part with these examples (FL-DATA-EARLIER).
         """
         select = abilities(self._trainer).select
-        return select is not None and bool(select(self._chosen))
+        return select is not None and bool(select(self._allowed_examples_mask))
 
     def begin(self) -> None:
-        """Record whose examples are used, before the first update is sent."""
+        """Add the chosen examples' hashes to the history of analyses, before the task's first update is sent."""
         if self._read is None:
             return
         with self._studies.locked():
@@ -72,7 +74,8 @@ class ExampleFilter:
                 self.choose()  # Another analysis has begun meanwhile.
                 self._studies.begin(self._name, self._task.id, self._read, self._least, compare=False)
 
-    def _chosen(self, parts: Parts) -> Mask:
+    def _allowed_examples_mask(self, parts: Parts) -> Mask:
+        """Return a mask of the examples that the task may train on: those it began with, or else a newly chosen set."""
         hasher, patients = self._studies.hasher, Patients()
         if self._table is None or self._terms is None:
             read = RecordHashes.of_arrays(hasher, parts)
@@ -82,12 +85,12 @@ class ExampleFilter:
                 hasher, self._table.parts(schema)[0], [column.name for column in schema.columns]
             )
         self._studies = self._studies.about(patients)
-        name, again, edition = self._name_of(0), None, 0
+        name, again, edition = self._history_key(0), None, 0
         while (begun := self._studies.find(name)) is not None:  # each table with which it went on has a file
             again, edition = read.original_records(begun.read), edition + 1
             if again is not None:
                 break
-            name = self._name_of(edition)
+            name = self._history_key(edition)
         if again is None:
             patients.require_answers()
             patients.remember(self._studies.private)
@@ -99,5 +102,6 @@ class ExampleFilter:
         self._name, self._read = name, read.take(again)
         return again
 
-    def _name_of(self, edition: int) -> str:
+    def _history_key(self, edition: int) -> str:
+        """Return the text that identifies this task, with one edition of its data, in the history of analyses."""
         return "\n".join((self._task.id, self._task.architecture, self._task.data or "", str(edition)))

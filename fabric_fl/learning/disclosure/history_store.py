@@ -1,4 +1,4 @@
-"""Store an organisation's earlier analyses in its private folder: a file of hashes for each, and copies of tables."""
+"""Keep, for disclosure checks, keyed hashes of the records that earlier analyses read, and copies of input tables."""
 
 from __future__ import annotations
 
@@ -70,7 +70,10 @@ class AnalysisHistory:
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Keep other processes waiting: two analyses that begin at the same time have to know of each other."""
+        """Hold an exclusive file lock on the history, or go on without a lock if the file system has none.
+
+        Other processes wait, because two analyses that begin at the same time have to know of each other.
+        """
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         with (self._folder / "lock").open("a") as file:
             with suppress(OSError):  # a file system without locks
@@ -78,16 +81,18 @@ class AnalysisHistory:
             yield
 
     def find(self, study: str) -> PastAnalysis | None:
-        """Return an analysis that has begun; None if it has not."""
+        """Return the stored record of the analysis that `study` identifies; None if it has not begun."""
         file = self._file(study)
-        return None if file is None else self._load(file)
+        return None if file is None else self._load_cached_analysis(file)
 
     def others(self, study: str = "") -> Iterator[PastAnalysis]:
-        """Yield all analyses but this one, the newest first."""
-        return (self._load(file) for file in self._files() if not file.stem.endswith(_study_digest(study)))
+        """Yield all recorded analyses except the one that `study` identifies, the newest first."""
+        return (
+            self._load_cached_analysis(file) for file in self._files() if not file.stem.endswith(_study_digest(study))
+        )
 
     def flow_of(self, task: str) -> OwnFlow | None:
-        """Return the organisation's exact numbers in the analysis with this task ID; None if there are none."""
+        """Return how many of the organisation's people an analysis task excluded, and why; None if not recorded."""
         return next((earlier.flow for earlier in self.others() if earlier.task == task), None)
 
     def add(self, study: str, earlier: PastAnalysis, table: Table | None) -> None:
@@ -97,10 +102,10 @@ class AnalysisHistory:
         file = self._folder / f"{number:08}-{_study_digest(study)}.npz"
         if table is not None:
             _save_table(file.with_suffix(_COPY), table)
-        _save_earlier(file, earlier)
+        _save_past_analysis(file, earlier)
 
     def copy(self, study: str | None = None) -> Table | None:
-        """Return the table that is kept of an analysis, or the newest one; None if none is kept."""
+        """Return the stored copy of an analysis's input table, by default the newest copy; None if there is none."""
         files = self._files() if study is None else filter(None, [self._file(study)])
         return next((_load_table(copy) for file in files if (copy := file.with_suffix(_COPY)).exists()), None)
 
@@ -115,13 +120,15 @@ class AnalysisHistory:
         with self.locked():
             known = [file.with_suffix(_COPY) for file in self._files()]
             kept = [copy for copy in known if copy.exists()]
-            ended = [copy for copy in kept[1:] if not is_running(self._load(copy.with_suffix(".npz")).task)]
+            ended = [
+                copy for copy in kept[1:] if not is_running(self._load_cached_analysis(copy.with_suffix(".npz")).task)
+            ]
             left = [copy for copy in self._folder.glob(f"*{_COPY}") if copy not in known]  # by a killed process
             for copy in (*ended, *left):
                 copy.unlink(missing_ok=True)
 
     def forget_patient(self, patient: int, is_running: Callable[[str], bool]) -> tuple[str, ...]:
-        """Replace a patient who asks for erasure by a random number.
+        """Erase a patient from the stored analyses by replacing their hashes with random numbers.
 
         The totals with this patient were sent, so one person still counts when later analyses are compared with them.
 
@@ -139,7 +146,7 @@ class AnalysisHistory:
             return ()
         (own,) = self.hasher.patients(np.array([patient], np.int64))
         with self.locked():
-            notes = {file: _load(file) for file in self._files()}
+            notes = {file: _load_past_analysis(file) for file in self._files()}
             tasks = tuple(earlier.task for earlier in notes.values() if own in earlier.read.people)
             for task in filter(is_running, tasks):
                 raise DataError(
@@ -155,7 +162,7 @@ class AnalysisHistory:
                     _save_table(copy, table.take(table.groups != patient))
                 if records.any() or (numbers is not None and own in numbers.hashes):
                     numbers = numbers and replace(numbers, hashes=numbers.hashes[numbers.hashes != own])
-                    _save_earlier(
+                    _save_past_analysis(
                         file, replace(earlier, read=_with_records_randomised(earlier.read, records), numbers=numbers)
                     )
                     self._known.pop(file, None)
@@ -168,10 +175,10 @@ class AnalysisHistory:
                 for copy in self._folder.glob(f"*{_COPY}"):
                     copy.unlink(missing_ok=True)
 
-    def _load(self, file: Path) -> PastAnalysis:
+    def _load_cached_analysis(self, file: Path) -> PastAnalysis:
         if file in self._known:
             return self._known[file]
-        earlier = _load(file)
+        earlier = _load_past_analysis(file)
         if file.stat().st_size < _MAX_CACHED_FILE_BYTES:
             self._known[file] = earlier
         return earlier
@@ -181,10 +188,12 @@ class AnalysisHistory:
         return sorted(self._folder.glob("*.npz"), reverse=True)
 
     def _file(self, study: str) -> Path | None:
+        """Return the path of the file that records the analysis `study`; None if there is none."""
         return next((file for file in self._files() if file.stem.endswith(_study_digest(study))), None)
 
 
 def _study_digest(study: str) -> str:
+    """Return 32 hex digits of the SHA-256 of the text that identifies an analysis, for use in its file name."""
     return hashlib.sha256(study.encode()).hexdigest()[:32]
 
 
@@ -193,13 +202,13 @@ def _by_index(columns: Mapping[str, Array]) -> dict[str, Array]:
     return {str(place): values for place, values in enumerate(columns.values())}
 
 
-def _arrays(table: Table) -> dict[str, Array]:
+def _table_to_arrays(table: Table) -> dict[str, Array]:
     groups = {} if table.groups is None else {_PEOPLE: table.groups}
     return {"rows": table.rows, **groups, **_by_index(table.values)}
 
 
 def _with_records_randomised(read: RecordHashes, forgotten: Mask) -> RecordHashes:
-    """Return what was read, with random numbers in the place of one patient's records."""
+    """Return record hashes in which those of one patient, selected by `forgotten`, are replaced by random numbers."""
 
     def drawn() -> np.uint64:
         return np.uint64(secrets.randbits(64) | 1)
@@ -210,7 +219,7 @@ def _with_records_randomised(read: RecordHashes, forgotten: Mask) -> RecordHashe
     return RecordHashes(columns, np.where(forgotten, drawn(), read.people))
 
 
-def _save_earlier(file: Path, earlier: PastAnalysis) -> None:
+def _save_past_analysis(file: Path, earlier: PastAnalysis) -> None:
     read = earlier.read
     about: dict[str, Any] = {"v": 1, "task": earlier.task, "least": earlier.least, "columns": list(read.columns)}
     arrays = {_HASHES: np.stack([read.people, *read.columns.values()])}
@@ -220,22 +229,26 @@ def _save_earlier(file: Path, earlier: PastAnalysis) -> None:
         about["flow"] = asdict(earlier.flow)
     if earlier.numbers is not None:
         about[_NUMBERS], arrays[_NUMBERS] = earlier.numbers.kind, earlier.numbers.hashes
-    _save(file, about, arrays)
+    _write_npz_with_metadata(file, about, arrays)
 
 
 def _save_table(file: Path, table: Table) -> None:
-    _save(file, {"terms": DataSpec(table.schema).to_text(), "columns": list(table.values)}, _arrays(table))
+    """Write a copy of an analysis's input table, with its schema, to an .npz archive."""
+    _write_npz_with_metadata(
+        file, {"terms": DataSpec(table.schema).to_text(), "columns": list(table.values)}, _table_to_arrays(table)
+    )
 
 
 def _load_table(file: Path) -> Table:
-    about, arrays = _read(file)
+    """Read the copy of an analysis's input table, with its schema, from an .npz archive."""
+    about, arrays = _read_npz_with_metadata(file)
     schema = DataSpec.from_text(about["terms"]).schema
     values = {name: arrays[str(place)] for place, name in enumerate(about["columns"])}
     return Table(schema, values, arrays["rows"], groups=arrays.get(_PEOPLE))
 
 
-def _load(file: Path) -> PastAnalysis:
-    about, arrays = _read(file)
+def _load_past_analysis(file: Path) -> PastAnalysis:
+    about, arrays = _read_npz_with_metadata(file)
     people, *columns = arrays[_HASHES]
     return PastAnalysis(
         about["task"],
@@ -247,14 +260,14 @@ def _load(file: Path) -> PastAnalysis:
     )
 
 
-def _save(file: Path, about: Mapping[str, Any], arrays: Mapping[str, Array]) -> None:
+def _write_npz_with_metadata(file: Path, about: Mapping[str, Any], arrays: Mapping[str, Array]) -> None:
     content = io.BytesIO()
     everything: dict[str, Any] = {_ABOUT: np.array(json.dumps(about)), **arrays}
     np.savez(content, **everything)
     write_atomically(file, content.getvalue(), mode=PRIVATE, durable=True)
 
 
-def _read(file: Path) -> tuple[dict[str, Any], dict[str, Array]]:
+def _read_npz_with_metadata(file: Path) -> tuple[dict[str, Any], dict[str, Array]]:
     try:
         with np.load(file, allow_pickle=False) as content:
             arrays = {name: content[name] for name in content.files}

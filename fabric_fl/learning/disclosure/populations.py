@@ -76,7 +76,10 @@ class Patients:
 
     @classmethod
     def as_answered(cls, population: Population | None, private: Path, outcome: str = "") -> Self:
-        """Return the patients of a task with the answers that were given earlier, without looking at a table."""
+        """Return a `Patients` with the data manager's stored answers about which populations overlap with this one.
+
+        No table is read.
+        """
         answers = {} if population is None else _stored_answers(private).get(population.id, {})
         return cls(population, heading(outcome), answers=answers)
 
@@ -86,7 +89,7 @@ class Patients:
         return frozenset(other for other, given in self.answers.items() if given["answer"] != _NO)
 
     def require_answers(self) -> None:
-        """Stop until all questions are answered.
+        """Raise an error if the data manager has yet to say whether these patients overlap with another population.
 
         Raises:
             SamePatientsError: One is not.
@@ -95,7 +98,7 @@ class Patients:
             raise SamePatientsError(self.questions)
 
     def remember(self, private: Path) -> None:
-        """Keep the answers, so that each pair of populations is asked about once."""
+        """Store the data manager's answers about which patient populations overlap, so that none is asked again."""
         if self.population is None:
             return
         stored, own = _stored_answers(private), self.population.id
@@ -103,24 +106,27 @@ class Patients:
         for other, given in changed.items():
             stored.setdefault(own, {})[other] = stored.setdefault(other, {})[own] = given
         if changed:
-            write_atomically(_file(private), json.dumps(stored, ensure_ascii=False), mode=PRIVATE, durable=True)
+            write_atomically(_answers_file(private), json.dumps(stored, ensure_ascii=False), mode=PRIVATE, durable=True)
 
     def is_other_population(self, earlier: PastAnalysis) -> bool:
-        """Return whether both analyses name populations that are kept apart."""
+        """Return whether an earlier analysis names a different patient population, not known to overlap with this."""
         if self.population is None or earlier.population is None:
             return False
         return earlier.population.id not in {self.population.id, *self.same_populations}
 
     def can_be_subtracted(self, read: RecordHashes, earlier: PastAnalysis) -> bool:
-        """Return whether the difference of both analyses could describe people."""
+        """Return whether subtracting an earlier analysis's totals from the new one's could reveal single patients."""
         if self.is_other_population(earlier):
             return False
-        if self._are_both_named(earlier) and read.columns.keys() & earlier.read.columns.keys():
+        if self._both_name_a_population(earlier) and read.columns.keys() & earlier.read.columns.keys():
             return True
         return self.shares_properties(read, earlier)
 
     def shares_properties(self, read: RecordHashes, earlier: PastAnalysis) -> bool:
-        """Return whether both analyses have patient numbers, or more in common than one column such as `sex`."""
+        """Return whether a new and an earlier analysis read enough of the same data for their records to be compared.
+
+        That is so if both have patient numbers, or they share more than one incidental column such as `sex`.
+        """
         if read.has_patient_numbers and earlier.read.has_patient_numbers:
             return True
         shared = read.columns.keys() & earlier.read.columns.keys()
@@ -131,23 +137,31 @@ class Patients:
         return not is_incidental or len(np.unique(read.columns[name])) >= DEFAULT_MIN_COUNT
 
     def are_strangers(self, read: RecordHashes, earlier: PastAnalysis) -> bool:
-        """Return whether the tables show that their people are different ones, unless both name a population."""
-        return not self._are_both_named(earlier) and self.verdict(read, earlier) == Verdict.OTHERS
+        """Return whether hashed records show that a new and an earlier analysis are about different people.
+
+        This is always False if both analyses name a population.
+        """
+        return not self._both_name_a_population(earlier) and self.verdict(read, earlier) == Verdict.OTHERS
 
     def verdict(self, read: RecordHashes, earlier: PastAnalysis) -> Verdict:
-        """Return what patient numbers and shared columns show. People with matching numbers never count as others."""
-        numbers = compare_numbers(self.numbers or _numbers_in(read), earlier.numbers or _numbers_in(earlier.read))
+        """Judge from patient numbers and shared columns whether a new and an earlier analysis have the same people.
+
+        People with matching numbers never count as different.
+        """
+        numbers = compare_numbers(
+            self.numbers or _patient_numbers_in(read), earlier.numbers or _patient_numbers_in(earlier.read)
+        )
         columns = compare_columns(read, earlier.read)  # Each export may have its own pseudonyms.
         if numbers == Verdict.SAME_NUMBERS and columns != Verdict.SAME:
             return numbers
         return numbers if columns == Verdict.UNKNOWN else columns
 
-    def _are_both_named(self, earlier: PastAnalysis) -> bool:
+    def _both_name_a_population(self, earlier: PastAnalysis) -> bool:
         return self.population is not None and earlier.population is not None
 
 
 def patients_of(terms: DataSpec, table: OwnTable, history: AnalysisHistory) -> Patients:
-    """Return the people of a new analysis, with the questions that the data manager still has to answer.
+    """Describe a new analysis's patients, with the open questions about their overlap with earlier populations.
 
     Nothing is written. The answers are those of earlier tasks, and those in the table's reading options.
 
@@ -157,7 +171,7 @@ def patients_of(terms: DataSpec, table: OwnTable, history: AnalysisHistory) -> P
     patients = Patients.as_answered(terms.population, history.private, terms.schema.target)
     if terms.population is None:
         return patients
-    patients = replace(patients, numbers=_patient_numbers(table, terms.schema, history))
+    patients = replace(patients, numbers=_hashed_patient_numbers(table, terms.schema, history))
     others = _by_population(history.others())
     others = {other: analyses for other, analyses in others.items() if other.id != terms.population.id}
     if not others:
@@ -200,7 +214,9 @@ class Proposal:
 
 
 def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Population]) -> Proposal:
-    """Return the analyst's question, with a proposal from the organisation's own earlier tables.
+    """Return the question "Are these patients also in an earlier question?", with a suggested answer if any.
+
+    The suggestion comes from comparing the analyst's table with the organisation's earlier analyses.
 
     Args:
         table: The analyst's table.
@@ -215,11 +231,11 @@ def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Popu
     choices[NEW] = "No, these are other patients"
     question = Question("Are these patients also in an earlier question?", "", choices, option="population")
     history = AnalysisHistory(private)
-    named = [(each, earlier) for earlier in history.others() for each in known if _is_about(earlier, each)]
+    named = [(each, earlier) for earlier in history.others() for each in known if _is_about_population(earlier, each)]
     if not named:
         return Proposal(question)
     patients, read = (
-        Patients(numbers=_patient_numbers(table, schema, history)),
+        Patients(numbers=_hashed_patient_numbers(table, schema, history)),
         _hash_all_records(table, schema, history),
     )
     similar = Proposal(question)
@@ -235,12 +251,15 @@ def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Popu
     return similar
 
 
-def _is_about(earlier: PastAnalysis, population: Population) -> bool:
+def _is_about_population(earlier: PastAnalysis, population: Population) -> bool:
     return earlier.population is not None and earlier.population.id == population.id
 
 
 def _by_population(analyses: Iterable[PastAnalysis]) -> dict[Population, list[PastAnalysis]]:
-    """Return the analyses that name a population. It has the name that it has in the newest one."""
+    """Group earlier analyses by the patient population that they name, omitting those that name none.
+
+    A population is keyed with the name that it has in the newest analysis.
+    """
     newest: dict[str, Population] = {}
     grouped: dict[Population, list[PastAnalysis]] = {}
     for earlier in analyses:
@@ -250,12 +269,13 @@ def _by_population(analyses: Iterable[PastAnalysis]) -> dict[Population, list[Pa
 
 
 def _hash_all_records(table: OwnTable, schema: Schema, history: AnalysisHistory) -> RecordHashes:
-    """Return all records with all columns of the schema, also those that the analysis will not use."""
+    """Return keyed hashes of a table's records in all the schema's columns, even those that the analysis ignores."""
     records, _ = table.records(schema, held_out=False)
     return RecordHashes.of_table(history.hasher, records, [column.name for column in schema.columns])
 
 
-def _patient_numbers(table: OwnTable, schema: Schema, history: AnalysisHistory) -> PatientNumbers | None:
+def _hashed_patient_numbers(table: OwnTable, schema: Schema, history: AnalysisHistory) -> PatientNumbers | None:
+    """Return keyed hashes of a table's patient numbers; None if it has no such column."""
     try:
         numbers = table.patient_numbers(schema)
     except TableError as error:
@@ -263,17 +283,22 @@ def _patient_numbers(table: OwnTable, schema: Schema, history: AnalysisHistory) 
     return None if numbers is None else PatientNumbers(numbers[0], history.hasher.patients(numbers[1]))
 
 
-def _numbers_in(read: RecordHashes) -> PatientNumbers | None:
+def _patient_numbers_in(read: RecordHashes) -> PatientNumbers | None:
+    """Return the distinct hashed patient numbers among an analysis's records; None if they have none."""
     return PatientNumbers(0, np.unique(read.people[read.people != 0])) if read.has_patient_numbers else None
 
 
-def _file(private: Path) -> Path:
+def _answers_file(private: Path) -> Path:
+    """Return the path of the file with the data manager's answers about which patient populations overlap."""
     return private / "studies" / "populations.json"
 
 
 def _stored_answers(private: Path) -> dict[str, dict[str, Mapping[str, Any]]]:
-    """Return all answers, by the IDs of both populations. If the file is lost, the questions are asked again."""
+    """Return the data manager's stored answers on whether two patient populations overlap, keyed by both IDs.
+
+    If the file is lost, the result is empty and the questions are asked again.
+    """
     try:
-        return dict(json.loads(_file(private).read_text(encoding="utf-8")))
+        return dict(json.loads(_answers_file(private).read_text(encoding="utf-8")))
     except (FileNotFoundError, ValueError):
         return {}

@@ -38,7 +38,7 @@ class RecordHasher:
         self._key = hmac.digest(own_key(private), b"fabric-fl/earlier/v1", "sha256")
 
     def of(self, *words: str | bytes) -> int:
-        """Return 64 bits, the same for the same words."""
+        """Return the first 64 bits of the keyed HMAC-SHA256 of the given strings or bytes, as an integer."""
         message = b"\n".join(word if isinstance(word, bytes) else word.encode() for word in words)
         return int.from_bytes(hmac.digest(self._key, message, "sha256")[:8], "little")
 
@@ -82,13 +82,13 @@ class RecordHashes:
 
     @classmethod
     def of_table(cls, hasher: RecordHasher, table: Table, columns: Sequence[str]) -> Self:
-        """Hash these columns of a table."""
+        """Return keyed hashes of each record's values in the named columns of a table, and of its patient number."""
         read = {heading(name): hasher.column(table.schema.column(name), table) for name in columns}
         return cls(read, np.zeros(len(table), np.uint64) if table.groups is None else hasher.patients(table.groups))
 
     @classmethod
     def of_arrays(cls, hasher: RecordHasher, parts: Iterable[tuple[Array, Array]]) -> Self:
-        """Hash examples, which have no columns: each as a whole."""
+        """Return one keyed hash per training example, over its features and label together."""
         hashes = [
             hasher.of(features.tobytes(), label.tobytes())
             for x, y in parts
@@ -111,7 +111,7 @@ class RecordHashes:
         return total
 
     def original_records(self, before: RecordHashes) -> Mask | None:
-        """Return the records with which an analysis began; None if one of them is missing or has changed."""
+        """Return a mask of the records that the earlier hashes `before` hold; None if one is gone or changed."""
         if self.columns.keys() != before.columns.keys():
             return None
         own, others = (make_unique(read.combined_hashes(sorted(before.columns))) for read in (self, before))

@@ -72,7 +72,7 @@ _MODELS = {"Functional": "keras.src.engine.functional", "Sequential": "keras.src
 
 
 def is_of_keras_3(architecture: Any) -> bool:
-    """Return whether Keras 3 wrote it: it names a module, and no version."""
+    """Return whether a parsed architecture was written by Keras 3: it names a module, and no Keras version."""
     return isinstance(architecture, dict) and "keras_version" not in architecture and "module" in architecture
 
 
@@ -144,6 +144,7 @@ def portable_config(saved: Any) -> Any:
 
 
 def _to_keras_2(value: Any) -> Any:
+    """Recursively convert part of a parsed architecture from the format of Keras 3 to that of Keras 2.14."""
     if isinstance(value, list):
         return [_to_keras_2(item) for item in value]
     if not isinstance(value, dict):
@@ -172,6 +173,7 @@ def _to_keras_2(value: Any) -> Any:
 
 
 def _model_to_keras_2(name: str, config: dict[str, Any]) -> dict[str, Any]:
+    """Convert the configuration of a Sequential or functional model from Keras 3 to Keras 2.14."""
     kept = {"name": config["name"], "layers": _to_keras_2(config["layers"])}
     if name == "Sequential":
         return kept
@@ -185,7 +187,7 @@ def _model_to_keras_2(name: str, config: dict[str, Any]) -> dict[str, Any]:
 
 
 def _node_to_keras_2(layer: str, node: dict[str, Any]) -> list[Any]:
-    """Return a layer's inputs, `[[name, node, tensor, options], …]`."""
+    """Convert one of a layer's inbound nodes from Keras 3 to Keras 2.14: `[[name, node, tensor, options], …]`."""
     first, *further = node["args"]
     options = {name: _tensor_origin(item) for name, item in node["kwargs"].items() if item not in (None, False)}
     if further and layer != "MultiHeadAttention":
@@ -200,6 +202,7 @@ def _tensor_origin(tensor: Any) -> Any:
 
 
 def _to_keras_3(value: Any) -> Any:
+    """Recursively convert part of a parsed architecture from the format of Keras 2.14 to that of Keras 3."""
     if isinstance(value, list):
         return [_to_keras_3(item) for item in value]
     if not isinstance(value, dict):
@@ -231,7 +234,7 @@ def _to_keras_3(value: Any) -> Any:
 
 
 def _node_to_keras_3(node: list[Any]) -> dict[str, Any]:
-    """Return a layer's inputs as Keras 3 has them. Keras 3 does not need their shapes."""
+    """Convert one of a layer's inbound nodes from Keras 2.14 to Keras 3, with placeholders for the shapes."""
 
     def tensor(place: Any) -> Any:
         if not (isinstance(place, list) and len(place) == 3 and isinstance(place[0], str)):
@@ -301,6 +304,7 @@ def _drop_unknown_settings(
 
 
 def _unsupported_error(layer: str, what: str, library: str) -> ModelError:
+    """Return the error for a layer's setting that one of the two Keras versions does not support."""
     return ModelError(
         f"the model's layer {layer} has {what}, which {library} does not know",
         code="FL-MODEL-OPTION",

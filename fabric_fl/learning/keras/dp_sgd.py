@@ -48,16 +48,16 @@ class KerasDPSGD:
         require_dp_sgd_support(task, backend)
         self._network, self._loss, self._task = network, loss, task
         self._noise = DPSGD.of(task.privacy)
-        self._gradients = self._by_jax() if backend == "jax" else self._by_torch()
+        self._gradients = self._jax_gradient_function() if backend == "jax" else self._torch_gradient_function()
 
     def learn(self, arrays: Sequence[Array]) -> None:
-        """Train on features, labels and, if there are any, weights of the examples."""
+        """Train the model in place with DP-SGD on features, labels and optional sample weights."""
         variables, task = self._network.trainable_variables, self._task
         weights = arrays[2] if len(arrays) > 2 else np.ones(len(arrays[0]), np.float32)
         examples = (arrays[0], arrays[1], weights.astype(np.float32))
 
         def clipped(current: Weights, parts: list[npt.NDArray[np.int64]]) -> Weights:
-            _assign(variables, current)
+            _assign_to_variables(variables, current)
             total = [np.zeros_like(array) for array in current]
             for part in parts:
                 padded = np.resize(part, task.batch_size)  # so that JAX compiles one shape
@@ -67,7 +67,7 @@ class KerasDPSGD:
             return total
 
         trained = train_dp_sgd(
-            [np.asarray(array, np.float64) for array in _values(variables)],
+            [np.asarray(array, np.float64) for array in _variables_as_arrays(variables)],
             len(examples[0]),
             self._noise,
             epochs=task.epochs,
@@ -75,30 +75,33 @@ class KerasDPSGD:
             at_once=task.batch_size,
             clipped=clipped,
         )
-        _assign(variables, trained)
+        _assign_to_variables(variables, trained)
 
-    def _of_one(self, trained: Any, others: Any, x: Any, y: Any, weight: Any) -> Any:
+    def _single_example_loss(self, trained: Any, others: Any, x: Any, y: Any, weight: Any) -> Any:
         answers, _ = self._network.stateless_call(trained, others, x[None], training=False)
         return self._loss(y[None], answers) * weight
 
-    def _by_jax(self) -> Callable[..., list[Array]]:
+    def _jax_gradient_function(self) -> Callable[..., list[Array]]:
+        """Return a function that computes per-example gradients with JAX's `vmap`."""
         jax = import_module("jax")
-        gradients = jax.jit(jax.vmap(jax.grad(self._of_one), in_axes=(None, None, 0, 0, 0)))
-        return lambda *examples: [np.asarray(rows) for rows in gradients(*self._state(), *examples)]
+        gradients = jax.jit(jax.vmap(jax.grad(self._single_example_loss), in_axes=(None, None, 0, 0, 0)))
+        return lambda *examples: [np.asarray(rows) for rows in gradients(*self._variable_values(), *examples)]
 
-    def _by_torch(self) -> Callable[..., list[Array]]:
+    def _torch_gradient_function(self) -> Callable[..., list[Array]]:
+        """Return a function that computes per-example gradients with PyTorch's `vmap`."""
         torch = import_module("torch")
-        gradients = torch.func.vmap(torch.func.grad(self._of_one), in_dims=(None, None, 0, 0, 0))
+        gradients = torch.func.vmap(torch.func.grad(self._single_example_loss), in_dims=(None, None, 0, 0, 0))
 
         def rows(*examples: Array) -> list[Array]:
-            trained, others = ([value.detach() for value in values] for values in self._state())
+            trained, others = ([value.detach() for value in values] for values in self._variable_values())
             device = trained[0].device
             of_examples = gradients(trained, others, *(torch.from_numpy(array).to(device) for array in examples))
             return [row.cpu().numpy() for row in of_examples]
 
         return rows
 
-    def _state(self) -> tuple[list[Any], list[Any]]:
+    def _variable_values(self) -> tuple[list[Any], list[Any]]:
+        """Return the current values of the model's trainable and of its non-trainable variables."""
         network = self._network
         return [item.value for item in network.trainable_variables], [
             item.value for item in network.non_trainable_variables
@@ -115,10 +118,10 @@ def _clipped_sum(rows: list[Array], noise: DPSGD) -> Weights:
     return [factors @ np.where(usable, row, 0.0) for row in flat]
 
 
-def _values(variables: Sequence[Any]) -> list[Array]:
+def _variables_as_arrays(variables: Sequence[Any]) -> list[Array]:
     return [variable.numpy() for variable in variables]
 
 
-def _assign(variables: Sequence[Any], weights: Weights) -> None:
+def _assign_to_variables(variables: Sequence[Any], weights: Weights) -> None:
     for variable, array in zip(variables, weights, strict=True):
         variable.assign(array.astype(np.float32))

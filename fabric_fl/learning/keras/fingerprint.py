@@ -29,7 +29,9 @@ _VARIABLE_AXIS_LENGTH = 32
 
 
 def with_fingerprint(architecture: str, model: Any) -> str:
-    """Return the architecture with the model's fingerprint added; unchanged if there is none, or no room for it.
+    """Add a model's outputs for fixed inputs to its architecture JSON, so that others can check their copy.
+
+    The architecture is returned unchanged if there are no finite outputs, or the text would become too long.
 
     Args:
         architecture: The task's architecture as JSON.
@@ -110,6 +112,7 @@ def _probe_outputs(described: Mapping[str, Any], model: Any) -> Array | None:
 
 
 def _outputs_or_none(model: Any, inputs: Array) -> Array | None:
+    """Return a Keras model's outputs in inference mode as an array; None if calling it raises an exception."""
     try:
         outputs = model(inputs, training=False)
     except Exception as error:  # noqa: BLE001  # whatever a layer raises, for instance of an image that is too small
@@ -121,7 +124,7 @@ def _outputs_or_none(model: Any, inputs: Array) -> Array | None:
 
 def synthetic_inputs(described: Mapping[str, Any], model: Any) -> Array:
     """Return two synthetic inputs: floats from -1 to 1, or indices for an embedding. With masking, one is padded."""
-    layers = list(_layers(described))
+    layers = list(_classes_and_configs(described))
     known = [config["input_dim"] for kind, config in layers if kind == "Embedding"]
     ends = [config["mask_value"] for kind, config in layers if kind == "Masking"]
     ends += [0 for kind, config in layers if kind == "Embedding" and config.get("mask_zero")]
@@ -133,12 +136,12 @@ def synthetic_inputs(described: Mapping[str, Any], model: Any) -> Array:
     return inputs.astype(getattr(first.dtype, "as_numpy_dtype", first.dtype))
 
 
-def _layers(value: Any) -> Iterator[tuple[str, Mapping[str, Any]]]:
-    """Yield class and settings of all that an architecture describes."""
+def _classes_and_configs(value: Any) -> Iterator[tuple[str, Mapping[str, Any]]]:
+    """Yield the class name and configuration of every object in a parsed Keras architecture, at any depth."""
     if isinstance(value, dict) and isinstance(value.get("config"), dict):
         yield value["class_name"], value["config"]
     for item in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
-        yield from _layers(item)
+        yield from _classes_and_configs(item)
 
 
 def _fixed_weight(variable: Any, place: int) -> Array:
@@ -153,6 +156,7 @@ def _fixed_weight(variable: Any, place: int) -> Array:
 
 
 def _library(model: Any) -> str:
+    """Return the version of Keras that a model was built with, as text such as "Keras 3.9.0"."""
     return f"Keras {package_of(model).__version__}"
 
 

@@ -22,7 +22,7 @@ _building = threading.Lock()
 
 def has_keras_3() -> bool:
     """Whether Keras 3 is installed, without loading it."""
-    return int(_installed().partition(".")[0] or 0) >= 3 and importlib.util.find_spec("keras") is not None
+    return int(_installed_keras_version().partition(".")[0] or 0) >= 3 and importlib.util.find_spec("keras") is not None
 
 
 def require_keras_3() -> None:
@@ -32,14 +32,14 @@ def require_keras_3() -> None:
         LearningUnavailableError: In one sentence, with the command that installs it.
     """
     if not has_keras_3():
-        instead = _installed()
+        instead = _installed_keras_version()
         raise LearningUnavailableError(
             "Keras 3 is not installed here" + (f", but Keras {instead}." if instead else "."),
             remedy=f"Install it, with a backend: {package_command('keras>=3.9', 'jax')}; then set KERAS_BACKEND=jax.",
         )
 
 
-def _installed() -> str:
+def _installed_keras_version() -> str:
     try:
         return version("keras")
     except PackageNotFoundError:
@@ -96,7 +96,7 @@ def build_keras_3_model(architecture: str, weights: ModelBlob | None = None) -> 
 
 
 def hard_sigmoid_2(x: Any) -> Any:
-    """Return the `hard_sigmoid` of Keras 2.14."""
+    """Return clip(0.2 * x + 0.5, 0, 1), the `hard_sigmoid` activation as Keras 2.14 defines it."""
     return keras_3().ops.clip(x * 0.2 + 0.5, 0, 1)
 
 

@@ -1,4 +1,4 @@
-"""The training steps of Keras 2 and Keras 3 that `learning.step_check` compares."""
+"""Check that a user's Keras model, loss and optimizer take the same training step as those rebuilt from the task."""
 
 from __future__ import annotations
 
@@ -38,7 +38,9 @@ _MODEL_STEPS = ((1, 1), (8, 1), (8, 0))
 def require_same_training(
     model: Any, loss: Any, optimizer: Any, described: ModelDescription, fields: Mapping[str, Any], *, limits: bool
 ) -> None:
-    """Reject a description that trains differently from the user's Keras objects. These are not changed.
+    """Raise ModelError if a training step with the user's Keras objects differs from one with the task's copies.
+
+    The user's objects are not changed.
 
     Args:
         model: The user's model.
@@ -65,33 +67,37 @@ def require_same_training(
         passes_masks = {layer.name: layer.supports_masking for layer in model._flatten_layers()}
         for layer in rebuilt._flatten_layers():
             layer.supports_masking = passes_masks.get(layer.name, layer.supports_masking)
-    with _restored(model), quiet():
+    with _restoring_weights(model), quiet():
         start = [np.array(variable.numpy()) for variable in own]
 
         def compare(what: str, factor: float, mine: Callable[[], object], other: Callable[[], object]) -> None:
-            steps = partial(_weights_after, own, mine), partial(_weights_after, theirs, other)
+            steps = partial(_weights_after_training, own, mine), partial(_weights_after_training, theirs, other)
             step_check.require_same_steps(what, list(pairs), step_check.enlarged(start, factor), *steps)
 
         if not is_from(optimizer, *_KERAS):
             optimizer, fields = keras.optimizers.SGD(1.0), _PLAIN
         for factor in (1, 10_000):
-            mine = partial(_descend, model, own, partial(_unused_copy, optimizer), factor)
+            mine = partial(_take_synthetic_steps, model, own, partial(_unused_copy, optimizer), factor)
             other = partial(
-                _descend, rebuilt, theirs, lambda _variables: _task_optimizer(type(optimizer), fields), factor
+                _take_synthetic_steps,
+                rebuilt,
+                theirs,
+                lambda _variables: _task_optimizer(type(optimizer), fields),
+                factor,
             )
             compare(step_check.OPTIMIZER, factor, mine, other)
         # A step would change the state of a stateful layer. Of outputs that differ, the creator has been warned.
         if without_state(described.architecture) is not None:
             return
         rebuilt.set_weights(described.initial.tensors.arrays())
-        _weights_after(own, lambda: None, start)
+        _weights_after_training(own, lambda: None, start)
         if distance_between(described.architecture, model, rebuilt) > OUTPUT_TOLERANCE:
             return
         x = synthetic_inputs(json.loads(described.architecture), rebuilt)
         try:
             shape = tuple(rebuilt(x, training=False).shape)
             y = step_check.synthetic_labels(described.loss, shape, -1)
-            steps = _own_step(model, loss, described.loss), _task_step(rebuilt, described)
+            steps = _keras_step_function(model, loss, described.loss), _task_step_function(rebuilt, described)
             for factor, share in _MODEL_STEPS:
                 batch = x, y, np.full(shape[:-1] or shape, share, np.float32)
                 compare(step_check.MODEL, factor, *(partial(step, batch) for step in steps))
@@ -102,8 +108,11 @@ def require_same_training(
 
 
 @contextmanager
-def _restored(model: Any) -> Iterator[None]:
-    """Restore the model's weights afterwards. A copy would be built from the configuration, and lose the same."""
+def _restoring_weights(model: Any) -> Iterator[None]:
+    """Restore a Keras model's weights when the `with` block ends.
+
+    A copy cannot be used instead: it would be built from the configuration, and lose the same features as the task's.
+    """
     weights = model.get_weights()
     try:
         yield
@@ -111,14 +120,19 @@ def _restored(model: Any) -> Iterator[None]:
         model.set_weights(weights)
 
 
-def _weights_after(variables: Sequence[Any], train: Callable[[], object], start: Sequence[Array]) -> list[Array]:
+def _weights_after_training(
+    variables: Sequence[Any], train: Callable[[], object], start: Sequence[Array]
+) -> list[Array]:
+    """Set the variables to `start`, call `train`, and return their new values."""
     for variable, array in zip(variables, start, strict=True):
         variable.assign(array)
     train()
     return [np.array(variable.numpy()) for variable in variables]
 
 
-def _descend(model: Any, variables: Sequence[Any], make: Callable[[list[Any]], Any], factor: float) -> None:
+def _take_synthetic_steps(
+    model: Any, variables: Sequence[Any], make: Callable[[list[Any]], Any], factor: float
+) -> None:
     """Let a new optimizer take two steps with made-up gradients."""
     keras, learnt = package_of(model), {id(variable) for variable in model.trainable_weights}
     trained = [variable for variable in variables if id(variable) in learnt and variable.trainable]
@@ -131,7 +145,7 @@ def _descend(model: Any, variables: Sequence[Any], make: Callable[[list[Any]], A
 
 def _unused_copy(optimizer: Any, variables: list[Any]) -> Any:
     """Return an optimizer like the user's before its first step, with what was added to it after its creation."""
-    copy, used = (_uncompiled(type(optimizer).from_config(optimizer.get_config())) for _ in range(2))
+    copy, used = (_without_jit_compilation(type(optimizer).from_config(optimizer.get_config())) for _ in range(2))
     if hasattr(used, "build"):
         used.build(variables)  # Its attributes now include the state, which is not copied.
     for name, value in vars(optimizer).items():
@@ -140,19 +154,19 @@ def _unused_copy(optimizer: Any, variables: list[Any]) -> Any:
     return copy
 
 
-def _uncompiled(optimizer: Any) -> Any:
+def _without_jit_compilation(optimizer: Any) -> Any:
     optimizer.jit_compile = False  # Compiling two steps would take seconds.
     return optimizer
 
 
 def _task_optimizer(kind: type, fields: Mapping[str, Any]) -> Any:
-    """Return an optimizer of a class that has only the settings of a task."""
+    """Build a Keras optimizer of the class `kind` with only the learning rate and settings that a task records."""
     given = [(name, repr(value)) for name, value in fields.items() if name not in _PLAIN]
-    return _uncompiled(kind(fields["learning_rate"], **settings_of(fields["optimizer"], given)))
+    return _without_jit_compilation(kind(fields["learning_rate"], **settings_of(fields["optimizer"], given)))
 
 
 def _deterministic(model: Any) -> Any:
-    """Return a model that calls this one with its random layers turned off."""
+    """Wrap a Keras model so that it always runs with `training=False`, which turns off dropout and noise."""
 
     class Steady(package_of(model).Model):  # type: ignore[misc]
         def __init__(self) -> None:
@@ -165,8 +179,8 @@ def _deterministic(model: Any) -> Any:
     return Steady()
 
 
-def _own_step(model: Any, loss: Any, name: str) -> Callable[[Sequence[Array]], object]:
-    """Return a step of plain gradient descent, as Keras's `fit` takes it."""
+def _keras_step_function(model: Any, loss: Any, name: str) -> Callable[[Sequence[Array]], object]:
+    """Return a function that takes one plain SGD step on a batch, through Keras's own training code."""
     keras, steady = package_of(model), _deterministic(model)
     compiled = vars(model).get("_compile_loss") or vars(model).get("compiled_loss")  # Keras 3, Keras 2
     factors = getattr(compiled, "_user_loss_weights", None) if loss is getattr(model, "loss", None) else None
@@ -182,10 +196,10 @@ def _own_step(model: Any, loss: Any, name: str) -> Callable[[Sequence[Array]], o
     return lambda batch: steady.train_step(tuple(map(tensorflow().constant, batch)))
 
 
-def _task_step(rebuilt: Any, described: ModelDescription) -> Callable[[Sequence[Array]], object]:
-    """Return a step of plain gradient descent, as the task's trainers take it."""
+def _task_step_function(rebuilt: Any, described: ModelDescription) -> Callable[[Sequence[Array]], object]:
+    """Return a function that takes one plain SGD step on a batch, in the way that the task's trainers do."""
     if hasattr(package_of(rebuilt), "ops"):
-        return _own_step(rebuilt, described.loss, described.loss)
+        return _keras_step_function(rebuilt, described.loss, described.loss)
     tf = tensorflow()
     task = TrainingTask(described.kind, described.architecture, described.loss, "sgd", "1", 1, 2, 2)
     update = ClientUpdate(_deterministic(rebuilt), task)

@@ -88,7 +88,7 @@ class KerasTrainer(BaseTrainer):
                 )
             if task.privacy is not None:
                 require_dp_sgd_support(task, keras_3().config.backend())
-            self._examples(task.max_examples)
+            self._training_arrays(task.max_examples)
             self._data.warn_of_batches(task.batch_size)
             if self._holdout is not None:
                 if without_state(task.architecture) is not None:
@@ -97,7 +97,7 @@ class KerasTrainer(BaseTrainer):
                         code="FL-MODEL-OPTION",
                         remedy="Take part with TFFTrainer, or without a holdout.",
                     )
-                self._fitting_holdout()
+                self._holdout_arrays()
 
     def num_examples(self, task: TrainingTask) -> int:
         """Return the number of training examples, which a masked task needs before the first round."""
@@ -105,15 +105,18 @@ class KerasTrainer(BaseTrainer):
         return int(self._data.count)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Train from these weights. Without noise, on a CPU and as many threads, equal calls give the same bits."""
+        """Train from the given global model on the organisation's data, and return initial minus final weights.
+
+        Without noise, on a CPU and with the same number of threads, equal calls give the same bits.
+        """
         with self._lock:
             network = self._prepare(task, model)
             deltas, counts = [], []
-            clients = self._examples(task.max_examples)
+            clients = self._training_arrays(task.max_examples)
             if self._data.read_again(seed):
-                clients = self._examples(task.max_examples)
+                clients = self._training_arrays(task.max_examples)
             for name, arrays in clients.items():
-                self._learn(network, task, model, arrays, client_seed(seed, name))
+                self._train_one_client(network, task, model, arrays, client_seed(seed, name))
                 after = network.get_weights()
                 if not all(np.isfinite(array).all() for array in after):
                     raise TrainingError("training diverged: the weights are not finite any more")
@@ -125,7 +128,7 @@ class KerasTrainer(BaseTrainer):
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
         """Return the loss, the accuracy if there are classes, and the task's metrics on the holdout."""
         answers, labels = self.holdout_answers(task, model)
-        loss = float(keras_3().ops.convert_to_numpy(_loss(task.loss)(labels, answers)))
+        loss = float(keras_3().ops.convert_to_numpy(_make_keras_loss(task.loss)(labels, answers)))
         return {"loss": loss, **measure(task.loss, answers, labels, task.metrics)}
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
@@ -136,7 +139,7 @@ class KerasTrainer(BaseTrainer):
         """
         with self._lock:
             network = self._prepare(task, model)
-            x, y = self._fitting_holdout()
+            x, y = self._holdout_arrays()
             outputs = [
                 network(x[start : start + _EVALUATION_BATCH_SIZE], training=False)
                 for start in range(0, len(x), _EVALUATION_BATCH_SIZE)
@@ -147,23 +150,25 @@ class KerasTrainer(BaseTrainer):
             return np.concatenate([as_array(part) for part in outputs])[counted], y[counted]
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
-        """Count the examples that `evaluate` measures on."""
+        """Return the number of held-out examples on which `evaluate` measures a model."""
         with self._lock:
             self._prepare(task, model)
-            return len(self._fitting_holdout()[0])
+            return len(self._holdout_arrays()[0])
 
     def close(self) -> None:
-        """Forget the model."""
+        """Drop the cached Keras model, to free its memory."""
         self._key, self._model, self._interface = None, None, None
 
     def _to_train_on(self, data: Any) -> Clients:
+        """Wrap the training data as local clients, with the class weights."""
         return Clients(data, self._class_weight)
 
     def _to_score_on(self, data: Any) -> Clients:
+        """Wrap the held-out data as local clients, without class weights."""
         return Clients(data)
 
     def _prepare(self, task: TrainingTask, model: ModelBlob) -> Any:
-        """Return the task's model with these weights."""
+        """Return the task's Keras model with the given weights loaded, building and checking it on first use."""
         if self._key != (task.setup, model.layout):
             require_kind(task, KIND)
             self._read(task)
@@ -175,16 +180,18 @@ class KerasTrainer(BaseTrainer):
         self._model.set_weights(model.tensors.arrays())
         return self._model
 
-    def _learn(self, network: Any, task: TrainingTask, model: ModelBlob, arrays: Sequence[Array], seed: int) -> None:
-        """Train from a model's weights on features, labels and, if there are any, weights of the examples."""
+    def _train_one_client(
+        self, network: Any, task: TrainingTask, model: ModelBlob, arrays: Sequence[Array], seed: int
+    ) -> None:
+        """Train the Keras model from the global weights on one local client's features, labels and sample weights."""
         network.set_weights(model.tensors.arrays())
         if task.privacy is not None:
-            KerasDPSGD(network, _loss(task.loss), task, keras_3().config.backend()).learn(arrays)
+            KerasDPSGD(network, _make_keras_loss(task.loss), task, keras_3().config.backend()).learn(arrays)
             return
         name, fixed = OPTIMIZERS[task.optimizer]
         options = {**fixed, **settings_of(task.optimizer, task.settings)}
         optimizer = getattr(keras_3().optimizers, name)(learning_rate=float(task.learning_rate), **options)
-        network.compile(optimizer=optimizer, loss=_loss(task.loss))
+        network.compile(optimizer=optimizer, loss=_make_keras_loss(task.loss))
         drawing = [variable for variable in network.variables if "seed_generator" in variable.path]
         for index, variable in enumerate(drawing):  # dropout and noise
             variable.assign(np.array([seed % (1 << 32), index], np.uint32))
@@ -192,13 +199,14 @@ class KerasTrainer(BaseTrainer):
             for batch in batches_of(len(arrays[0]), task.batch_size, seed, task.epochs):
                 network.train_on_batch(*(part[batch] for part in arrays))
 
-    def _examples(self, max_examples: int | None) -> dict[str, tuple[Array, ...]]:
-        """Return each local client's examples as the model takes them."""
+    def _training_arrays(self, max_examples: int | None) -> dict[str, tuple[Array, ...]]:
+        """Return each local client's training examples as arrays in the model's shapes and types, by client name."""
         assert self._interface is not None
         fitting = self._data.fit(self._interface.input_shape, max_examples)
         return {name: self._interface.prepare(examples) for name, examples in fitting.items()}
 
-    def _fitting_holdout(self) -> tuple[Array, Array]:
+    def _holdout_arrays(self) -> tuple[Array, Array]:
+        """Return all held-out features and labels, converted to the model's shapes and types."""
         assert self._interface is not None
         clients = self._held_out().fit(self._interface.input_shape, None)
         parts = [self._interface.prepare(dataset) for dataset in clients.values()]
@@ -228,7 +236,7 @@ def _drift_correction(network: Any, task: TrainingTask, model: ModelBlob) -> Ite
             variable.regularizer = own
 
 
-def _loss(name: str) -> Any:
+def _make_keras_loss(name: str) -> Any:
     require_loss(name)
     kind, options = LOSS_CLASSES[name]
     return getattr(keras_3().losses, kind)(**options)

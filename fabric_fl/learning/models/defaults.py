@@ -33,7 +33,7 @@ _CHOOSE = "Choose one of these."
 def describe_table_model(
     inputs: int, *, answer: str, classes: int = 1, hidden: int = 16, seed: int = 0
 ) -> ModelDescription:
-    """Describe a network for tables: one hidden layer, or none where `hidden` is 0.
+    """Return the architecture and initial weights of a Keras network for tables, with one hidden layer or none.
 
     Args:
         inputs: Number of input features.
@@ -72,7 +72,7 @@ def describe_model_of(schema: Schema, kind: str, hidden: int = 16, seed: int = 0
 
 
 def describe_requested(request: ModelRequest) -> ModelDescription:
-    """Describe the network that a task file asks for: for the columns of its schema, with so many `hidden` units.
+    """Return the architecture and initial weights of the default network for a task file's table schema.
 
     Raises:
         TaskFileError: There is no schema, or `hidden` is too small or too large.
@@ -112,7 +112,10 @@ def describe_q_network(policy: Policy, kind: str = NUMPY, hidden: int = 16) -> M
 def describe_image_model(
     height: int, width: int, *, channels: int = 1, answer: str = "class", classes: int = 10, seed: int = 0
 ) -> ModelDescription:
-    """Describe a small convolutional network for images; args and errors are those of `describe_table_model`."""
+    """Return the architecture and initial weights of a small convolutional Keras network for images.
+
+    `answer`, `classes`, `seed` and the errors are as in `describe_table_model`.
+    """
     _require_in_range(height=(height, 10), width=(width, 10), channels=(channels, 1))
     network = _Network((height, width, channels), seed)
     network.convolution(16)
@@ -131,31 +134,38 @@ class _Network:
         self._named: list[tuple[str, np.ndarray[Any, Any]]] = []
         self._counts: dict[str, int] = {}
         first = {"batch_input_shape": [None, *shape], "dtype": "float32", "sparse": False, "ragged": False}
-        self._layers: list[dict[str, Any]] = [_object("keras.layers", "InputLayer", first | {"name": "input_1"})]
+        self._layers: list[dict[str, Any]] = [
+            _serialised_keras_object("keras.layers", "InputLayer", first | {"name": "input_1"})
+        ]
 
     def dense(self, units: int, activation: str) -> None:
-        self._weighted("dense", "Dense", (self._shape[-1], units), {"units": units}, activation)
+        """Append a Dense layer, and draw its initial weights."""
+        self._add_layer_with_weights("dense", "Dense", (self._shape[-1], units), {"units": units}, activation)
         self._shape = (*self._shape[:-1], units)
 
     def convolution(self, filters: int) -> None:
+        """Append a 3x3 Conv2D layer with ReLU activation, and draw its initial weights."""
         about = {"filters": filters, "kernel_size": [3, 3], "strides": [1, 1], "padding": "valid"}
         about |= {"data_format": "channels_last", "dilation_rate": [1, 1], "groups": 1}
-        self._weighted("conv2d", "Conv2D", (3, 3, self._shape[-1], filters), about, "relu")
+        self._add_layer_with_weights("conv2d", "Conv2D", (3, 3, self._shape[-1], filters), about, "relu")
         height, width, _ = self._shape
         self._shape = (height - 2, width - 2, filters)
 
     def halved(self) -> None:
+        """Append a 2x2 max-pooling layer, which halves height and width."""
         about = {"pool_size": [2, 2], "padding": "valid", "strides": [2, 2], "data_format": "channels_last"}
-        self._add("max_pooling2d", "MaxPooling2D", about)
+        self._add_layer_config("max_pooling2d", "MaxPooling2D", about)
         height, width, channels = self._shape
         self._shape = (height // 2, width // 2, channels)
 
     def averaged(self) -> None:
+        """Append a global average pooling layer."""
         about = {"data_format": "channels_last", "keepdims": False}
-        self._add("global_average_pooling2d", "GlobalAveragePooling2D", about)
+        self._add_layer_config("global_average_pooling2d", "GlobalAveragePooling2D", about)
         self._shape = self._shape[-1:]
 
     def described(self, answer: str, classes: int) -> ModelDescription:
+        """Append the output layer for this type of target, and return the finished model's description."""
         if answer not in OUTPUT_LAYERS:
             message = f"a model's output must be one of {', '.join(OUTPUT_LAYERS)}, not {answer!r}"
             raise ModelError(message, code="FL-MODEL-OPTION", remedy=_CHOOSE)
@@ -167,16 +177,19 @@ class _Network:
         written = {"class_name": "Sequential", "config": config, "keras_version": "2.14.0", "backend": "tensorflow"}
         return ModelDescription(KERAS, json.dumps(written), loss, ModelBlob(Tensors.in_order(self._named)))
 
-    def _weighted(self, name: str, kind: str, kernel: tuple[int, ...], about: dict[str, Any], activation: str) -> None:
-        name = self._add(
+    def _add_layer_with_weights(
+        self, name: str, kind: str, kernel: tuple[int, ...], about: dict[str, Any], activation: str
+    ) -> None:
+        """Append a layer with a kernel and a bias, and draw the kernel from the Glorot uniform distribution."""
+        name = self._add_layer_config(
             name,
             kind,
             {
                 **about,
                 "activation": activation,
                 "use_bias": True,
-                "kernel_initializer": _object("keras.initializers", "GlorotUniform", {"seed": None}),
-                "bias_initializer": _object("keras.initializers", "Zeros", {}),
+                "kernel_initializer": _serialised_keras_object("keras.initializers", "GlorotUniform", {"seed": None}),
+                "bias_initializer": _serialised_keras_object("keras.initializers", "Zeros", {}),
                 **dict.fromkeys(("kernel_regularizer", "bias_regularizer", "activity_regularizer")),
                 **dict.fromkeys(("kernel_constraint", "bias_constraint")),
             },
@@ -186,21 +199,23 @@ class _Network:
         self._named.append((f"{name}/kernel", self._generator.uniform(-limit, limit, kernel).astype(np.float32)))
         self._named.append((f"{name}/bias", np.zeros(kernel[-1], np.float32)))
 
-    def _add(self, name: str, kind: str, about: dict[str, Any]) -> str:
+    def _add_layer_config(self, name: str, kind: str, about: dict[str, Any]) -> str:
+        """Append a layer's Keras configuration under a unique name, and return that name."""
         count = self._counts.get(name, 0)
         self._counts[name] = count + 1
         name = f"{name}_{count}" if count else name
         config = {"name": name, "trainable": True, "dtype": "float32", **about}
-        layer = _object("keras.layers", kind, config)
+        layer = _serialised_keras_object("keras.layers", kind, config)
         self._layers.append({**layer, "build_config": {"input_shape": [None, *self._shape]}})
         return name
 
 
-def _object(module: str, kind: str, config: dict[str, Any]) -> dict[str, Any]:
+def _serialised_keras_object(module: str, kind: str, config: dict[str, Any]) -> dict[str, Any]:
     return {"module": module, "class_name": kind, "config": config, "registered_name": None}
 
 
 def _require_in_range(**numbers: tuple[int, int]) -> None:
+    """Raise ModelError unless each `name=(number, minimum)` has a number from that minimum to `MAX_UNITS`."""
     for name, (number, least) in numbers.items():
         if not least <= number <= MAX_UNITS:
             message = f"{name} must be between {least} and {MAX_UNITS}, not {number}"

@@ -15,13 +15,15 @@ PLAIN_MEAN = {"step": "fedavg", "learning_rate": "1"}
 
 
 class HasDigest(Protocol):
-    """A written blob: `BlobFile` and `StoredBlob` are such."""
+    """A written blob with a digest and a size, such as a `BlobFile` or a `StoredBlob`."""
 
     @property
-    def digest(self) -> str: ...
+    def digest(self) -> str:
+        """The SHA-256 of the blob's bytes, in hex."""
 
     @property
-    def size(self) -> int: ...
+    def size(self) -> int:
+        """The size of the blob in bytes."""
 
 
 @dataclass(frozen=True)

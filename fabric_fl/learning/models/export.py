@@ -111,7 +111,7 @@ def make_portable(place: Path) -> None:
 
 
 def network_of_keras(described: ModelSpec, model: ModelBlob) -> Any:
-    """Return the Keras model itself."""
+    """Build the `tf.keras` model that a task's architecture describes, with the given weights."""
     return build_keras_model(described.architecture, model)
 
 
@@ -129,7 +129,7 @@ def network_of_mlp(described: ModelSpec, model: ModelBlob) -> Any:
 
 
 def learning_process(task: Task) -> Any:
-    """Make TFF's `build_weighted_fed_avg` with the task's model, client optimizer and server step.
+    """Return a TensorFlow Federated FedAvg process with the task's model, client optimizer and server optimizer.
 
     Raises:
         ModelError: The task's model is not a Keras model.
@@ -165,18 +165,18 @@ def learning_process_state(task: Task, process: Any, model: ModelBlob, state: St
     slots = _initial_server_state(task, model) if state is None else state.slots
     for slot, name in (("m", "accumulator"), ("v", "preconditioner")):
         if slot in slots:
-            finalizer[name] = _chosen(slots[slot], flags, trained=True)
+            finalizer[name] = _select_by_trainability(slots[slot], flags, trained=True)
     if "step" in finalizer:
         finalizer["step"] = np.int32(_STEP_WITHOUT_BIAS_CORRECTION)
     weights = learning.models.ModelWeights(
-        trainable=_chosen(model.tensors, flags, trained=True),
-        non_trainable=_chosen(model.tensors, flags, trained=False),
+        trainable=_select_by_trainability(model.tensors, flags, trained=True),
+        non_trainable=_select_by_trainability(model.tensors, flags, trained=False),
     )
     return initial._replace(global_model_weights=weights, finalizer=type(initial.finalizer)(finalizer))
 
 
 def require_keras(task: Task) -> None:
-    """Refuse a task whose model TensorFlow does not know.
+    """Raise ModelError unless the task's model is a Keras model.
 
     Raises:
         ModelError: It is not a Keras model.
@@ -197,16 +197,19 @@ def _initial_server_state(task: Task, model: ModelBlob) -> dict[str, Tensors]:
 
 
 def _trainable_flags(task: Task) -> list[bool]:
+    """Return, for each weight of the task's Keras model in order, whether it is trainable."""
     keras_model = build_keras_model(task.model.architecture)
     trained = {id(variable) for variable in keras_model.trainable_weights}
     return [id(variable) in trained for variable in keras_model.weights]
 
 
-def _chosen(tensors: Tensors, flags: list[bool], *, trained: bool) -> list[Array]:
+def _select_by_trainability(tensors: Tensors, flags: list[bool], *, trained: bool) -> list[Array]:
+    """Return the trainable tensors, or with `trained=False` the others, as float32 arrays."""
     return [array.astype(np.float32) for array, flag in zip(tensors.arrays(), flags, strict=True) if flag is trained]
 
 
 def _server_optimizer(step: ServerStep) -> Any:
+    """Return the TensorFlow Federated optimizer that corresponds to a task's server optimiser."""
     optimizers = libraries().tff.learning.optimizers
     if isinstance(step, FedAvgM):
         return optimizers.build_sgdm(step.learning_rate, step.momentum)

@@ -90,56 +90,60 @@ def check_architecture(text: str, *, own: bool = False) -> dict[str, Any]:
         ModelError: FL-MODEL-UNSAFE, with the name of what was found.
     """
     try:
-        return _checked(text)
+        return _parse_and_check_architecture(text)
     except ModelError as error:
         if own or error.code != _UNSAFE:
             raise
         raise ModelError(error.message, code=error.code) from None
 
 
-def _checked(text: str) -> dict[str, Any]:
+def _parse_and_check_architecture(text: str) -> dict[str, Any]:
     if len(text.encode()) > MAX_TEXT_BYTES:
-        raise _unsafe(f"its text is longer than {MAX_TEXT_BYTES} bytes", "Build a model of fewer layers.")
+        raise _unsafe_model_error(f"its text is longer than {MAX_TEXT_BYTES} bytes", "Build a model of fewer layers.")
     try:
         architecture = json.loads(text)
     except (ValueError, RecursionError) as error:
         raise ModelError("the architecture is not JSON", code="FL-MODEL-SHAPE") from error
     if not isinstance(architecture, dict) or architecture.get("class_name") not in MODELS:
-        raise _unsafe("it is neither a Sequential nor a Functional model", "Build it as one of these.")
-    _check(architecture, 0)
+        raise _unsafe_model_error("it is neither a Sequential nor a Functional model", "Build it as one of these.")
+    _require_allowed_values(architecture, 0)
     return architecture
 
 
-def _check(value: Any, depth: int) -> None:
+def _require_allowed_values(value: Any, depth: int) -> None:
+    """Recursively reject objects, activations and dtypes in a Keras architecture that are not on the allowlist."""
     if depth > MAX_DEPTH:
-        raise _unsafe(f"it is nested deeper than {MAX_DEPTH}", "Nest fewer models.")
+        raise _unsafe_model_error(f"it is nested deeper than {MAX_DEPTH}", "Nest fewer models.")
     if isinstance(value, list):
         for item in value:
-            _check(item, depth + 1)
+            _require_allowed_values(item, depth + 1)
     elif isinstance(value, dict):
         if {"class_name", "registered_name", "module"} & set(value):
             _check_object(value)
         for key, item in value.items():
             if key.endswith("activation") and (not isinstance(item, str | None) or item not in ACTIVATIONS):
                 known = ", ".join(sorted(name for name in ACTIVATIONS if name))
-                raise _unsafe(f"it has an activation {_shown(item)}", f"Choose one of {known}.")
+                raise _unsafe_model_error(f"it has an activation {_truncated_repr(item)}", f"Choose one of {known}.")
             if key == "dtype" and (not isinstance(item, str | None) or item not in DTYPES):
-                raise _unsafe(f"it computes in {_shown(item)} instead of float32", _FLOAT32)
-            _check(item, depth + 1)
+                raise _unsafe_model_error(f"it computes in {_truncated_repr(item)} instead of float32", _FLOAT32)
+            _require_allowed_values(item, depth + 1)
 
 
 def _check_object(value: dict[str, Any]) -> None:
+    """Reject a serialised Keras object whose class or module is not allowed, and trainable BatchNormalization."""
     name, module, registered = (value.get(key) for key in ("class_name", "module", "registered_name"))
     if name in ("TFOpLambda", "SlicingOpLambda"):
-        raise _unsafe(f"it calls a function of TensorFlow between its layers (a {name!r}), which is code", _FUNCTION)
+        raise _unsafe_model_error(
+            f"it calls a function of TensorFlow between its layers (a {name!r}), which is code", _FUNCTION
+        )
     if not isinstance(name, str) or name not in LAYERS | MODELS | PARTS:
-        raise _unsafe(
-            f"it has a {_shown(name)}, which is not among the layers that are known to contain no code", _LAYER
+        raise _unsafe_model_error(
+            f"it has a {_truncated_repr(name)}, which is not among the layers that are known to contain no code", _LAYER
         )
     if not isinstance(module, str | None) or module not in MODULES:
-        raise _unsafe(f"it takes {name} from the module {_shown(module)}", _OWN_CLASS)
+        raise _unsafe_model_error(f"it takes {name} from the module {_truncated_repr(module)}", _OWN_CLASS)
     if registered not in (None, name):
-        raise _unsafe(f"it calls {name} by the registered name {_shown(registered)}", _OWN_CLASS)
+        raise _unsafe_model_error(f"it calls {name} by the registered name {_truncated_repr(registered)}", _OWN_CLASS)
     config = value.get("config")
     if name == "BatchNormalization" and not (isinstance(config, dict) and config.get("trainable") is False):
         raise ModelError(
@@ -149,9 +153,9 @@ def _check_object(value: dict[str, Any]) -> None:
         )
 
 
-def _unsafe(reason: str, remedy: str) -> ModelError:
+def _unsafe_model_error(reason: str, remedy: str) -> ModelError:
     return ModelError(f"the model's architecture is rejected: {reason}", code=_UNSAFE, remedy=remedy)
 
 
-def _shown(value: Any) -> str:
+def _truncated_repr(value: Any) -> str:
     return repr(value)[:80]

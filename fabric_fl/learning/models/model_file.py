@@ -60,7 +60,7 @@ class SavedModel:
             ) from error
 
     def to_bytes(self) -> bytes:
-        """Return the file's content."""
+        """Return the content of a `.flmodel` file: a ZIP archive with the task's record and the weights."""
         content = io.BytesIO()
         with zipfile.ZipFile(content, "w", zipfile.ZIP_DEFLATED) as archive:
             about = json.dumps({"task": self.task.to_json(), "number": self.number}, ensure_ascii=False, indent=1)
@@ -83,14 +83,14 @@ class SavedModel:
         return in_input_form(records, *predict_table(task, self.weights, records, reading))
 
     def decide(self, state: Any) -> int:
-        """Return the number of the best action in a state, as `Participant.decide` does."""
+        """Return the index of the action that this reinforcement learning model rates best in the given state."""
         from fabric_fl.tabular.offline_rl.policy import decide
 
         return decide(TrainingTask.from_spec(self.task), self.weights, state)
 
 
 def save_model(place: Path, task: Task, number: int, model: ModelBlob, _state: object) -> Path:
-    """Write a committed model as such a file."""
+    """Write a committed model and its task's record as a `.flmodel` file, which `SavedModel.load` reads."""
     place.write_bytes(SavedModel(task, number, model).to_bytes())
     return place
 
@@ -105,10 +105,11 @@ def can_predict(task: Mapping[str, Any]) -> bool:
 def example_record(task: Mapping[str, Any]) -> dict[str, object]:
     """Return an invented record that the task's model takes, with each number's mean and the commonest words."""
     terms = DataSpec.from_text(task["data"]) if task.get("data") else None
-    return {} if terms is None else {column.name: _common(terms, column) for column in terms.schema.features}
+    return {} if terms is None else {column.name: _typical_value(terms, column) for column in terms.schema.features}
 
 
-def _common(terms: DataSpec, column: Column) -> object:
+def _typical_value(terms: DataSpec, column: Column) -> object:
+    """Return a typical value for a column: the mean of a number, or else the most frequent category."""
     counts = (terms.counts or {}).get(column.name, ())
     if isinstance(column, Number):
         mean = float(terms.scaling[column.name][0])

@@ -42,9 +42,9 @@ def predict(
         DataError: The task has no schema, or the record does not fit it.
         ModelError: The model cannot be used here.
     """
-    terms = _terms(task)
+    terms = _schema_for_prediction(task)
     try:
-        table = terms.table_of(record, _needed(task, terms), reading)
+        table = terms.table_of(record, _required_columns(task, terms), reading)
     except TableError as error:
         raise DataError(error.message, code=error.code, remedy=error.remedy) from error
     outputs = part_of(task.kind, "outputs")(task, model, terms, table)
@@ -78,7 +78,7 @@ def predict_table(
         DataError: The task has no schema, or the table does not fit it.
         ModelError: The model cannot be used here.
     """
-    terms = _terms(task)
+    terms = _schema_for_prediction(task)
     outputs = part_of(task.kind, "outputs")
     from fabric_fl.data.reader import read_new_records
 
@@ -87,7 +87,7 @@ def predict_table(
         table, unfit = read_new_records(data, schema, chosen)
     except TableError as error:
         raise DataError(error.message, code=error.code, remedy=error.remedy) from error
-    complete = np.logical_and.reduce([table.given(name) for name in _needed(task, terms)], initial=True)
+    complete = np.logical_and.reduce([table.given(name) for name in _required_columns(task, terms)], initial=True)
     complete = np.broadcast_to(complete, len(table)) & ~unfit
     answers = outputs(task, model, terms, table.take(complete))
     predictions = {name: np.full(len(table), np.nan) for name in answers}
@@ -97,7 +97,7 @@ def predict_table(
 
 
 def takes_arrays(task: TrainingTask, records: Any) -> bool:
-    """Return whether `predict_arrays` applies: the task has no schema, and the records are not a table."""
+    """Return whether to predict from raw feature arrays: the task has no schema, and `records` is not a table."""
     is_table = isinstance(records, Mapping | str | os.PathLike) or hasattr(records, "fetchmany")
     return task.data is None and not is_table and bool(kind_of(task.kind).arrays)
 
@@ -133,7 +133,7 @@ def keras_arrays(task: TrainingTask, model: ModelBlob, x: Array) -> Array:
 def prediction_reading(
     task: TrainingTask, data: Any, reading: ReadingOptions | None, usual: ReadingOptions | None
 ) -> tuple[Schema, ReadingOptions]:
-    """Return the columns that a task's model reads of new records, and how they are read.
+    """Return the schema of the columns that a model needs for predictions, and the options for parsing them.
 
     The arguments are those of `predict_table`.
 
@@ -141,7 +141,7 @@ def prediction_reading(
         DataError: The task has no schema.
         TableError: The data are not a table, or too large.
     """
-    schema, reads = _terms(task).prediction_schema, kind_of(task.kind).reads
+    schema, reads = _schema_for_prediction(task).prediction_schema, kind_of(task.kind).reads
     if reads:
         known: Collection[str] = import_object(reads)(task)
         others = [column.name for column in schema.columns if column.name not in known]
@@ -165,7 +165,7 @@ def in_input_form(data: Any, table: Table, predictions: Mapping[str, Array]) -> 
     return type(data)(columns, index=data.index) if hasattr(data, "index") else type(data)(columns)
 
 
-def _needed(task: TrainingTask, terms: DataSpec) -> Collection[str]:
+def _required_columns(task: TrainingTask, terms: DataSpec) -> Collection[str]:
     """Return the columns that a prediction requires."""
     needs = kind_of(task.kind).needs
     return import_object(needs)(task) if needs else terms.needed
@@ -186,7 +186,8 @@ def terms_of_records(task: TrainingTask) -> DataSpec:
     return DataSpec.from_text(task.data)
 
 
-def _terms(task: TrainingTask) -> DataSpec:
+def _schema_for_prediction(task: TrainingTask) -> DataSpec:
+    """Return the task's data specification; raise DataError if it has none, or its model chooses actions."""
     terms = terms_of_records(task)
     if terms.policy is not None:
         raise DataError(
@@ -199,7 +200,7 @@ def _terms(task: TrainingTask) -> DataSpec:
 
 def mlp_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
     """Return an MLP's predictions for a table's records, by name."""
-    return _named(terms, probabilities(task, model, terms.inputs(table)))
+    return _name_outputs(terms, probabilities(task, model, terms.inputs(table)))
 
 
 def keras_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
@@ -207,17 +208,17 @@ def keras_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: 
     from fabric_fl.learning.tff.model import build_keras_model
 
     answers = np.asarray(build_keras_model(task.architecture, model)(terms.inputs(table)), np.float64)
-    return _named(terms, to_probabilities(task.loss, answers))
+    return _name_outputs(terms, to_probabilities(task.loss, answers))
 
 
 def torch_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
     """Return a PyTorch module's predictions for a table's records, by name."""
     from fabric_fl.learning.torch.model import module_outputs
 
-    return _named(terms, to_probabilities(task.loss, module_outputs(task, model, terms.inputs(table))))
+    return _name_outputs(terms, to_probabilities(task.loss, module_outputs(task, model, terms.inputs(table))))
 
 
-def _named(terms: DataSpec, answers: Array) -> dict[str, Array]:
+def _name_outputs(terms: DataSpec, answers: Array) -> dict[str, Array]:
     """Name a network's outputs `[n, …]`: probabilities of classes, or the target in the schema's unit."""
     target = terms.schema.column(terms.schema.target)
     if isinstance(target, Number):

@@ -37,7 +37,7 @@ def save_program_state(folder: Path, task: Task, number: int, model: ModelBlob, 
         LearningError: The folder holds something, or TensorFlow was loaded here in a way that cannot save.
     """
     require_keras(task)
-    _require_empty(folder)
+    _require_new_or_empty_folder(folder)
     _require_savable()
     process = learning_process(task)
     process_state = learning_process_state(task, process, model, state)
@@ -46,7 +46,7 @@ def save_program_state(folder: Path, task: Task, number: int, model: ModelBlob, 
     return folder / f"program_state_{number}"
 
 
-def _require_empty(folder: Path) -> None:
+def _require_new_or_empty_folder(folder: Path) -> None:
     if folder.exists() and not (folder.is_dir() and not any(folder.iterdir())):
         raise LearningError(
             f"{folder} already exists and is not an empty folder",

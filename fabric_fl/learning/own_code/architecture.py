@@ -1,4 +1,4 @@
-"""The `architecture` of a task of the kind `weights`: frozen, tied and running weights, but no layers."""
+"""Describe the weights of a model that organisations train with their own code: which are frozen, tied or local."""
 
 from __future__ import annotations
 
@@ -48,13 +48,13 @@ class Architecture:
     unsent: tuple[Unsent, ...] = ()
 
     def to_text(self) -> str:
-        """Return the JSON text for the task."""
+        """Return this description as the JSON text that a task stores in its `architecture` field."""
         given = {name: value for name, value in asdict(self).items() if value}
         return json.dumps(given, sort_keys=True, separators=(",", ":"))
 
     @classmethod
     def from_text(cls, text: str) -> Self:
-        """Read the JSON text of a task, which another organisation may have written.
+        """Parse and validate the JSON in a task's `architecture` field, which another organisation may have written.
 
         Raises:
             ModelError: It is not such a text (FL-MODEL-SHAPE).
@@ -62,7 +62,7 @@ class Architecture:
         try:
             fields = json.loads(text)
             statistics, doubles = (tuple(map(int, fields.get(name, ()))) for name in ("statistics", "doubles"))
-            unsent = tuple(map(_unsent, fields.get("unsent", ())))
+            unsent = tuple(map(_parse_unsent_array, fields.get("unsent", ())))
             return cls(str(fields.get("frozen", "")), statistics, doubles, unsent)
         except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
             raise ModelError(
@@ -70,7 +70,8 @@ class Architecture:
             ) from error
 
 
-def _unsent(fields: Any) -> Unsent:
+def _parse_unsent_array(fields: Any) -> Unsent:
+    """Parse and validate the JSON description of a model's array that is not sent in updates."""
     dtype, values, tied_to = np.dtype(fields["dtype"]), fields["values"], fields["tied_to"]
     if dtype.kind not in "biuf":
         raise ValueError(f"an array has the type {dtype}")

@@ -27,19 +27,19 @@ class ArrayWeights(Weights):
     """
 
     def __init__(self, model: Any) -> None:
-        super().__init__(model, [Part(name, leaf, _role(name, leaf)) for name, leaf in _leaves(model)])
+        super().__init__(model, [Part(name, leaf, _classify_array(name, leaf)) for name, leaf in _leaves(model)])
         self._template = model
         self._local = {part.name: as_array(part.value) for part in self.parts if part.role is Role.LOCAL}
 
     def load(self, arrays: Sequence[Array]) -> None:
-        """Build the model anew from these values and the local arrays."""
+        """Rebuild the model's nested containers from new values of the shared arrays, keeping the local arrays."""
         values = self._local | {part.name: array for part, array in zip(self.sent, arrays, strict=True)}
         self.model = _map_leaves(self._template, lambda name, leaf: _array_like(leaf, values[name]))
         leaves = dict(_leaves(self.model))
         self.sent = [part._replace(value=leaves[part.name]) for part in self.sent]
 
     def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
-        """Call `fit`, which changes the arrays or returns trained ones."""
+        """Call the user's `fit`, and return the trained values of the arrays that are sent, as float32."""
         returned = fit(self.model, job)
         is_model = isinstance(returned, Mapping | list | tuple) or bool(getattr(returned, "shape", ()))
         trained = dict(_leaves(returned if is_model else self.model))
@@ -55,36 +55,38 @@ class ArrayWeights(Weights):
 
 
 def _leaves(tree: Any, name: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield everything that is no container, under its path such as `dense.0`."""
+    """Yield (path, value) for each leaf of nested lists, tuples and dicts, with paths such as `dense.0`."""
     if isinstance(tree, Mapping | list | tuple):
-        for key, inner in _items(tree):
-            yield from _leaves(inner, _inside(name, key))
+        for key, inner in _keyed_children(tree):
+            yield from _leaves(inner, _join_dotted_path(name, key))
     elif tree is not None:
         yield name or "weights", tree
 
 
 def _map_leaves(tree: Any, change: Callable[[str, Any], Any], name: str = "") -> Any:
-    """Return containers of the same types, with changed leaves."""
+    """Return a copy of nested lists, tuples and dicts with `change(path, leaf)` in place of each leaf."""
     if not isinstance(tree, Mapping | list | tuple):
         return None if tree is None else change(name or "weights", tree)
-    changed = {key: _map_leaves(inner, change, _inside(name, key)) for key, inner in _items(tree)}
+    changed = {key: _map_leaves(inner, change, _join_dotted_path(name, key)) for key, inner in _keyed_children(tree)}
     kind: Any = type(tree)
     if isinstance(tree, Mapping):
         return kind(changed)
     return kind(**changed) if hasattr(tree, "_fields") else kind(changed.values())
 
 
-def _items(tree: Any) -> Iterator[tuple[Any, Any]]:
+def _keyed_children(tree: Any) -> Iterator[tuple[Any, Any]]:
+    """Return the (key, value) pairs of a dict, named tuple, tuple or list; a sequence's keys are its indices."""
     if isinstance(tree, Mapping):
         return iter(tree.items())
     return zip(getattr(tree, "_fields", range(len(tree))), tree, strict=True)
 
 
-def _inside(name: str, key: Any) -> str:
+def _join_dotted_path(name: str, key: Any) -> str:
     return f"{name}.{key}" if name else str(key)
 
 
-def _role(name: str, leaf: Any) -> Role:
+def _classify_array(name: str, leaf: Any) -> Role:
+    """Return whether a model's array is trained, a running statistic, or local because it holds no floats."""
     kind = as_array(leaf).dtype.kind if isinstance(leaf, Number) or hasattr(leaf, "dtype") else "O"
     if kind not in "biuf":
         what = type(leaf).__name__ if kind == "O" else f"an array of {leaf.dtype}"
@@ -100,7 +102,7 @@ def _role(name: str, leaf: Any) -> Role:
 
 
 def _array_like(leaf: Any, values: Array) -> Any:
-    """Return a new array of a leaf's library and type."""
+    """Convert numpy values to the library (PyTorch, JAX, TensorFlow or numpy) and dtype of the array `leaf`."""
     if is_from(leaf, "torch"):
         return leaf.new_tensor(values, requires_grad=leaf.requires_grad)
     if is_from(leaf, "jax", "jaxlib"):

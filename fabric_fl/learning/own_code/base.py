@@ -1,4 +1,4 @@
-"""Base class of the trainers for own code: validates what that code returns, and selects the metrics to send."""
+"""Base class of trainers that call a user's own `fit` and `evaluate`: it validates their results and metrics."""
 
 from __future__ import annotations
 
@@ -43,15 +43,15 @@ class OwnCodeTrainer(ABC):
 
     @abstractmethod
     def _train(self, task: TrainingTask, model: ModelBlob, seed: int) -> tuple[list[Array], list[Array], int]:
-        """Return the weights before and after training, and the number of examples."""
+        """Run the user's training code; return the weights before and after it, and the number of examples."""
 
     @abstractmethod
     def _evaluate(self, task: TrainingTask, model: ModelBlob) -> Mapping[str, Any] | None:
-        """Return what the organisation's code has measured; None if it has no held-out data."""
+        """Run the user's evaluation code on a model and return its metrics; None if there are no held-out data."""
 
     @abstractmethod
     def _has_penalty(self, model: ModelBlob) -> bool:
-        """Compare the organisation's model with the task's, and return whether `job.penalty()` can be offered."""
+        """Check the user's model against the task's; return whether it supports FedProx's or SCAFFOLD's loss term."""
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Check the model and what `evaluate` returns, before any other organisation waits for this one."""
@@ -62,7 +62,7 @@ class OwnCodeTrainer(ABC):
                 code="FL-MODEL-OPTION",
                 remedy="Create the task without `algorithm`. Your own code may still add such a term to its loss.",
             )
-        metrics = self._measured(task, model)
+        metrics = self._evaluate_and_check_metrics(task, model)
         if metrics is None:
             return
         missing = [name for name in dict.fromkeys(task.metrics) if name not in metrics]
@@ -106,18 +106,19 @@ class OwnCodeTrainer(ABC):
             DataError: There are no held-out data (FL-DATA-HOLDOUT).
             TrainerError: `evaluate` has returned no loss, or a metric that a masked task cannot round.
         """
-        metrics = self._measured(task, model)
+        metrics = self._evaluate_and_check_metrics(task, model)
         if metrics is None:
-            raise self._no_holdout()
-        sent = _sent_names(task)
+            raise self._no_holdout_error()
+        sent = _published_metric_names(task)
         if kept := {name: value for name, value in metrics.items() if name not in sent}:
             self.site.metrics.note_evaluation(digest(encode(model)), kept)
         return {name: value for name, value in metrics.items() if name in sent}
 
     def close(self) -> None:  # noqa: B027 - The organisation closes its own objects.
-        """Release nothing."""
+        """Do nothing, because the user's code closes its own objects."""
 
-    def _measured(self, task: TrainingTask, model: ModelBlob) -> dict[str, float] | None:
+    def _evaluate_and_check_metrics(self, task: TrainingTask, model: ModelBlob) -> dict[str, float] | None:
+        """Run the user's `evaluate` with a fixed seed and return its validated metrics; None without a holdout."""
         with seeded(0):  # Scores are differences of losses, so each evaluation must draw the same numbers.
             returned = self._evaluate(task, model)
         if returned is None:
@@ -132,11 +133,12 @@ class OwnCodeTrainer(ABC):
         # A metric that these examples cannot give is left out. A loss that is NaN counts as the worst.
         metrics = {name: value for name, value in numbers.items() if name == "loss" or math.isfinite(value)}
         if self.task.masking is not None:
-            for name in sorted(metrics.keys() & _sent_names(task) - set(ERROR_METRICS)):
+            for name in sorted(metrics.keys() & _published_metric_names(task) - set(ERROR_METRICS)):
                 self._require_proportion(name, returned[name], metrics[name])
         return metrics
 
     def _require_proportion(self, name: str, returned: Any, value: float) -> None:
+        """Raise TrainerError unless a metric is a proportion from 0 to 1, which a masked task can round safely."""
         is_count = isinstance(returned.item() if hasattr(returned, "item") else returned, Integral)
         if not 0 <= value <= 1 or (is_count and name != "accuracy"):
             raise TrainerError(
@@ -148,7 +150,10 @@ class OwnCodeTrainer(ABC):
             )
 
     def _require_change(self, task: TrainingTask, delta: Sequence[Array], caller: str) -> None:
-        """Reject code that has never changed a trained weight. Later, it may well keep its best epoch."""
+        """Raise TrainerError if the user's `fit` has changed no trained weight in this or any earlier round.
+
+        A later round without change is allowed, because `fit` may keep its best epoch.
+        """
         statistics = set(self._architecture.statistics)
         trained = [array for place, array in enumerate(delta) if place not in statistics] or delta
         if any(array.any() for array in trained):
@@ -159,7 +164,7 @@ class OwnCodeTrainer(ABC):
                 remedy="Train the model that `fit` is given, or return the trained one. Nothing was sent.",
             )
 
-    def _no_holdout(self) -> DataError:
+    def _no_holdout_error(self) -> DataError:
         return DataError(
             f"{self.site.name} has nothing to evaluate models with",
             code="FL-DATA-HOLDOUT",
@@ -167,5 +172,5 @@ class OwnCodeTrainer(ABC):
         )
 
 
-def _sent_names(task: TrainingTask) -> set[str]:
+def _published_metric_names(task: TrainingTask) -> set[str]:
     return {"loss", "accuracy", *task.metrics}

@@ -52,13 +52,13 @@ class ClientTrainer(OwnCodeTrainer):
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
         """Return the number of examples that the client's `evaluate` reports."""
         if self._held_out is None:
-            self._measured(task, model)
+            self._evaluate_and_check_metrics(task, model)
         if not self._held_out:
-            raise self._no_holdout()
+            raise self._no_holdout_error()
         return self._held_out
 
     def module(self, _task: TrainingTask, model: ModelBlob) -> list[Array]:
-        """Return a model as a new list of the client's parameters."""
+        """Return a model's weights as the list of numpy arrays that a Flower-style client takes as its parameters."""
         doubles = set(self._architecture.doubles)
         sent = [np.array(array, "f8" if place in doubles else "f4") for place, array in enumerate(values_of(model))]
         parameters = list(sent)
@@ -66,18 +66,20 @@ class ClientTrainer(OwnCodeTrainer):
             if unsent.tied_to is not None and not 0 <= unsent.tied_to < len(sent):
                 raise ModelError("the task ties a weight to one that it does not have", code="FL-MODEL-SHAPE")
             parameters.insert(
-                place, np.array(self._local_at(place) if unsent.tied_to is None else sent[unsent.tied_to])
+                place, np.array(self._local_array_at(place) if unsent.tied_to is None else sent[unsent.tied_to])
             )
         return parameters
 
     def _has_penalty(self, _model: ModelBlob) -> bool:
+        """Return False: a Flower-style client cannot be given FedProx's or SCAFFOLD's loss term."""
         return False
 
     def _train(self, task: TrainingTask, model: ModelBlob, _seed: int) -> tuple[list[Array], list[Array], int]:
+        """Call the client's `fit`; return the weights before and after it, and the number of examples."""
         self._round = task.round
         parameters = self.module(task, model)
         expected = len(parameters)
-        trained, count, metrics = self._call("fit", parameters, task, "parameters")
+        trained, count, metrics = self._call_client_method("fit", parameters, task, "parameters")
         if not isinstance(trained, list | tuple) or len(trained) != expected:
             what = f"{len(trained)} arrays" if isinstance(trained, list | tuple) else f"a {type(trained).__name__}"
             raise TrainerError(f"`fit` of {self.site.name} has returned {what}, and was given a list of {expected}")
@@ -89,14 +91,18 @@ class ClientTrainer(OwnCodeTrainer):
         return values_of(model), last, require_count(count, f"`fit` of {self.site.name} has returned")
 
     def _evaluate(self, task: TrainingTask, model: ModelBlob) -> Mapping[str, Any] | None:
+        """Call the client's `evaluate` and return its loss and metrics; None if it has no held-out examples."""
         if not hasattr(self._client, "evaluate"):
             return None
-        loss, count, metrics = self._call("evaluate", self.module(task, model), task, "loss")
+        loss, count, metrics = self._call_client_method("evaluate", self.module(task, model), task, "loss")
         # A NumPyClient without its own `evaluate` reports no examples.
         self._held_out = 0 if count == 0 else require_count(count, f"`evaluate` of {self.site.name} has returned")
         return {**metrics, "loss": loss} if self._held_out else None
 
-    def _call(self, method: str, parameters: list[Array], task: TrainingTask, first: str) -> tuple[Any, Any, Any]:
+    def _call_client_method(
+        self, method: str, parameters: list[Array], task: TrainingTask, first: str
+    ) -> tuple[Any, Any, Any]:
+        """Call the client's `fit` or `evaluate` with the round's `config`, and check that it returns three values."""
         config = {
             "server_round": self._round,
             "epochs": task.epochs,
@@ -113,16 +119,17 @@ class ClientTrainer(OwnCodeTrainer):
             )
         return returned[0], returned[1], returned[2]
 
-    def _local_at(self, place: int) -> Array:
+    def _local_array_at(self, place: int) -> Array:
+        """Return the client's parameter at an index that is never sent, initialising it on first use."""
         if place not in self._local:
             unsent = self._unsent[place]
             self._local[place] = (
-                self._from_client(place) if unsent.values is None else np.array(unsent.values, unsent.dtype)
+                self._parameter_from_client(place) if unsent.values is None else np.array(unsent.values, unsent.dtype)
             )
         return self._local[place]
 
-    def _from_client(self, place: int) -> Array:
-        """Return a local array whose values the task does not list."""
+    def _parameter_from_client(self, place: int) -> Array:
+        """Return one array of the client's `get_parameters`, for a local parameter whose values the task lacks."""
         with self.site.calling("get_parameters"):
             own = self._client.get_parameters({}) if hasattr(self._client, "get_parameters") else []
         if not 0 <= place < len(own):

@@ -40,12 +40,12 @@ def split(data: Any, share: HoldoutFraction) -> tuple[Any, Any]:
         DataError: The data cannot be split, or nothing is left to train on.
     """
     count = None if is_from(data, "keras", "tf_keras") or hasattr(data, "element_spec") else count_examples(data)
-    if not count or (_is_loader(data) and not is_plain(data)):
-        raise _cannot_split(data)
+    if not count or (_is_torch_data_loader(data) and not is_plain(data)):
+        raise _cannot_split_error(data)
     columns = list(_columns(data, count))
     positions = np.arange(count)
     has_values = all(hasattr(column, "shape") and hasattr(column, "__array__") for column in columns)
-    held = share.holdout_mask(_rows(columns, count) if has_values else [(positions, positions)])
+    held = share.holdout_mask(_example_bytes_in_chunks(columns, count) if has_values else [(positions, positions)])
     if held.all():
         raise share.empty_side_error(is_held_out=False)
     held_out = _select_examples(data, count, positions[held], is_held_out=True) if held.any() else None
@@ -57,14 +57,16 @@ def _candidate_counts(data: Any) -> list[int]:
     if _is_scalar(data):
         return []
     if isinstance(data, tuple | Mapping):
-        return _common(data)
+        return _shared_example_counts(data)
     if isinstance(data, list):
-        are_columns = len(data) <= _INPUTS and all(hasattr(part, "shape") or _is_group(part) for part in data)
-        inner = _common(data) if are_columns else []
+        are_columns = len(data) <= _INPUTS and all(
+            hasattr(part, "shape") or _is_tuple_or_mapping(part) for part in data
+        )
+        inner = _shared_example_counts(data) if are_columns else []
         return [*inner, len(data)] if len(data) <= _MAX_COLUMN_ARRAYS else [len(data), *inner]
     if hasattr(data, "element_spec"):
         return _count_tf_dataset(data)
-    if _is_loader(data):
+    if _is_torch_data_loader(data):
         is_stream = isinstance(data.dataset, sys.modules["torch"].utils.data.IterableDataset)
         return _candidate_counts(data.dataset) if is_stream else [len(sampled_examples(data).dataset)]
     if is_from(data, "keras", "tf_keras") and hasattr(data, "on_epoch_end"):  # A Sequence holds batches.
@@ -75,13 +77,14 @@ def _candidate_counts(data: Any) -> list[int]:
     return [len(data)] if hasattr(data, "__len__") else []
 
 
-def _common(group: Any) -> list[int]:
-    """Return the numbers on which all members of a pair or dict agree."""
-    first, *others = [_candidate_counts(part) for part in _members(group)] or [[]]
+def _shared_example_counts(group: Any) -> list[int]:
+    """Return the example counts that are possible for every element of a tuple, list or dict."""
+    first, *others = [_candidate_counts(part) for part in _non_scalar_elements(group)] or [[]]
     return [count for count in first if all(count in counts for counts in others)]
 
 
-def _members(group: Any) -> list[Any]:
+def _non_scalar_elements(group: Any) -> list[Any]:
+    """Return the elements of a tuple or list, or the values of a dict, omitting scalars and None."""
     return [part for part in (group.values() if isinstance(group, Mapping) else group) if not _is_scalar(part)]
 
 
@@ -104,24 +107,26 @@ def _was_batched(dataset: Any) -> bool:
 
 
 def _columns(data: Any, count: int) -> Iterator[Any]:
-    """Yield what has a row for each example."""
+    """Yield the innermost arrays or data sets of a nested data container, each with one row per example."""
     if _holds_columns(data, count):
-        for part in _members(data):
+        for part in _non_scalar_elements(data):
             yield from _columns(part, count)
     else:
         yield data
 
 
-def _rows(columns: list[Any], count: int) -> Iterator[tuple[Array, Array]]:
+def _example_bytes_in_chunks(columns: list[Any], count: int) -> Iterator[tuple[Array, Array]]:
     """Yield the bytes of each example's features and of its label, some examples at a time."""
     for start in range(0, count, _ROWS):
         rows = np.arange(start, min(count, start + _ROWS))
-        *features, labels = (_bytes(_select_examples(column, count, rows, is_held_out=True)) for column in columns)
+        *features, labels = (
+            _rows_as_bytes(_select_examples(column, count, rows, is_held_out=True)) for column in columns
+        )
         yield np.hstack([np.empty((len(rows), 0), np.uint8), *features]), labels
 
 
-def _bytes(column: Any) -> Array:
-    """Return uint8 `[examples, bytes]`."""
+def _rows_as_bytes(column: Any) -> Array:
+    """Return each row of an array as bytes for hashing, uint8 `[examples, bytes]`."""
     array = as_array(column)
     if array.dtype.kind not in "biufcmM":  # The bytes of text depend on the longest one, and objects are addresses.
         array = np.array([list(hashlib.sha256(repr(np.asarray(row).tolist()).encode()).digest()) for row in array])
@@ -129,7 +134,7 @@ def _bytes(column: Any) -> Array:
 
 
 def _select_examples(data: Any, count: int, rows: Indices, *, is_held_out: bool) -> Any:
-    """Return some examples in the form of `data`."""
+    """Return the examples at the indices `rows`, in a container of the same type and nesting as `data`."""
     if _is_scalar(data):
         return data
     if _holds_columns(data, count):
@@ -140,7 +145,7 @@ def _select_examples(data: Any, count: int, rows: Indices, *, is_held_out: bool)
             )
         parts = [_select_examples(part, count, rows, is_held_out=is_held_out) for part in data]
         return kind(*parts) if hasattr(data, "_fields") else kind(parts)
-    if _is_loader(data):
+    if _is_torch_data_loader(data):
         return loader_like(
             data, _select_examples(data.dataset, count, rows, is_held_out=is_held_out), trains=not is_held_out
         )
@@ -148,6 +153,7 @@ def _select_examples(data: Any, count: int, rows: Indices, *, is_held_out: bool)
 
 
 def _rows_of(column: Any, rows: Indices) -> Any:
+    """Return the given rows of a list, array, tensor, data frame or data set; raise DataError for other types."""
     if isinstance(column, list):
         return [column[row] for row in rows]
     if hasattr(column, "iloc"):
@@ -161,14 +167,15 @@ def _rows_of(column: Any, rows: Indices) -> Any:
     torch_data = sys.modules.get("torch.utils.data")
     if torch_data and isinstance(column, torch_data.Dataset) and not isinstance(column, torch_data.IterableDataset):
         return torch_data.Subset(column, rows.tolist())
-    raise _cannot_split(column)
+    raise _cannot_split_error(column)
 
 
 def _holds_columns(data: Any, count: int) -> bool:
-    return _is_group(data) or (isinstance(data, list) and len(data) != count)
+    """Return whether `data` is a container of parallel arrays, such as `(x, y)`, and not a list of examples."""
+    return _is_tuple_or_mapping(data) or (isinstance(data, list) and len(data) != count)
 
 
-def _is_group(data: Any) -> bool:
+def _is_tuple_or_mapping(data: Any) -> bool:
     return isinstance(data, tuple | Mapping)
 
 
@@ -177,11 +184,12 @@ def _is_scalar(data: Any) -> bool:
     return data is None or isinstance(data, str | bytes | Number | os.PathLike)
 
 
-def _is_loader(data: Any) -> bool:
+def _is_torch_data_loader(data: Any) -> bool:
     return is_from(data, "torch") and hasattr(data, "batch_sampler")
 
 
-def _cannot_split(data: Any) -> DataError:
+def _cannot_split_error(data: Any) -> DataError:
+    """Return the error for data of a type from which no held-out fraction can be split off."""
     return DataError(
         f"a share cannot be held out of this {type(data).__name__.strip('_')}",
         code="FL-DATA-HOLDOUT",

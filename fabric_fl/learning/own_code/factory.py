@@ -1,4 +1,4 @@
-"""The trainer for the arguments of `train` in a task of the kind `weights`."""
+"""Choose the trainer that calls a user's own code: `fit` and `evaluate` functions, or a Flower-style client."""
 
 from __future__ import annotations
 

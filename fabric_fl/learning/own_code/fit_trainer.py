@@ -69,7 +69,7 @@ class FitTrainer(OwnCodeTrainer):
         self._layout: Layout | None = None
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Check also that there is a `fit`, and that its examples can be counted."""
+        """Check before the first round that the user's `fit`, data, model and `evaluate` suit the task."""
         if self._fit is None:
             raise OptionError(f"{self.site.name} trains in {task.id}, and `fit` is missing", remedy=_CALL)
         if self.num_examples(task) > task.max_examples:
@@ -96,20 +96,23 @@ class FitTrainer(OwnCodeTrainer):
     def holdout_examples(self, _task: TrainingTask, _model: ModelBlob) -> int | None:
         """Return the number of held-out examples; None if they cannot be counted."""
         if self._measure is None or self._holdout is None:
-            raise self._no_holdout()
+            raise self._no_holdout_error()
         return self._held_out_count
 
     def module(self, _task: TrainingTask, model: ModelBlob) -> Any:
-        """Return a new object of the organisation's own kind, with a model's weights."""
+        """Return a copy of the user's own model object with the given committed weights loaded.
+
+        If the object cannot be copied, the user's object itself gets these weights.
+        """
         with GLOBAL_RNG_LOCK:
             if is_builder(self._model):
-                weights = self._arranged(model)
+                weights = self._build_user_weights(model)
             else:
                 try:
-                    weights = self._arranged(model, copy_of(self._model))
+                    weights = self._build_user_weights(model, copy_of(self._model))
                 except ModelError as error:
                     logger.warning("%s. Your own object gets the committed weights instead", error.message)
-                    weights = self._own(model)
+                    weights = self._cached_user_weights(model)
             weights.load(values_of(model))
             return weights.model
 
@@ -119,10 +122,12 @@ class FitTrainer(OwnCodeTrainer):
             return count_examples(self._holdout)
 
     def _has_penalty(self, model: ModelBlob) -> bool:
-        return self._own(model).has_penalty
+        """Check the user's model against the task's; return whether it supports FedProx's or SCAFFOLD's loss term."""
+        return self._cached_user_weights(model).has_penalty
 
     def _train(self, task: TrainingTask, model: ModelBlob, seed: int) -> tuple[list[Array], list[Array], int]:
-        weights = self._own(model)
+        """Load the global weights and call the user's `fit`; return weights before and after, and the example count."""
+        weights = self._cached_user_weights(model)
         weights.load(values_of(model))
         first = weights.read()  # A model with fewer bits has rounded them.
         own = {"data": self._data, "organisation": self.site.name, "log": partial(self.site.metrics.log, task.round)}
@@ -131,6 +136,7 @@ class FitTrainer(OwnCodeTrainer):
         return first, last, count
 
     def _call_fit(self, model: Any, job: Job) -> object:
+        """Call the user's `fit`, and warn once if a fraction is held out but `fit` did not read `job.data`."""
         assert self._fit is not None  # `check` has seen to it.
         job, read = track_reads(job)
         with self.site.calling("fit"):
@@ -141,9 +147,10 @@ class FitTrainer(OwnCodeTrainer):
         return returned
 
     def _evaluate(self, _task: TrainingTask, model: ModelBlob) -> Mapping[str, Any] | None:
+        """Call the user's `evaluate` on a model and return its metrics; None without `evaluate` or a holdout."""
         if self._measure is None or self._holdout is None:
             return None
-        weights = self._own(model)
+        weights = self._cached_user_weights(model)
         weights.load(values_of(model))
         with self.site.calling("evaluate"):
             returned = self._measure(weights.model, self._holdout)
@@ -156,16 +163,17 @@ class FitTrainer(OwnCodeTrainer):
             remedy='Return a dict such as {"loss": 0.31, "accuracy": 0.9}; in Keras, add `return_dict=True`.',
         )
 
-    def _own(self, model: ModelBlob) -> Weights:
-        """Return the organisation's model, which is built and compared with the task's once."""
+    def _cached_user_weights(self, model: ModelBlob) -> Weights:
+        """Return the `Weights` wrapper of the user's model, which is built and compared with the task's once."""
         if self._weights is None:
-            self._weights = self._arranged(model)
+            self._weights = self._build_user_weights(model)
         elif model.layout != self._layout:  # `Participant.evaluate` may be given another task's model.
             self._weights.arrange(model.layout, self._architecture.frozen)
         self._layout = model.layout
         return self._weights
 
-    def _arranged(self, model: ModelBlob, own: Any = None) -> Weights:
+    def _build_user_weights(self, model: ModelBlob, own: Any = None) -> Weights:
+        """Wrap the user's model, building it if necessary, and order and check its weights against the task's."""
         with seeded(0):
             if own is None:
                 with self.site.calling("model"):
@@ -176,6 +184,7 @@ class FitTrainer(OwnCodeTrainer):
 
 
 def _require_arguments(task: Task, holdout: Any, model: Any, fit: Any, evaluate: Any, examples: Any) -> None:
+    """Raise OptionError if `model`, `fit`, `evaluate` or `examples` is missing, invalid or contradictory."""
     if model is None or (fit is None and evaluate is None):
         missing = "model" if model is None else "fit"
         raise OptionError(f"{task.id} is trained with your own code, and `{missing}` is missing", remedy=_CALL)

@@ -1,4 +1,4 @@
-"""What `fit(model, job)` is given besides the model."""
+"""The `Job` object that passes a round's training settings and data to a user's `fit(model, job)`."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def track_reads(job: Job) -> tuple[Job, set[str]]:
 
 
 def warn_of_unread_share() -> None:
-    """Warn that a share was held out of data that `fit` has not used."""
+    """Warn that the user's `fit` ignores `job.data`, and so may be training on the held-out examples."""
     logger.warning(
         "`fit` does not read `job.data`, so it may train on the share that is held out, which would distort scores and "
         "metrics. Train on `job.data`, or split the data yourself and pass the held-out part as `holdout`"

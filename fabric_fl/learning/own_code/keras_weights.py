@@ -36,12 +36,15 @@ class KerasWeights(Weights):
                 code="FL-MODEL-SHAPE",
                 remedy="Give it an input shape, or call it once with a batch, before you pass it.",
             )
-        super().__init__(model, list(_parts(model, self._layers)))
+        super().__init__(model, list(_classify_keras_weights(model, self._layers)))
         packages = (kind.__module__.partition(".")[0] for kind in type(model).__mro__)
         self._keras = sys.modules[next(package for package in packages if package in PACKAGES)]
 
     def load(self, arrays: Sequence[Array]) -> None:
-        """Assign these values, and reset the metrics, which `test_on_batch` of Keras 3.9 would go on averaging."""
+        """Assign new values to the Keras model's shared weights, and reset its metrics.
+
+        Otherwise `test_on_batch` of Keras 3.9 would go on averaging the metrics.
+        """
         if hasattr(self.model, "reset_metrics"):
             self.model.reset_metrics()
         for part, array in zip(self.sent, arrays, strict=True):
@@ -51,7 +54,7 @@ class KerasWeights(Weights):
                 layer.finalize_state()
 
     def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
-        """Call `fit`, which trains the model or returns a trained one."""
+        """Seed Keras, call the user's `fit`, and return the trained values of the weights that are sent."""
         self._keras.utils.set_random_seed(job.seed)
         states = (variable for variable in self.model.variables if variable.name == "seed_generator_state")
         for place, state in enumerate(states):  # Each random layer of Keras 3 has its own generator.
@@ -63,7 +66,7 @@ class KerasWeights(Weights):
         return self.read()
 
     def copy(self) -> Any:
-        """Return a copy that Keras has saved and loaded, for which it must know the model's own classes."""
+        """Return a deep copy of the Keras model, with its custom layer classes registered while Keras reloads it."""
         classes = {type(layer).__name__: type(layer) for layer in self._layers}
         own = {name: kind for name, kind in classes.items() if kind.__module__.partition(".")[0] not in PACKAGES}
         with self._keras.utils.custom_object_scope(own), _quiet():
@@ -89,7 +92,8 @@ def _quiet() -> Iterator[None]:
             logger.setLevel(level)
 
 
-def _parts(model: Any, layers: Sequence[Any]) -> Iterator[Part]:
+def _classify_keras_weights(model: Any, layers: Sequence[Any]) -> Iterator[Part]:
+    """Yield each weight of a Keras model with its role: trained, frozen, running statistic or local."""
     trained = {id(variable) for variable in model.trainable_weights}
     of_metrics = {id(variable) for metric in getattr(model, "metrics", ()) for variable in metric.variables}
     # A layer comes after the models that contain it, so the innermost one decides.

@@ -1,4 +1,4 @@
-"""Metrics that stay in an organisation: those of `job.log`, and those of `evaluate` that the task does not name."""
+"""Store a user's training and evaluation metrics that are not sent to the ledger, in a private JSON Lines file."""
 
 from __future__ import annotations
 
@@ -41,24 +41,27 @@ class LocalMetrics:
             )
         self._newest = self._newest | metrics
         self._show(self._newest)
-        self._append({"model": number, "metrics": metrics})
+        self._append_entry({"model": number, "metrics": metrics})
 
     def note_update(self, number: int) -> None:
         """Record that training the `number`-th model has changed the weights."""
-        self._append({"update": number})
+        self._append_entry({"update": number})
 
     def has_update(self) -> bool:
         """Return whether training has changed the weights in any round."""
-        return any("update" in entry for entry in self._entries())
+        return any("update" in entry for entry in self._read_entries())
 
     def note_evaluation(self, digest: str, metrics: Mapping[str, float]) -> None:
         """Record what `evaluate` has measured of the model with this digest."""
-        self._append({"digest": digest, "metrics": metrics})
+        self._append_entry({"digest": digest, "metrics": metrics})
 
     def add_to(self, rows: Collection[dict[str, Any]]) -> None:
-        """Add the metrics to the rows of a history. A training metric whose name is taken gets the prefix `train_`."""
+        """Add the locally stored metrics to the rows of a task's history, in place.
+
+        A training metric whose name is already in use gets the prefix `train_`.
+        """
         known: defaultdict[int | str, dict[str, float]] = defaultdict(dict)
-        for entry in self._entries():
+        for entry in self._read_entries():
             if "metrics" in entry:
                 known[entry.get("digest") or entry["model"]] |= entry["metrics"]
         for row in rows:
@@ -67,13 +70,15 @@ class LocalMetrics:
         for row in rows:
             row |= {f"train_{name}" if name in taken else name: value for name, value in known[row["model"]].items()}
 
-    def _entries(self) -> Iterator[dict[str, Any]]:
+    def _read_entries(self) -> Iterator[dict[str, Any]]:
+        """Yield the JSON objects in the file of local metrics, skipping incomplete lines."""
         with suppress(FileNotFoundError):
             for line in self._path.read_bytes().splitlines():
                 with suppress(ValueError):  # A process that was killed may have left half a line.
                     yield json.loads(line)
 
-    def _append(self, entry: Mapping[str, Any]) -> None:
+    def _append_entry(self, entry: Mapping[str, Any]) -> None:
+        """Append one JSON object as a line to the file of local metrics."""
         try:
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._path.touch(PRIVATE)

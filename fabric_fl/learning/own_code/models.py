@@ -1,4 +1,4 @@
-"""An organisation's model as a task's weights, and a task's weights as arrays."""
+"""Convert a user's Keras, PyTorch or array model to a task's initial weights, and committed weights to arrays."""
 
 from __future__ import annotations
 
@@ -57,19 +57,19 @@ def weights_of(model: Any) -> ModelDescription:
         weights.frozen_digest(),
         tuple(place for place, part in enumerate(weights.sent) if part.role is Role.STATISTIC),
         tuple(place for place, part in enumerate(weights.sent) if weights.array(part.value).dtype == np.float64),
-        tuple(_unsent(weights)),
+        tuple(_describe_unsent_arrays(weights)),
     )
     fixed = {"server": dict(PLAIN_MEAN)} if architecture.statistics else {}
     return ModelDescription(KIND, architecture.to_text(), LOSS, initial, fixed)
 
 
 def is_builder(model: Any) -> bool:
-    """Return whether it is a function or class that builds a model, and not a model, which can be called, too."""
+    """Return whether `model` is a function or class that builds a model, and not a Keras or PyTorch model itself."""
     return callable(model) and not is_from(model, "torch", *PACKAGES)
 
 
 def weights_in(model: Any) -> Weights:
-    """Return the weights of a model, by its library.
+    """Wrap a Keras model, a PyTorch module or nested arrays in the `Weights` class for that library.
 
     Raises:
         ModelError: They cannot be read.
@@ -111,7 +111,7 @@ def values_of(model: ModelBlob) -> list[Array]:
 
 
 def arrays_by_name(_task: Task, model: ModelBlob) -> dict[str, Array]:
-    """Return copies of a model's arrays by name. The names keep their numbers if two would be equal without."""
+    """Return copies of a model's arrays by name. Names keep their position prefix only if two would be equal."""
     names = [without_index(name) for name in model.tensors.names]
     keys = names if len(set(names)) == len(names) else model.tensors.names
     return {key: np.array(array) for key, array in zip(keys, values_of(model), strict=True)}
@@ -130,8 +130,8 @@ def save_arrays(place: Path, task: Task, _number: int, model: ModelBlob, _state:
     return place
 
 
-def _unsent(weights: Weights) -> Iterator[Unsent]:
-    """Yield what a client's list of parameters has besides the weights that are sent.
+def _describe_unsent_arrays(weights: Weights) -> Iterator[Unsent]:
+    """Yield a description of each of a model's arrays that is not sent in updates: tied weights and local arrays.
 
     The ledger keeps these values for ever, and a model's counters and tables may come from the creator's records. So
     they are listed only for a client's own list. For any other model, a counter begins at 0.

@@ -1,4 +1,4 @@
-"""The organisation for which a trainer calls its own code."""
+"""What a trainer for user-written code knows of its organisation: name, local metrics and held-out records."""
 
 from __future__ import annotations
 

@@ -29,24 +29,24 @@ class TorchWeights(Weights):
     def __init__(self, model: Any) -> None:
         require_module(model)
         self._net = unwrapped(model)
-        super().__init__(model, list(_parts(self._net)))
+        super().__init__(model, list(_classify_module_tensors(self._net)))
         self._loop: OwnLoop | None = None
         self._penalty: Penalty | None = None  # of the last `fit`
 
     @property
     def device(self) -> Any:
-        """The device of the first weight that is sent."""
+        """The PyTorch device of the module's first weight that is sent in updates."""
         return self.sent[0].value.device
 
     def load(self, arrays: Sequence[Array]) -> None:
-        """Copy these values into the module, and call its `eval`."""
-        self._refresh()
+        """Copy new values into the PyTorch module's shared weights, and put it into evaluation mode."""
+        self._refresh_tensor_references()
         for part, array in zip(self.sent, arrays, strict=True):
-            _assign(part.value, array)
+            _copy_array_into_tensor(part.value, array)
         self.model.eval()
 
     def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
-        """Call `fit`, which trains the module or returns a trained copy."""
+        """Call the user's `fit` on the PyTorch module, and return the trained values of the weights that are sent."""
         self._loop = self._loop or OwnLoop(fit)
         self.model.train()
         frozen = {part.name.rpartition(".")[0] for part in self.parts if part.role is Role.FROZEN}
@@ -55,20 +55,20 @@ class TorchWeights(Weights):
             if name in frozen - statistics and getattr(layer, "running_mean", None) is not None:
                 layer.eval()
         penalty = Penalty(task, [part.value for part in self.sent])
-        with self._restoring_frozen(_assign):
+        with self._restoring_frozen(_copy_array_into_tensor):
             self._loop(self.model, replace(job, penalty=penalty), penalty)
         penalty.require_used()
         self._penalty = penalty
-        self._refresh()
+        self._refresh_tensor_references()
         return self.read()
 
     def require_algorithm(self, examples: int) -> None:
-        """Reject the last `fit` as `Penalty.misuse` says."""
+        """Raise TrainerError if the last call of the user's `fit` trained in a way that breaks FedProx or SCAFFOLD."""
         if self._penalty is not None and (misuse := self._penalty.misuse(examples)):
             raise misuse
 
-    def _refresh(self) -> None:
-        """Look the tensors up again: moving a module to another device, or training it, may replace them."""
+    def _refresh_tensor_references(self) -> None:
+        """Look up the module's tensors again, because training it or moving it to another device may replace them."""
         state = self._net.state_dict(keep_vars=True)
         self.parts, self.sent = (
             [part._replace(value=state.get(part.name, part.value)) for part in parts]
@@ -76,12 +76,13 @@ class TorchWeights(Weights):
         )
 
 
-def _assign(tensor: Any, array: Array) -> None:
+def _copy_array_into_tensor(tensor: Any, array: Array) -> None:
     with pytorch().no_grad():
         tensor.copy_(pytorch().from_numpy(np.array(array)))
 
 
-def _parts(net: Any) -> Iterator[Part]:
+def _classify_module_tensors(net: Any) -> Iterator[Part]:
+    """Yield each tensor of a PyTorch module with its role: trained, frozen, running statistic, tied or local."""
     torch, seen = pytorch(), set()
     named = dict(net.named_parameters(remove_duplicate=False))
     # A module that was only used for inference so far may have no parameter that requires gradients.
@@ -96,14 +97,14 @@ def _parts(net: Any) -> Iterator[Part]:
         elif not tensor.is_floating_point():
             role = Role.LOCAL
         else:  # An attention mask holds infinity, which cannot be sent.
-            learns = not trained.isdisjoint(_nearest(name, named)) and bool(tensor.isfinite().all())
+            learns = not trained.isdisjoint(_parameters_near_buffer(name, named)) and bool(tensor.isfinite().all())
             role = Role.STATISTIC if learns else Role.FROZEN
         seen.add(id(tensor))
         yield Part(name, tensor, role)
 
 
-def _nearest(buffer: str, parameters: dict[str, Any]) -> list[str]:
-    """Return the names of the parameters of the smallest layer that has a buffer and any parameter."""
+def _parameters_near_buffer(buffer: str, parameters: dict[str, Any]) -> list[str]:
+    """Return the parameter names of the innermost submodule that contains this buffer and has parameters."""
     layer = buffer
     while layer := layer.rpartition(".")[0]:
         if inside := [name for name in parameters if name.startswith(f"{layer}.")]:

@@ -64,30 +64,33 @@ class Weights(ABC):
         self.sent = [part for part in parts if part.role in (Role.TRAINED, Role.STATISTIC)]
 
     def array(self, value: Any) -> Array:
-        """Return one of the library's arrays as numpy's, which may share its memory."""
+        """Convert one of the model's tensors to a numpy array, which may share its memory."""
         return as_array(value)
 
     @abstractmethod
     def load(self, arrays: Sequence[Array]) -> None:
-        """Give the model these values for `sent`, and put it into the mode for evaluation."""
+        """Assign new values to the weights that are sent in updates, and put the model into evaluation mode."""
 
     @abstractmethod
     def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
-        """Call `fit`, and return the trained values of `sent`, whose shapes the caller checks."""
+        """Call the user's `fit`, and return the trained values of the weights that are sent. Shapes are unchecked."""
 
     def require_algorithm(self, examples: int) -> None:  # noqa: B027 - Without a penalty, there is no algorithm.
-        """Reject the last `fit`, on so many examples, if FedProx or SCAFFOLD cannot work with it."""
+        """Raise an error if the last call of the user's `fit` trained in a way that breaks FedProx or SCAFFOLD."""
 
     def copy(self) -> Any:
         """Return an independent copy of the model. It raises whatever the library raises."""
         return deepcopy(self.model)
 
     def read(self) -> list[Array]:
-        """Return copies of the values of `sent`, float32."""
+        """Return float32 copies of the weights that are sent in updates."""
         return [np.array(self.array(part.value), np.float32) for part in self.sent]
 
     def frozen_digest(self) -> str:
-        """Return SHA-256 of the frozen weights; empty if there are none. Keras names them anew in each model."""
+        """Return the SHA-256 of the frozen weights' shapes and values; "" if there are none.
+
+        Their names are not hashed, because Keras names them anew in each model.
+        """
         # peft keeps the random head that it has replaced, which computes nothing.
         frozen = [part for part in self.parts if part.role is Role.FROZEN and ".original_module." not in part.name]
         known = hashlib.sha256()
@@ -97,7 +100,9 @@ class Weights(ABC):
         return known.hexdigest() if frozen else ""
 
     def arrange(self, layout: Layout, frozen: str) -> None:
-        """Put `sent` into a task's order, by name if the names are the task's.
+        """Order the weights that are sent as in the task's layout, and check them and the frozen weights against it.
+
+        They are reordered by name if their names are the task's.
 
         Raises:
             ModelError: The number of weights, their shapes or the frozen weights differ from the task's.
@@ -132,7 +137,7 @@ class Weights(ABC):
 
 
 def as_array(value: Any) -> Array:
-    """Return an array of any library as numpy's. Types with fewer bits than float32 that numpy lacks become that."""
+    """Convert a tensor of any library to a numpy array. Narrow floats, such as bfloat16, become float32."""
     if is_from(value, "torch"):
         value = value.detach().cpu()
         return np.asarray((value.float() if value.is_floating_point() and value.element_size() < 4 else value).numpy())
@@ -141,7 +146,7 @@ def as_array(value: Any) -> Array:
 
 
 def without_index(name: str) -> str:
-    """Return a tensor's name without its number."""
+    """Return a tensor's name without its position prefix: `dense/kernel` for `000:dense/kernel`."""
     return name.partition(":")[2]
 
 

@@ -52,6 +52,7 @@ class DPSGD:
 
     @classmethod
     def of(cls, spec: PrivacySpec) -> Self:
+        """Return the DP-SGD parameters for a task's `privacy` settings."""
         clip = float(spec.clip)
         return cls(float(spec.noise) * clip, clip, spec.batches)
 
@@ -77,7 +78,7 @@ class DPSGD:
 
 
 def require_sgd(optimizer: str) -> None:
-    """Refuse another optimizer than sgd: momentum belongs to the server step.
+    """Raise ModelError unless the optimizer is plain `sgd`, the only one that DP-SGD supports here.
 
     Raises:
         ModelError: It is another one (FL-MODEL-OPTION).

@@ -16,12 +16,15 @@ _BYTES = 32
 
 
 def own_key(private: Path) -> bytes:
-    """Return the key for secret digits, random rounding and hashes of patients. The first call creates it."""
-    return _key(private / "studies" / "key")
+    """Return the organisation's secret key for its statistics, creating it on the first call.
+
+    Secret bytes, random rounding and the hashes of patients are derived from it.
+    """
+    return _read_or_create_key(private / "studies" / "key")
 
 
 def secret_bytes(private: Path, seed: int, count: int) -> npt.NDArray[np.uint8]:
-    """Return an organisation's secret bytes for a round, the same ones each time.
+    """Return pseudo-random bytes derived from the organisation's secret key and a public seed, reproducibly.
 
     Args:
         private: The organisation's private folder.
@@ -34,11 +37,11 @@ def secret_bytes(private: Path, seed: int, count: int) -> npt.NDArray[np.uint8]:
 
 
 def declaring_key(private: Path) -> bytes:
-    """Return the key with which an organisation's declared digests are made: it shows this one to an auditor."""
-    return _key(private / "declarations.key")
+    """Return the secret key for the digests in an organisation's data declarations. An auditor may be shown it."""
+    return _read_or_create_key(private / "declarations.key")
 
 
-def _key(file: Path) -> bytes:
+def _read_or_create_key(file: Path) -> bytes:
     if not file.exists():
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_atomically(file, secrets.token_hex(_BYTES), durable=True)

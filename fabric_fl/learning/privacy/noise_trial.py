@@ -48,7 +48,7 @@ class BaselineComparison:
 
 
 def compare_with_baseline(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> BaselineComparison | None:
-    """Compare a model with the baseline on the trainer's held-out records; None if that is not possible.
+    """Compare a model's held-out loss with that of a constant prediction; None if that is not possible.
 
     Args:
         trainer: The organisation's trainer.
@@ -77,7 +77,9 @@ def compare_with_baseline(trainer: Trainer, task: TrainingTask, model: ModelBlob
 def run_noise_trial(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, *, rounds: int, organisations: int
 ) -> BaselineComparison | None:
-    """Run trials until one beats the baseline, three at most; return the last comparison, or None if there is none.
+    """Train locally with the task's privacy noise, up to three times, until a model beats a constant prediction.
+
+    Return the last comparison, or None if none could be made.
 
     Args:
         trainer: The organisation's trainer.
@@ -107,4 +109,5 @@ def run_noise_trial(
 
 
 def _entropy(shares: Array) -> float:
+    """Return the Shannon entropy of class proportions, in nats: the loss of always predicting them."""
     return float(-(shares * np.log(shares)).sum())

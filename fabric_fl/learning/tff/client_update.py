@@ -39,6 +39,7 @@ class Batches(NamedTuple):
 
     @classmethod
     def of(cls, batches: Sequence[np.ndarray[Any, np.dtype[np.int64]]]) -> Batches:
+        """Pack a list of index arrays, one per batch, into one flat array with each batch's start and end."""
         lengths = np.array([len(batch) for batch in batches], np.int64)
         ends = np.cumsum(lengths)
         return cls(np.concatenate(batches).astype(np.int64), ends - lengths, ends)
@@ -57,14 +58,15 @@ class Reader:
         self.error: Exception | None = None
 
     def batch(self, chosen: Any) -> tuple[Any, ...]:
-        """Return the examples with these numbers, as tensors of a graph."""
+        """Return graph tensors that read the examples at the indices `chosen` from the streamed data."""
         tf = tensorflow()
-        parts = tf.numpy_function(self._read, [chosen], [part.dtype for part in self._spec])
+        parts = tf.numpy_function(self._read_examples, [chosen], [part.dtype for part in self._spec])
         for part, spec in zip(parts, self._spec, strict=True):
             part.set_shape(spec.shape)
         return tuple(parts)
 
-    def _read(self, chosen: Array) -> list[Array]:
+    def _read_examples(self, chosen: Array) -> list[Array]:
+        """Read the streamed examples at these indices, saving any exception, which TensorFlow would hide."""
         assert self.source is not None
         try:
             return list(self.source.read(chosen))
@@ -87,7 +89,7 @@ class ClientUpdate:
     def __init__(self, keras_model: Any, task: TrainingTask, like_tff: Any = None) -> None:
         self.variables = list(keras_model.weights)
         self.trained = tuple(keras_model.trainable_variables)
-        self.generators = _generators(keras_model)
+        self.generators = _stateful_random_generators(keras_model)
         self._model = keras_model
         self._loss = make_loss(task.loss)
         self._optimizer = make_optimizer(task.optimizer, task.learning_rate, task.settings)
@@ -104,7 +106,9 @@ class ClientUpdate:
         self._reduce = task.optimizer in _DIVIDE_BY_A_ROOT
 
     def forward(self, examples: Sequence[Any], *, training: bool) -> tuple[Any, Any]:
-        """Mean loss, with the layers' own losses, and predictions, as `tff.learning.models.from_keras_model` has them.
+        """Run the Keras model on a batch; return its mean loss, including regularisation losses, and its predictions.
+
+        Both are computed as in `tff.learning.models.from_keras_model`.
 
         Args:
             examples: Features, labels and, if they count unequally, weights, `[n, …]` each.
@@ -241,5 +245,6 @@ def random_sources(keras_model: Any) -> list[Any]:
     return [source for source in sources if source is not None and source._built]
 
 
-def _generators(keras_model: Any) -> list[Any]:
+def _stateful_random_generators(keras_model: Any) -> list[Any]:
+    """Return the `tf.random.Generator` of each Keras layer that has one, such as dropout."""
     return [source._generator for source in random_sources(keras_model) if source._generator is not None]

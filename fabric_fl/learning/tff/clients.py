@@ -58,7 +58,7 @@ class Clients:
 
     @property
     def count(self) -> int:
-        """How many examples all clients have; of datasets, those that were read."""
+        """The number of examples of all local clients. A `tf.data.Dataset` counts only once it has been read."""
         return sum(map(len, self._read.values()))
 
     def parts(self) -> Iterator[tuple[Array, Array]]:
@@ -66,7 +66,7 @@ class Clients:
         return chain.from_iterable(self._read[name].parts() for name in self._names)
 
     def only(self, chosen: np.ndarray[Any, np.dtype[np.bool_]]) -> Clients:
-        """Return some of the examples that were read, and the clients that have any."""
+        """Return the examples that a boolean mask selects, as new `Clients` without those left with no example."""
         if any(dataset.can_vary for dataset in self._datasets.values()):
             logger.warning("some records are excluded from this task, so the dataset is read only once")
         ends = np.cumsum([len(self._read[name]) for name in self._names])[:-1]
@@ -75,7 +75,9 @@ class Clients:
 
     def split(self, share: HoldoutFraction) -> tuple[Clients, Clients]:
         """Return the examples to train on, and the share of them that is held out."""
-        return self._side(share, is_held_out=False), self._side(share, is_held_out=True)
+        return self._training_or_holdout_part(share, is_held_out=False), self._training_or_holdout_part(
+            share, is_held_out=True
+        )
 
     def fit(
         self, input_shape: tuple[int | None, ...], max_examples: int | None, private: Path | None = None
@@ -96,7 +98,7 @@ class Clients:
                 examples = self._datasets[name].read(client_seed(0, name), *self._reading)
                 if self._share is not None and not self._is_held_out:
                     self._require_same_examples(name, examples)
-            self._take(name, examples)
+            self._store_client_examples(name, examples)
         if not self._names:
             assert self._share is not None
             raise self._share.empty_side_error(is_held_out=self._is_held_out)
@@ -111,14 +113,17 @@ class Clients:
         return clients
 
     def read_again(self, seed: int) -> bool:
-        """Read the datasets that can vary again for a round, after `fit`; return whether any was read."""
+        """Reread the data sets that shuffle or augment, with a round's seed; return whether there were any.
+
+        Call `fit` first. Nothing is read if the seed is the same as last time.
+        """
         varying = [name for name in self._names if name in self._datasets and self._datasets[name].can_vary]
         if seed == self._seed or not varying:
             return False
         self._seed = seed
         for name in varying:
-            if (examples := self._next_reading(name, seed)) is not None:
-                self._take(name, examples)
+            if (examples := self._reread_dataset(name, seed)) is not None:
+                self._store_client_examples(name, examples)
         return True
 
     def warn_of_batches(self, size: int) -> None:
@@ -131,24 +136,25 @@ class Clients:
                 *(" or ".join(sorted(map(str, own))), size),
             )
 
-    def _side(self, share: HoldoutFraction, *, is_held_out: bool) -> Clients:
+    def _training_or_holdout_part(self, share: HoldoutFraction, *, is_held_out: bool) -> Clients:
+        """Return a copy of these clients that keeps only the held-out examples, or only those for training."""
         side = copy(self)
         side._share, side._is_held_out, side._names, side._read = share, is_held_out, list(self._names), {}
         side._class_weight = None if is_held_out else self._class_weight
         for name, examples in self._read.items():
-            side._take(name, examples)
+            side._store_client_examples(name, examples)
         return side
 
-    def _take(self, name: str, examples: Examples) -> None:
-        """Keep a client's examples of this side of the share. A client without any takes no part on this side."""
+    def _store_client_examples(self, name: str, examples: Examples) -> None:
+        """Store a client's examples, or only their training or held-out part; drop the client if that is empty."""
         kept = examples if self._share is None else examples.split(self._share)[self._is_held_out]
         if kept is None:
             self._names.remove(name)
         else:
             self._read[name] = kept
 
-    def _next_reading(self, name: str, seed: int) -> Examples | None:
-        """Return a dataset's examples once more; None if it can be read only once."""
+    def _reread_dataset(self, name: str, seed: int) -> Examples | None:
+        """Read a client's data set again with a new seed; None if it can be read only once."""
         dataset = self._datasets[name]
         try:
             with naming_client(name):
@@ -161,10 +167,13 @@ class Clients:
         return None
 
     def _require_same_examples(self, name: str, first: Examples) -> None:
-        """Reject a share of a dataset whose examples change: altered copies of held-out ones would be trained on."""
+        """Raise DataError if a data set gives different examples at each reading, so that none can be held out.
+
+        Otherwise, altered copies of held-out examples would be trained on.
+        """
         if not self._datasets[name].can_vary:
             return
-        second = self._next_reading(name, 1)
+        second = self._reread_dataset(name, 1)
         if second is None or sorted(example_hashes(second.parts())) != sorted(example_hashes(first.parts())):
             raise DataError(
                 "the dataset gives other examples each time that it is read, so no share of it can be held out",
@@ -174,11 +183,12 @@ class Clients:
 
 
 def is_client_data(data: Any) -> bool:
-    """Return whether it is a `tff.simulation.datasets.ClientData`."""
+    """Return whether `data` has the interface of a `tff.simulation.datasets.ClientData`."""
     return hasattr(data, "client_ids") and hasattr(data, "create_tf_dataset_for_client")
 
 
 def _by_client(data: Any) -> Mapping[Any, Any]:
+    """Return training data as a mapping from each local client's name to its data, whatever form they have."""
     if is_client_data(data):
         return {name: data.create_tf_dataset_for_client(name) for name in data.client_ids}
     if isinstance(data, list | tuple) and data and all(map(is_dataset, data)):

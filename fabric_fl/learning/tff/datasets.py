@@ -28,7 +28,7 @@ _AT_ONCE = 64  # examples of an unbatched dataset; reading them singly takes ten
 
 
 def is_dataset(item: Any) -> bool:
-    """Return whether it is a `tf.data.Dataset`, without importing TensorFlow."""
+    """Return whether `item` is a `tf.data.Dataset`, without importing TensorFlow."""
     return any(kind.__module__.startswith("tensorflow.") for kind in type(item).__mro__) and hasattr(
         item, "element_spec"
     )
@@ -60,7 +60,7 @@ class Dataset:
             logger.warning("the dataset's %s are not used: only x, y and sample_weight are", ", ".join(unused))
 
     def read(self, seed: int, rank: int, limit: int | None, private: Path | None) -> Examples:
-        """Return the examples of one pass. The same seed gives the same ones, unless Python code draws them.
+        """Read the data set once and return its examples. Equal seeds give equal ones, unless Python code draws them.
 
         Args:
             seed: Decides what the dataset draws at random.
@@ -71,9 +71,10 @@ class Dataset:
         Raises:
             DataError: The dataset is empty, too long, or not made of such examples.
         """
-        return _stored(self._batches(seed, rank, limit), TrainingFolder(private))
+        return _store_examples(self._iterate_as_arrays(seed, rank, limit), TrainingFolder(private))
 
-    def _batches(self, seed: int, rank: int, limit: int | None) -> Iterator[tuple[Array, ...]]:
+    def _iterate_as_arrays(self, seed: int, rank: int, limit: int | None) -> Iterator[tuple[Array, ...]]:
+        """Yield the data set as numpy batches of features, labels and any weights; raise DataError beyond `limit`."""
         tf = tensorflow()
         keys, has_batches = self._layout(rank)
         dataset = self._graph.with_seed(seed)
@@ -118,10 +119,13 @@ class Dataset:
         return keys, axes == rank + 1
 
 
-def _stored(batches: Iterator[tuple[Array, ...]], folder: TrainingFolder) -> Examples:
-    """Write examples into a folder, where they stay if they take more than a quarter of the memory."""
+def _store_examples(batches: Iterator[tuple[Array, ...]], folder: TrainingFolder) -> Examples:
+    """Write batches to a scratch folder, and return them as `Examples`.
+
+    They are loaded into memory and the folder is removed, unless they take more than a quarter of the memory.
+    """
     try:
-        parts = _written(batches, folder.path)
+        parts = _write_npy_files(batches, folder.path)
         if sum(part.nbytes for part in parts) <= memory() // 4:
             examples = Examples.of([part[:] for part in parts])
             folder.remove()
@@ -141,8 +145,8 @@ def _stored(batches: Iterator[tuple[Array, ...]], folder: TrainingFolder) -> Exa
     return examples
 
 
-def _written(batches: Iterator[tuple[Array, ...]], folder: Path) -> list[ArrayFile]:
-    """Write a file for the features, one for the labels and perhaps one for the weights."""
+def _write_npy_files(batches: Iterator[tuple[Array, ...]], folder: Path) -> list[ArrayFile]:
+    """Write batches to one .npy file each for features, labels and any weights, and return the opened files."""
     first = next(batches, None)
     if first is None:
         raise DataError("the dataset is empty", code="FL-DATA-EMPTY")

@@ -66,21 +66,25 @@ class DPSGDRunner:
         self._spec = interface.spec(weighted=weighted)
 
     def compile(self) -> None:
-        """Trace what each step computes."""
+        """Trace the TensorFlow function that sums clipped gradients, so that the first round need not wait for it."""
         _ = self._compiled
 
     def begin(self, task: TrainingTask) -> None:
-        """Take the round's learning rate."""
+        """Set the learning rate for the coming round."""
         self._rate = float(task.learning_rate)
 
     def train(self, weights: Sequence[Array], clients: Sequence[Client], seed: int) -> list[list[Array]]:
-        """Return initial minus final weights of each client; nothing in them follows from the seed."""
-        return [self._trained(weights, client.data) for client in clients]
+        """Train each local client with DP-SGD, and return each one's initial minus final weights.
+
+        `seed` is unused, because sampling and noise must be unpredictable.
+        """
+        return [self._train_one_client(weights, client.data) for client in clients]
 
     def close(self) -> None:
         """Do nothing: there are no resources to release."""
 
-    def _trained(self, initial: Sequence[Array], data: Sequence[Any] | Streamed) -> list[Array]:
+    def _train_one_client(self, initial: Sequence[Array], data: Sequence[Any] | Streamed) -> list[Array]:
+        """Train on one client's data with DP-SGD, and return initial minus final weights."""
         for variable, array in zip(self._weights, initial, strict=True):
             variable.assign(array)
         learnt = {id(variable) for variable in self._update.trained}
@@ -119,6 +123,7 @@ class DPSGDRunner:
 
     @cached_property
     def _compiled(self) -> Any:
+        """The traced TensorFlow function that sums the clipped gradients of the records at given indices."""
         tf = tensorflow()
         sums = self._of_batches if self._kernels else self._of_single_records
         return trace_function(sums, tf.TensorSpec((None,), tf.int64), *self._spec)
@@ -198,10 +203,11 @@ def kernel_layers(keras_model: Any) -> list[Any]:
     """
     layers = [layer for layer in keras_model.layers if layer.trainable_variables]
     is_per_record = all(type(layer).__name__ in PER_RECORD_LAYERS for layer in keras_model.layers)
-    return layers if is_per_record and not keras_model.losses and all(map(_has_kernel, layers)) else []
+    return layers if is_per_record and not keras_model.losses and all(map(_supports_fast_clipping, layers)) else []
 
 
-def _has_kernel(layer: Any) -> bool:
+def _supports_fast_clipping(layer: Any) -> bool:
+    """Return whether a layer is a Dense or plain convolution, called once, whose gradient norms are cheap to get."""
     if len(layer.inbound_nodes) != 1 or type(layer).__name__ not in ("Dense", "Conv1D", "Conv2D"):
         return False
     if type(layer).__name__ == "Dense":

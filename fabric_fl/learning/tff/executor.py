@@ -1,4 +1,4 @@
-"""Local training in TFF's own executor, without its plumbing.
+"""Local training in TensorFlow Federated's executor process, with weights and data passed through checkpoint files.
 
 The loop is a `tff.tensorflow.computation` and runs where TFF's client work does, so the bits are TFF's own. Weights,
 data and updates do not travel as arguments, which costs TFF seconds at 100 MB, but in TensorFlow checkpoints that the
@@ -47,10 +47,11 @@ class Executor:
         self._options = hyper_parameters(task)
         self._shapes = [tuple(variable.shape) for variable in keras_model.weights]
         self._written: dict[int, Any] = {}  # The data that each client's checkpoint holds.
-        self._write_in(TrainingFolder(private))
+        self._use_scratch_folder(TrainingFolder(private))
         self._task, self._model, self._spec = task, keras_model, tuple(spec)
 
-    def _write_in(self, folder: TrainingFolder) -> None:
+    def _use_scratch_folder(self, folder: TrainingFolder) -> None:
+        """Write checkpoints to this scratch folder from now on, and have `close` remove it."""
         self._folder = folder.path
         self._written.clear()
         self.close = weakref.finalize(self, folder.remove)
@@ -60,24 +61,26 @@ class Executor:
         _ = self._computation
 
     def begin(self, task: TrainingTask) -> None:
-        """Take the round's learning rate."""
+        """Set the learning rate for the coming round."""
         self._options["learning_rate"] = np.float32(task.learning_rate)
 
     @cached_property
     def _computation(self) -> Any:
+        """The TensorFlow Federated computation of the training loop, traced once per model and settings."""
         with _tracing:
             known, key = _computations.setdefault(self._model, {}), (self._task.setup, self._spec)
             if key not in known:
-                known[key] = self._build(ClientUpdate(self._model, self._task, self._spec[:2]), self._spec)
+                known[key] = self._build_computation(ClientUpdate(self._model, self._task, self._spec[:2]), self._spec)
             return known[key]
 
     def train(self, weights: Sequence[Array], clients: Sequence[Client], seed: int) -> list[list[Array]]:
+        """Train each local client from `weights` in TFF's executor; return each one's initial minus final weights."""
         tf = tensorflow()
         if not self._folder.is_dir():  # a trainer may outlive the organisation's folder
             self.close()
-            self._write_in(TrainingFolder(None))
+            self._use_scratch_folder(TrainingFolder(None))
         base, update = str(self._folder / "weights"), str(self._folder / "update")
-        _save(base, weights)
+        _save_checkpoint(base, weights)
         deltas = []
         for index, client in enumerate(clients):
             with tff_service.execution():
@@ -88,30 +91,31 @@ class Executor:
                     *Batches.of(client.batches),
                     self._options,
                 )
-            read = _restore(update, [tf.float32] * len(self._shapes))
+            read = _restore_checkpoint(update, [tf.float32] * len(self._shapes))
             deltas.append([array.numpy() for array in read])
         return deltas
 
     def _data_of(self, index: int, client: Client) -> str:
-        """Return the checkpoint with a client's data, written when they are first trained on."""
+        """Return the path of the checkpoint with a client's data, writing it first if the data are new."""
         path = str(self._folder / f"data{index}")
         if self._written.get(index) is not client.data:
             assert isinstance(client.data, tuple)  # streamed ones train in this process
             with _copying:  # TensorFlow copies the arrays, and never gives back the memory of its peak.
-                _save(path, client.data)
+                _save_checkpoint(path, client.data)
             self._written[index] = client.data
         return path
 
-    def _build(self, update: ClientUpdate, spec: Sequence[Any]) -> Any:
+    def _build_computation(self, update: ClientUpdate, spec: Sequence[Any]) -> Any:
+        """Wrap the training loop as a TFF computation that reads its inputs from checkpoints and saves the update."""
         tf, types = tensorflow(), federated("core.impl.types")
 
         def run(base: Any, data: Any, target: Any, order: Any, starts: Any, ends: Any, options: Any) -> Any:
-            read = _restore(base, [tf.float32] * len(self._shapes))
+            read = _restore_checkpoint(base, [tf.float32] * len(self._shapes))
             initial = [tf.ensure_shape(array, shape) for array, shape in zip(read, self._shapes, strict=True)]
-            read = _restore(data, [part.dtype for part in spec])
+            read = _restore_checkpoint(data, [part.dtype for part in spec])
             examples = [tf.ensure_shape(array, part.shape) for array, part in zip(read, spec, strict=True)]
             delta = update(initial, examples, Batches(order, starts, ends), None, options)
-            with tf.control_dependencies([_save(target, delta)]):
+            with tf.control_dependencies([_save_checkpoint(target, delta)]):
                 return tf.size(starts)
 
         text, indices = tf.TensorSpec((), tf.string), tf.TensorSpec((None,), tf.int64)
@@ -159,13 +163,13 @@ def _import_traced(traced: Any, arguments: Sequence[Any]) -> Any:
     return run([*arguments, *captured])
 
 
-def _save(prefix: Any, arrays: Sequence[Any]) -> Any:
+def _save_checkpoint(prefix: Any, arrays: Sequence[Any]) -> Any:
     names = [str(index) for index in range(len(arrays))]
     raw_ops = tensorflow().raw_ops
     return raw_ops.SaveV2(prefix=prefix, tensor_names=names, shape_and_slices=[""] * len(arrays), tensors=list(arrays))
 
 
-def _restore(prefix: Any, dtypes: Sequence[Any]) -> Any:
+def _restore_checkpoint(prefix: Any, dtypes: Sequence[Any]) -> Any:
     names = [str(index) for index in range(len(dtypes))]
     raw_ops = tensorflow().raw_ops
     return raw_ops.RestoreV2(prefix=prefix, tensor_names=names, shape_and_slices=[""] * len(dtypes), dtypes=dtypes)

@@ -46,11 +46,11 @@ _running = 0
 
 @contextmanager
 def execution() -> Iterator[None]:
-    """Have TFF's computations run in this process's worker, in the thread that enters the context."""
+    """Run the calling thread's TensorFlow Federated computations in the executor process during the `with` block."""
     global _running  # noqa: PLW0603 -- one worker a process: each takes 93 MB
     with _turns:
         with _lock:
-            context = _idle.pop() if _idle else _new_context()
+            context = _idle.pop() if _idle else _new_execution_context()
             _running += 1
         try:
             with federated("core.framework").get_context_stack().install(context):
@@ -61,11 +61,12 @@ def execution() -> Iterator[None]:
                 _idle.append(context)
 
 
-def _new_context() -> Any:
+def _new_execution_context() -> Any:
+    """Create a TFF execution context that sends computations to the executor process, which is stopped at exit."""
     framework, environment = federated("core.framework"), federated("core.environments.tensorflow")
-    atexit.register(_end)
+    atexit.register(_stop_executor_process)
     return framework.SyncExecutionContext(
-        framework.ResourceManagingExecutorFactory(_executor),
+        framework.ResourceManagingExecutorFactory(_remote_executor),
         _compile_once,
         transform_args=environment.transform_args,
         transform_result=environment.transform_result,
@@ -73,10 +74,10 @@ def _new_context() -> Any:
 
 
 def end() -> None:
-    """End the worker, unless another thread computes in it. The next computation starts another one."""
+    """Stop TFF's executor process unless a thread is using it. The next computation starts a new one."""
     with _lock:
         if not _running:
-            _end()
+            _stop_executor_process()
             end_workers()
 
 
@@ -88,7 +89,7 @@ def _compile_once(computation: Any) -> Any:
 
 @lru_cache(maxsize=8)
 def _compiled_quietly(computation: Any) -> Any:
-    """Compile a computation as TFF does, but name the processor to its graph optimizer.
+    """Compile a computation as TFF does, but tell its graph optimizer that the device is the CPU.
 
     Otherwise the optimizer looks for devices each time, and reports that on standard error. What the program compiles
     in other threads meanwhile is optimised as usual.
@@ -111,21 +112,24 @@ def _compiled_quietly(computation: Any) -> Any:
         caller.tf_optimizer = usual
 
 
-def _executor(cardinalities: Any) -> Any:
-    """Return what TFF asks for before the first computation, and again after each that failed."""
+def _remote_executor(cardinalities: Any) -> Any:
+    """Return a TFF executor connected to the executor process, starting that process if it is not running.
+
+    TFF calls this before the first computation, and again after each that failed.
+    """
     global _stub  # noqa: PLW0603
     framework, clients = federated("core.framework"), federated("core.impl.types.placements").CLIENTS
     with _lock:
         if _worker is None or _worker.poll() is not None:
-            _end()
-            _stub = framework.RemoteExecutorGrpcStub(_start())
+            _stop_executor_process()
+            _stub = framework.RemoteExecutorGrpcStub(_start_executor_process())
         executor = framework.RemoteExecutor(_stub)
     executor.set_cardinalities({clients: 0, **cardinalities})
     return executor
 
 
-def _start() -> grpc.Channel:
-    """Start the worker and return a channel to it.
+def _start_executor_process() -> grpc.Channel:
+    """Start TFF's executor process on a free local port, and return a gRPC channel to it.
 
     Raises:
         LearningError: It ended before it answered.
@@ -152,7 +156,7 @@ def _start() -> grpc.Channel:
             return channel
 
 
-def _end() -> None:
+def _stop_executor_process() -> None:
     global _worker  # noqa: PLW0603
     if _worker is not None:
         child_process.end(_worker)

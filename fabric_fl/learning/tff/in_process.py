@@ -39,10 +39,10 @@ class ClientRunner(Protocol):
     """Train clients, each from the same weights."""
 
     def compile(self) -> None:
-        """Do what the first training would wait for."""
+        """Trace or compile the training loop now, so that the first round need not wait for it."""
 
     def begin(self, task: TrainingTask) -> None:
-        """Take what changes from round to round: the learning rate, and SCAFFOLD's correction."""
+        """Set the learning rate, and SCAFFOLD's correction if any, for the coming round."""
 
     def train(self, weights: Sequence[Array], clients: Sequence[Client], seed: int) -> list[list[Array]]:
         """Return initial minus final weights of each client, in the model's order, float32."""
@@ -80,6 +80,7 @@ class InProcess:
 
     @cached_property
     def _train(self) -> Any:
+        """The traced TensorFlow function that runs one client's training loop."""
         tf, reader = tensorflow(), self._reader
         indices = tf.TensorSpec((None,), tf.int64)
 
@@ -97,17 +98,20 @@ class InProcess:
 
     @cached_property
     def _forward(self) -> Any:
+        """The traced TensorFlow function that returns a batch's loss and predictions."""
         return trace_function(self._forward_batch, *self._interface.spec())
 
     @cached_property
-    def _slope(self) -> Any:
-        return trace_function(self._slope_of_batch, *self._interface.spec())
+    def _traced_gradient(self) -> Any:
+        """The traced TensorFlow function that returns the gradient of a batch's loss."""
+        return trace_function(self._batch_gradient, *self._interface.spec())
 
     def compile(self) -> None:
         """Trace the training loop."""
         _ = self._train
 
     def begin(self, task: TrainingTask) -> None:
+        """Set the learning rate, and SCAFFOLD's correction if any, for the coming round."""
         self._options["learning_rate"] = tensorflow().constant(np.float32(task.learning_rate))
         given = (
             {} if task.correction is None else dict(zip(map(id, self._weights), task.correction.arrays(), strict=True))
@@ -116,6 +120,7 @@ class InProcess:
             correction.assign(given[id(variable)] if given else np.zeros(variable.shape, np.float32))
 
     def train(self, weights: Sequence[Array], clients: Sequence[Client], seed: int) -> list[list[Array]]:
+        """Train each local client from `weights` in this process; return each one's initial minus final weights."""
         tf = tensorflow()
         self._memory.hold()
         deltas = []
@@ -134,7 +139,7 @@ class InProcess:
 
     @contextmanager
     def _reading(self, client: Client) -> Iterator[None]:
-        """Have the loop read this client's examples, and raise what reading raised."""
+        """Stream this client's examples to the training loop during the block, and re-raise any error in reading."""
         if self._reader is None:
             yield
             return
@@ -160,7 +165,7 @@ class InProcess:
 
         If the model masks steps of a sequence, predictions and labels have one row for each step that is not masked.
         """
-        self._assign(weights)
+        self._assign_model_weights(weights)
         total, predictions, masks = 0.0, [], []
         for count, batch in _batches(x, y, batch_size):
             loss, predicted, *mask = self._forward(*batch)
@@ -171,18 +176,18 @@ class InProcess:
         return total / len(x), np.concatenate(predictions)[counted], y[counted]
 
     def gradient(self, weights: Sequence[Array], x: Array, y: Array, batch_size: int = 1024) -> list[Array]:
-        """Gradient of that mean loss by each weight, float32; zeros for weights that are not trained."""
-        self._assign(weights)
+        """Return the gradient of the mean loss on these examples for each weight, float32; zeros if not trainable."""
+        self._assign_model_weights(weights)
         totals: list[Array] = []
         for count, batch in _batches(x, y, batch_size):
             # A memoryview avoids a copy.
-            gradients: list[Array] = [np.asarray(memoryview(part)) for part in self._slope(*batch)]
+            gradients: list[Array] = [np.asarray(memoryview(part)) for part in self._traced_gradient(*batch)]
             if count < len(x):
                 gradients = [np.float32(count / len(x)) * part for part in gradients]
             totals = [total + part for total, part in zip(totals, gradients, strict=True)] if totals else gradients
         return totals
 
-    def _assign(self, weights: Sequence[Array]) -> None:
+    def _assign_model_weights(self, weights: Sequence[Array]) -> None:
         tf = tensorflow()
         for variable, array in zip(self._weights, weights, strict=True):
             # Keras's assign does more, which takes as long again
@@ -194,7 +199,8 @@ class InProcess:
         mask = mask_of(predictions)
         return (loss, predictions) if mask is None else (loss, predictions, mask)
 
-    def _slope_of_batch(self, x: Any, y: Any) -> list[Any]:
+    def _batch_gradient(self, x: Any, y: Any) -> list[Any]:
+        """Return the gradient of a batch's loss for each of the model's weights; zeros for those not trained."""
         tf = tensorflow()
         trained = self._update.trained
         with tf.GradientTape() as tape:

@@ -33,7 +33,7 @@ class Interface:
 
     @classmethod
     def of(cls, keras_model: Any, loss: str) -> Interface:
-        """Read it off a Keras model and the loss that goes with it."""
+        """Return the shapes and types of the features and labels that a Keras model takes with the named loss."""
         inputs, outputs = keras_model.inputs[0], keras_model.outputs[0]
         output_shape: Shape = tuple(outputs.shape[1:])
         sparse, crossentropy = loss.startswith("sparse_"), "crossentropy" in loss
@@ -48,6 +48,7 @@ class Interface:
 
     @property
     def sparse(self) -> bool:
+        """Whether labels are integer class indices, as the sparse cross-entropy losses take them."""
         return self.label_dtype.kind == "i"
 
     def spec(self, *, weighted: bool = False) -> Any:
@@ -60,16 +61,16 @@ class Interface:
         )
 
     def prepare(self, examples: Examples) -> tuple[Array, ...]:
-        """Features and labels in the model's types and shapes; the weights behind them, if there are any.
+        """Return features and labels in the model's types and shapes, followed by the sample weights if any.
 
         Raises:
             DataError: They cannot be converted without changing their values.
         """
         examples.require_features(self.input_shape)
-        x = _cast(np.asarray(examples.x), self.input_dtype, "features")
+        x = _cast_or_raise(np.asarray(examples.x), self.input_dtype, "features")
         labels = np.asarray(examples.y)
         shape = labels.shape[1:]
-        if not _matches(shape, self.label_shape):
+        if not _shape_matches(shape, self.label_shape):
             # A column of labels and a plain row of them are the same thing.
             if shape == (*self.label_shape, 1):
                 labels = labels[..., 0]
@@ -80,13 +81,17 @@ class Interface:
                     f"each example has labels of the shape {list(shape)}, the model takes {list(self.label_shape)}"
                 )
                 raise DataError(message, code="FL-DATA-SHAPE")
-        y = _cast(labels, self.label_dtype, "labels")
+        y = _cast_or_raise(labels, self.label_dtype, "labels")
         if self.classes is not None:
             highest = self.classes - 1 if self.sparse else 1
             low, high = y.min(), y.max()
             if low < 0 or high > highest:
                 raise DataError(f"the labels run from {low} to {high}, not from 0 to {highest}", code="FL-DATA-LABELS")
-        return (x, y) if examples.weights is None else (x, y, _cast(examples.weights, np.dtype(np.float32), "weights"))
+        return (
+            (x, y)
+            if examples.weights is None
+            else (x, y, _cast_or_raise(examples.weights, np.dtype(np.float32), "weights"))
+        )
 
 
 class Streamed:
@@ -110,7 +115,7 @@ class Streamed:
         return len(self._examples)
 
     def read(self, places: npt.NDArray[np.int64] | slice) -> tuple[Array, ...]:
-        """Return these examples as `Interface.prepare` does."""
+        """Load the examples at these indices, converted to the model's types and shapes."""
         return self._interface.prepare(self._examples.take(places))
 
     @property
@@ -119,7 +124,7 @@ class Streamed:
         return StreamedFeatures(self)
 
     def labels(self) -> Array:
-        """Return all labels."""
+        """Return the labels of all streamed examples as one array in memory, in the model's type and shape."""
         size = rows_per_chunk(self._examples.x)
         return np.concatenate([self.read(slice(start, start + size))[1] for start in range(0, len(self), size)])
 
@@ -142,11 +147,13 @@ def mask_of(outputs: Any) -> Any:
     return getattr(outputs, "_keras_mask", None)
 
 
-def _matches(shape: tuple[int, ...], wanted: Shape) -> bool:
+def _shape_matches(shape: tuple[int, ...], wanted: Shape) -> bool:
+    """Return whether a shape equals the wanted one, in which None matches any length."""
     return len(shape) == len(wanted) and all(w in (None, s) for s, w in zip(shape, wanted, strict=True))
 
 
-def _cast(values: Array, dtype: np.dtype[Any], name: str) -> npt.NDArray[Any]:
+def _cast_or_raise(values: Array, dtype: np.dtype[Any], name: str) -> npt.NDArray[Any]:
+    """Cast features, labels or weights to `dtype`; raise DataError if floats overflow or integers lose a fraction."""
     with np.errstate(over="ignore", invalid="ignore"):
         cast = values.astype(dtype, copy=False)
     if dtype.kind == "f" and not np.isfinite(cast).all():

@@ -80,8 +80,8 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
                 code="FL-MODEL-SHAPE",
                 remedy="Build the model with the dtype float32.",
             )
-        named.append((_name(variable), values))
-    built = _rebuilt(architecture, model)
+        named.append((_weight_name(variable), values))
+    built = _rebuild_from_architecture(architecture, model)
     if built is not None:
         named = _in_order_of(built, named)
     try:
@@ -124,11 +124,11 @@ def _with_constant_normalisations(architecture: str, model: Any) -> tuple[str, s
     return json.dumps(json.loads(architecture, object_hook=changed)) if held else architecture, constants
 
 
-def _rebuilt(architecture: str, model: Any) -> Any:
-    """Build a model again as trainers do, with its own library; None where that is not possible."""
+def _rebuild_from_architecture(architecture: str, model: Any) -> Any:
+    """Rebuild a Keras model from its architecture JSON, as trainers will; warn and return None if that fails."""
     try:
         if not is_of_keras_3(json.loads(model.to_json())):
-            return _from_json(architecture)
+            return _keras_model_from_json(architecture)
         return build_keras_3_model(architecture)
     except ModelError as error:
         logger.warning("a task can have this model, but not every trainer can build it: %s", error.message)
@@ -137,7 +137,7 @@ def _rebuilt(architecture: str, model: Any) -> Any:
 
 def _in_order_of(built: Any, named: list[tuple[str, Any]]) -> list[tuple[str, Any]]:
     """Return weights in the order of a rebuilt model, whose layers may be ordered differently from the creator's."""
-    values, names = dict(named), [_name(variable) for variable in built.weights]
+    values, names = dict(named), [_weight_name(variable) for variable in built.weights]
     if len(values) != len(named) or set(names) != set(values):
         return named
     return [(name, values[name]) for name in names]
@@ -147,7 +147,7 @@ def paired_weights(model: Any, rebuilt: Any) -> dict[str, tuple[Any, Any]]:
     """Return each weight of a model that its task holds, with the same weight of the rebuilt model, by name."""
     normalisations = (layer for layer in model._flatten_layers() if type(layer).__name__ == "Normalization")
     constants = {id(variable) for layer in normalisations for variable in layer.weights}
-    named = _in_order_of(rebuilt, [(_name(own), own) for own in model.weights if id(own) not in constants])
+    named = _in_order_of(rebuilt, [(_weight_name(own), own) for own in model.weights if id(own) not in constants])
     pairs: dict[str, tuple[Any, Any]] = {}
     for (name, own), other in zip(named, rebuilt.weights, strict=True):
         shown = name.removesuffix(":0")
@@ -155,7 +155,7 @@ def paired_weights(model: Any, rebuilt: Any) -> dict[str, tuple[Any, Any]]:
     return pairs
 
 
-def _name(variable: Any) -> str:
+def _weight_name(variable: Any) -> str:
     return str(getattr(variable, "path", variable.name))  # Keras 3 has paths
 
 
@@ -171,12 +171,12 @@ def build_keras_model(architecture: str, weights: ModelBlob | None = None) -> An
     """
     check_architecture(architecture)
     if weights is None:
-        return _from_json(architecture)
+        return _keras_model_from_json(architecture)
     expected = weights.tensors.shapes
     guard = _ShapeGuard(expected)
     try:
         with tensorflow().variable_creator_scope(guard):
-            model = _from_json(architecture)
+            model = _keras_model_from_json(architecture)
     except ModelError:
         if not guard.refused:
             raise
@@ -212,7 +212,7 @@ class _ShapeGuard:
 
 
 def require_loss(name: str) -> None:
-    """Refuse the name of a loss that Keras does not have.
+    """Raise ModelError unless `name` is one of the losses that a Keras task supports.
 
     Raises:
         ModelError: It has none.
@@ -250,7 +250,7 @@ def model_fn(architecture: str, loss: str, input_spec: Any) -> Callable[[], Any]
     """Return what TFF's builders take: a function that makes a new `tff.learning.models.VariableModel` each time."""
 
     def build() -> Any:
-        return as_tff_model(_from_json(architecture), loss, input_spec)
+        return as_tff_model(_keras_model_from_json(architecture), loss, input_spec)
 
     return build
 
@@ -262,7 +262,7 @@ def as_tff_model(keras_model: Any, loss: str, input_spec: Any) -> Any:
     )
 
 
-def _from_json(architecture: str) -> Any:
+def _keras_model_from_json(architecture: str) -> Any:
     try:
         with quiet():
             model = tensorflow().keras.models.model_from_json(architecture)
@@ -273,6 +273,7 @@ def _from_json(architecture: str) -> Any:
 
 
 def _require_built(model: Any) -> None:
+    """Raise ModelError unless a Keras model is built, has weights, and has exactly one input and one output."""
     if not model.built or not model.weights:
         raise ModelError(
             "the model has no weights yet",

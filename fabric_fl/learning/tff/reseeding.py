@@ -103,6 +103,7 @@ def _repeats_for_ever(graph: Any) -> bool:
 
 
 def _reseed(graph: Any, random: np.random.Generator) -> None:
+    """Replace, in place, all random seeds and generator states in a data set's graph by values drawn from `random`."""
     tf = tensorflow()
     nodes, inner = {node.name: node for node in graph.node}, list(_inner_nodes(graph))
 
@@ -133,6 +134,7 @@ def _reseed(graph: Any, random: np.random.Generator) -> None:
 
 
 def _is_generator_state(constant: Any) -> bool:
+    """Return whether a graph's constant node looks like the state of a `tf.random.Generator`: three int64 values."""
     tensor = constant.attr["value"].tensor
     sizes = [axis.size for axis in tensor.tensor_shape.dim]
     return sizes == [3] and bool(tensor.dtype == tensorflow().int64.as_datatype_enum)

@@ -39,7 +39,7 @@ class Libraries(NamedTuple):
 
 @cache
 def libraries() -> Libraries:
-    """Import TensorFlow, which takes seconds, and have TensorFlow Federated ready; once.
+    """Import TensorFlow, register TensorFlow Federated for lazy loading, and return both. The result is cached.
 
     Raises:
         LearningUnavailableError: They do not run on this platform, or are not installed.
@@ -47,10 +47,12 @@ def libraries() -> Libraries:
     tf = tensorflow()
     try:
         with importing():
-            postpone(_FEDERATED, *(f"{_FEDERATED}.python.{name}" for name in _POSTPONED), running=_running)
+            postpone(
+                _FEDERATED, *(f"{_FEDERATED}.python.{name}" for name in _POSTPONED), running=_importing_tff_package
+            )
             import tensorflow_federated as tff
     except ImportError as error:
-        raise _not_installed(str(error)) from error
+        raise _tff_not_installed_error(str(error)) from error
     _keep_logging_unconfigured()
     return Libraries(tf, tff)
 
@@ -90,7 +92,7 @@ def federated(part: str) -> Any:
         with importing():
             return importlib.import_module(f"{_FEDERATED}.python.{part}")
     except ImportError as error:
-        raise _not_installed(str(error)) from error
+        raise _tff_not_installed_error(str(error)) from error
 
 
 @cache
@@ -110,7 +112,7 @@ def tensorflow() -> Any:
         with importing(), stub_module("jax", "xla_computation"):
             import tensorflow as tf
     except ImportError as error:
-        raise _not_installed(str(error)) from error
+        raise _tff_not_installed_error(str(error)) from error
     return tf
 
 
@@ -142,7 +144,10 @@ def loop(count: Any, turn: Callable[[Any, Any], Any], state: Any) -> Any:
 
 @contextmanager
 def importing() -> Iterator[None]:
-    """Import quietly, and do not look for garbage meanwhile: there is none, and looking takes a fifth of the time."""
+    """Suppress deprecation warnings and pause garbage collection while the `with` block imports large libraries.
+
+    There is no garbage then, and looking for it takes a fifth of the time.
+    """
     collects = gc.isenabled()
     gc.disable()
     try:
@@ -155,24 +160,24 @@ def importing() -> Iterator[None]:
 
 @contextmanager
 def quiet() -> Iterator[None]:
-    """Keep Keras's own deprecation warnings (of Python 3.10 and later) from our caller."""
+    """Suppress deprecation warnings in the `with` block, such as those that Keras causes on Python 3.10 and later."""
     with warnings.catch_warnings():
         warnings.filterwarnings("ignore", category=DeprecationWarning)
         yield
 
 
 def require_installed() -> None:
-    """Refuse a place where TensorFlow Federated has no build or is not installed, without the seconds of loading it.
+    """Raise an error if TensorFlow Federated is missing or has no build for this platform, without importing it.
 
     Raises:
         LearningUnavailableError: In one sentence, with the command that installs it.
     """
     require_platform()
     if importlib.util.find_spec("tensorflow_federated") is None:
-        raise _not_installed("there is no module tensorflow_federated")
+        raise _tff_not_installed_error("there is no module tensorflow_federated")
 
 
-def _not_installed(why: str) -> LearningUnavailableError:
+def _tff_not_installed_error(why: str) -> LearningUnavailableError:
     return LearningUnavailableError(
         f"TensorFlow Federated is not installed here ({why}).",
         remedy=f"Install it in a separate environment: {install_command('tff')}",
@@ -195,7 +200,7 @@ def require_platform() -> None:
 
 
 def end_workers() -> None:
-    """End the `worker_binary` that TFF's executor started. The executor starts another one when it needs it.
+    """Kill the `worker_binary` child processes that TFF's executor started. It starts another when it needs one.
 
     It would outlive this process and hold standard output open.
     """
@@ -207,7 +212,7 @@ def end_workers() -> None:
 
 
 @contextmanager
-def _running(package: ModuleType) -> Iterator[None]:
+def _importing_tff_package(package: ModuleType) -> Iterator[None]:
     """Import a package of TFF quietly. The top-level package starts an executor, which is ended at exit."""
     with importing():
         yield

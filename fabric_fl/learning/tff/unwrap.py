@@ -49,7 +49,7 @@ def unwrapped(model: Any) -> Unwrapped:
 
 
 def require_no_process(thing: Any, what: str) -> None:
-    """Reject a `LearningProcess` or an aggregator.
+    """Raise ModelError if an argument is a TensorFlow Federated process or aggregator, which a task cannot hold.
 
     Args:
         thing: Any argument of a call.

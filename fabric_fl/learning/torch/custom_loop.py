@@ -68,7 +68,7 @@ class Penalty:
             )
 
     def note_step(self, optimizer: Any) -> None:
-        """Record a step of an optimizer in `fit`."""
+        """Under SCAFFOLD, record the learning rate of a step in the user's `fit`, or that it is not plain SGD."""
         for group in optimizer.param_groups if self._task.correction is not None else ():
             for part in self._ids.intersection(map(id, group["params"])):
                 if not isinstance(optimizer, pytorch().optim.SGD):
@@ -79,16 +79,16 @@ class Penalty:
                     self._rates[part] += float(group["lr"])
 
     def note_copy(self) -> None:
-        """Record that `fit` has returned another module, before its weights are taken."""
-        self._was_untrained = not self._has_moved()
+        """Note, when the user's `fit` returns another module, whether it left the original module untrained."""
+        self._was_untrained = not self._have_weights_changed()
 
     def misuse(self, examples: int) -> TrainerError | None:
-        """Return why the algorithm does not work with what `fit` has done on so many examples; None if it does.
+        """Return an error if the user's `fit` trained in a way that breaks FedProx or SCAFFOLD; otherwise None.
 
         SCAFFOLD divides by the steps and the rate that the task implies, which must be the same for all organisations.
         """
         task = self._task
-        if self._was_untrained and self._has_moved():
+        if self._was_untrained and self._have_weights_changed():
             return TrainerError(
                 f"the task trains with {task.algorithm}, but `fit` has trained a copy of the module, on which "
                 "`job.penalty()` has no effect",
@@ -109,7 +109,7 @@ class Penalty:
             )
         return None
 
-    def _has_moved(self) -> bool:
+    def _have_weights_changed(self) -> bool:
         return not all(now.to(first).equal(first) for now, first, _ in self._terms)
 
 
@@ -153,14 +153,17 @@ class OwnLoop:
         with register_optimizer_step_pre_hook(note):
             returned = self._fit(net, job)
         if not is_first and not self._is_checked:
-            self._keep_only(stepped)
+            self._forget_recreated_optimizers(stepped)
         if isinstance(returned, pytorch().nn.Module) and returned is not net:
             if penalty is not None:
                 penalty.note_copy()
             _take_weights(net, returned)
 
-    def _keep_only(self, stepped: list[Any]) -> None:
-        """Forget what `fit` creates anew in each call, and warn of a schedule that it does not."""
+    def _forget_recreated_optimizers(self, stepped: list[Any]) -> None:
+        """Keep the saved start state only of optimizers that the user's `fit` reuses across rounds.
+
+        Warn if a learning rate schedule is reused too, because a restart would reset it.
+        """
         self._is_checked = True
         self._at_start = [
             (part, state)
@@ -175,7 +178,7 @@ class OwnLoop:
 
 
 def _with_schedules(optimizer: Any) -> list[Any]:
-    """Return an optimizer and its schedules. It holds no reference to them, so they are searched for."""
+    """Return a PyTorch optimizer and its learning rate schedulers, which are found through the garbage collector."""
     if "initial_lr" not in optimizer.param_groups[0]:
         return [optimizer]
     kind = pytorch().optim.lr_scheduler.LRScheduler

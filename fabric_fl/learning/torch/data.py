@@ -52,14 +52,14 @@ class TorchData:
         if isinstance(data, pytorch().utils.data.DataLoader):
             self._collate, self._workers = data.collate_fn, max(workers, data.num_workers)
             self._reading = {"pin_memory": data.pin_memory, "worker_init_fn": data.worker_init_fn}
-            if _is_indexed(data.dataset):
+            if _is_map_style_dataset(data.dataset):
                 data, self._probabilities, self._draws, self.has_repeats = sampled_examples(data)
             else:
                 data = data.dataset
         if isinstance(data, Examples) or _are_arrays(data):
             self._examples = Examples.of(data)
             return
-        if not _is_indexed(data):
+        if not _is_map_style_dataset(data):
             message = f"the data are a {type(data).__name__}, which cannot be indexed"
             raise DataError(message, code="FL-DATA-TYPE", remedy=_FORMS)
         self._dataset = data
@@ -77,7 +77,7 @@ class TorchData:
         return None if self._examples is None else self._examples.weights
 
     def batches(self, chosen: Sequence[Array]) -> Iterator[Any]:
-        """Yield a batch for each array of examples' numbers: (features, labels), or what the data set is made of.
+        """Yield a batch for each array of example indices: (features, labels), or whatever the data set collates.
 
         Raises:
             DataError: An example cannot be read, or differs in its shape (FL-DATA-EXAMPLE).
@@ -104,7 +104,7 @@ class TorchData:
             except (MemoryError, torch.OutOfMemoryError):
                 raise
             except Exception as error:  # whatever the data set raises
-                raise self._fault(numbers, error) from error
+                raise self._unreadable_batch_error(numbers, error) from error
             yield batch
 
     def parts(self) -> Iterator[tuple[Array, Array]]:
@@ -132,7 +132,10 @@ class TorchData:
         return some
 
     def in_form_of(self, given: Any) -> Any:
-        """Return these examples in the form of the data that they were taken from; that itself if none is excluded."""
+        """Return these examples in the same form (arrays, data set or loader) as `given`, the data they came from.
+
+        `given` itself is returned if no example was excluded.
+        """
         if given is self._source:
             return given
         if self._examples is None:
@@ -156,7 +159,7 @@ class TorchData:
         return None if kept.all() else self.only(~kept), self.only(kept) if kept.any() else None
 
     def read_all(self, size: int) -> None:
-        """Read each example once, in batches of a size.
+        """Read every example once, in batches of `size`, to find unreadable or non-finite ones before training.
 
         Raises:
             DataError: As `batches`; or an example holds NaN or infinity.
@@ -201,7 +204,7 @@ class TorchData:
                 return number
         return None
 
-    def _fault(self, numbers: Array, error: Exception) -> DataError:
+    def _unreadable_batch_error(self, numbers: Array, error: Exception) -> DataError:
         """Return the error that names the example for which a batch cannot be made."""
         shapes: dict[int, str] = {}
         for number in numbers.tolist():
@@ -228,13 +231,14 @@ class TorchData:
         )
 
 
-def _is_indexed(data: Any) -> bool:
+def _is_map_style_dataset(data: Any) -> bool:
+    """Return whether `data` has a length and can be indexed by position, unlike an `IterableDataset` or a dict."""
     is_stream = isinstance(data, str | bytes | Mapping | pytorch().utils.data.IterableDataset)
     return not is_stream and hasattr(data, "__len__") and hasattr(data, "__getitem__")
 
 
 def _are_arrays(data: Any) -> bool:
-    """Return whether it is (features, labels) or (features, labels, weights), and not a list of three examples."""
+    """Return whether `data` is (features, labels) or (features, labels, weights), and not a list of examples."""
     if not isinstance(data, tuple | list):
         return False
     return len(data) == 2 or (len(data) == 3 and all(hasattr(part, "shape") for part in data))
@@ -254,7 +258,7 @@ def _classes_of(dataset: Any) -> tuple[str, ...]:
 
 
 def features_and_labels(batch: Any) -> tuple[Any, Any]:
-    """Return the two parts of a batch: of a pair, or of a dict with `labels` beside the module's named inputs.
+    """Split a batch into (features, labels). It is a pair, or a dict of named inputs with a `labels` key.
 
     Raises:
         DataError: It is neither.

@@ -53,7 +53,7 @@ class RankGroup:
         self._group = distributed.new_group(backend="gloo", timeout=_BETWEEN_ROUNDS)
 
     def ask(self, task: TrainingTask, model: ModelBlob, seed: int) -> None:
-        """Let the other ranks train this round, too. Rank 0 calls it."""
+        """Broadcast a round's task, model and seed from rank 0, so that the other processes train with it."""
         facts = {field.name: getattr(task, field.name) for field in fields(task) if field.name != "correction"}
         self._broadcast(json.dumps([facts, seed]).encode())
         self._broadcast(encode(model))
@@ -69,7 +69,7 @@ class RankGroup:
             train(task, model, seed)
 
     def release(self) -> None:
-        """Let the other ranks go on with their program. Rank 0 calls it."""
+        """Tell the other processes, from rank 0, that training is over, so that they stop waiting for rounds."""
         self._broadcast(b"")
 
     def add_gradients(self, parameters: Iterable[Any]) -> None:
@@ -97,10 +97,11 @@ def rank_group_for(name: str) -> RankGroup | None:
 
     Ranks do not meet if each is another organisation, or if a program coordinates them itself.
     """
-    return RankGroup() if world_size() > 1 and _have_met(name) else None
+    return RankGroup() if world_size() > 1 and _have_all_ranks_arrived(name) else None
 
 
-def _have_met(name: str) -> bool:
+def _have_all_ranks_arrived(name: str) -> bool:
+    """Wait up to a minute for all `torchrun` processes to arrive under this name, and return whether they did."""
     distributed = pytorch().distributed
     if distributed.is_initialized():
         store = distributed.distributed_c10d._get_default_store()

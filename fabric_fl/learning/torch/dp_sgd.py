@@ -39,7 +39,7 @@ def train_module_dp_sgd(task: TrainingTask, module: TaskModule, data: TorchData,
     noise, parameters = DPSGD.of(task.privacy), [part for _, part in module.parts()]
 
     def clipped(weights: Weights, parts: list[npt.NDArray[np.int64]]) -> Weights:
-        _assign(parameters, weights)
+        _copy_into_parameters(parameters, weights)
         total = [np.zeros_like(array) for array in weights]
         for batch in data.batches(parts):
             of_batch = clipped_gradients(module, task.loss, to_device(batch, device), noise)
@@ -55,7 +55,7 @@ def train_module_dp_sgd(task: TrainingTask, module: TaskModule, data: TorchData,
         at_once=task.batch_size,
         clipped=clipped,
     )
-    _assign(parameters, trained)
+    _copy_into_parameters(parameters, trained)
 
 
 def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: DPSGD) -> Weights:
@@ -88,7 +88,7 @@ def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: DPSGD) -
     return gradients
 
 
-def _assign(parameters: list[Any], weights: Weights) -> None:
+def _copy_into_parameters(parameters: list[Any], weights: Weights) -> None:
     with pytorch().no_grad():
         for parameter, array in zip(parameters, weights, strict=True):
             parameter.copy_(pytorch().from_numpy(array))

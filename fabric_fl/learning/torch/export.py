@@ -87,7 +87,7 @@ def _dynamic_batch_options(torch: Any) -> dict[str, Any]:
 
 @contextmanager
 def _quiet() -> Iterator[None]:
-    """Keep what the exporter says to its own developers off the screen."""
+    """Suppress the ONNX exporter's warnings and log messages below ERROR until the `with` block ends."""
     loggers = [logging.getLogger(name) for name in ("torch.onnx", "onnxscript", "onnx_ir")]
     levels = [logger.level for logger in loggers]
     with warnings.catch_warnings():

@@ -47,7 +47,7 @@ def _in_output_shape(outputs: Any, labels: Any) -> Any:
     return labels.reshape(outputs.shape).to(outputs.dtype)
 
 
-def _classes(outputs: Any, labels: Any) -> Any:
+def _labels_as_class_indices(outputs: Any, labels: Any) -> Any:
     """Return labels as the numbers of classes, `[n, …]` for outputs `[n, classes, …]`."""
     expected = (outputs.shape[0], *outputs.shape[2:])
     if labels.numel() != pytorch().Size(expected).numel():
@@ -74,6 +74,8 @@ def _classes(outputs: Any, labels: Any) -> Any:
 
 
 def _functional(name: str) -> Callable[[Any, Any], Any]:
+    """Return a loss function that calls `torch.nn.functional.<name>`, importing PyTorch only when it is called."""
+
     def mean(outputs: Any, targets: Any) -> Any:
         return getattr(pytorch().nn.functional, name)(outputs, targets)
 
@@ -81,14 +83,17 @@ def _functional(name: str) -> Callable[[Any, Any], Any]:
 
 
 def _sparse_from_probabilities(outputs: Any, targets: Any) -> Any:
+    """Return the mean cross-entropy of predicted probabilities against class indices."""
     return pytorch().nn.functional.nll_loss(outputs.clamp(_MIN_PROBABILITY).log(), targets)
 
 
 def _one_hot_from_probabilities(outputs: Any, targets: Any) -> Any:
+    """Return the mean cross-entropy of predicted probabilities against one-hot labels."""
     return -(targets * outputs.clamp(_MIN_PROBABILITY).log()).sum(dim=1).mean()
 
 
 def _binary_from_probabilities(outputs: Any, targets: Any) -> Any:
+    """Return the mean binary cross-entropy of predicted probabilities."""
     return pytorch().nn.functional.binary_cross_entropy(outputs.clamp(_MIN_PROBABILITY, 1 - _MIN_PROBABILITY), targets)
 
 
@@ -97,8 +102,8 @@ LOSSES: Mapping[str, Loss] = {
     "binary_crossentropy_from_logits": Loss(_in_output_shape, _functional("binary_cross_entropy_with_logits")),
     "categorical_crossentropy": Loss(_in_output_shape, _one_hot_from_probabilities),
     "categorical_crossentropy_from_logits": Loss(_in_output_shape, _functional("cross_entropy")),
-    "sparse_categorical_crossentropy": Loss(_classes, _sparse_from_probabilities),
-    "sparse_categorical_crossentropy_from_logits": Loss(_classes, _functional("cross_entropy")),
+    "sparse_categorical_crossentropy": Loss(_labels_as_class_indices, _sparse_from_probabilities),
+    "sparse_categorical_crossentropy_from_logits": Loss(_labels_as_class_indices, _functional("cross_entropy")),
     "mean_squared_error": Loss(_in_output_shape, _functional("mse_loss")),
     "mean_absolute_error": Loss(_in_output_shape, _functional("l1_loss")),
     "huber": Loss(_in_output_shape, _functional("huber_loss")),

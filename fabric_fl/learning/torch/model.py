@@ -78,38 +78,43 @@ class TaskModule:
         self._learning = {
             prefix
             for prefix, layer in net.named_modules()
-            if any(_inside(prefix, name) in self._trained for name, _ in layer.named_parameters(recurse=False))
+            if any(
+                _join_dotted_name(prefix, name) in self._trained for name, _ in layer.named_parameters(recurse=False)
+            )
             or (
                 not any(True for _ in layer.parameters())
-                and any(_matches(_inside(prefix, name), recipe) for name in _statistics(layer))
+                and any(
+                    _matches_trained_patterns(_join_dotted_name(prefix, name), recipe)
+                    for name in _running_statistic_names(layer)
+                )
             )
         }
         self._kept = {name: buffer.detach().clone() for name, buffer in net.named_buffers()}
 
     def parts(self) -> list[tuple[str, Any]]:
-        """Return the names and tensors that are sent, in the task's order."""
+        """Return (name, tensor) for the trained parameters and running statistics, which updates hold, in order."""
         parameters = [(name, part) for name, part in self.net.named_parameters() if name in self._trained]
         return parameters + [
-            (_inside(prefix, name), getattr(layer, name))
+            (_join_dotted_name(prefix, name), getattr(layer, name))
             for prefix, layer in self.net.named_modules()
             if prefix in self._learning
-            for name in _statistics(layer)
+            for name in _running_statistic_names(layer)
         ]
 
     @property
     def layout(self) -> Layout:
-        """Names and shapes of the tensors that are sent."""
+        """The names and shapes of the module's tensors that updates contain."""
         return Tensors.in_order(
             [(name, np.broadcast_to(np.float32(0), tuple(part.shape))) for name, part in self.parts()]
         ).layout
 
     @property
     def has_statistics(self) -> bool:
-        """Whether running statistics are sent."""
+        """Whether updates contain running statistics of normalisation layers, such as BatchNorm."""
         return any(name.endswith(_STATISTICS) for name, _ in self.parts())
 
     def weights(self) -> list[Array]:
-        """Return float32 copies of the tensors that are sent."""
+        """Return float32 numpy copies of the module's trained parameters and running statistics."""
         return [part.detach().to("cpu", pytorch().float32, copy=True).numpy() for _, part in self.parts()]
 
     def load(self, model: ModelBlob) -> None:
@@ -143,7 +148,7 @@ class TaskModule:
         """Enter training mode, except in frozen normalisation layers, which would drift between organisations."""
         self.net.train()
         for prefix, layer in self.net.named_modules():
-            if _statistics(layer) and prefix not in self._learning:
+            if _running_statistic_names(layer) and prefix not in self._learning:
                 layer.eval()
 
     def frozen(self) -> Iterator[tuple[str, Any]]:
@@ -151,7 +156,7 @@ class TaskModule:
 
         Left out are buffers that a checkpoint leaves out, and how many batches a normalisation has seen.
         """
-        learning = {_inside(prefix, "") for prefix in self._learning}
+        learning = {_join_dotted_name(prefix, "") for prefix in self._learning}
         for name, part in sorted(self.net.state_dict(keep_vars=True).items()):
             layer, _, last = name.rpartition(".")
             if isinstance(part, pytorch().nn.Parameter):
@@ -161,7 +166,7 @@ class TaskModule:
                 yield name, part
 
     def digest(self, *, with_replaced: bool = False) -> str:
-        """Return SHA-256 over what is frozen: for each `name dtype [shape]`, a line feed, and its bytes.
+        """Return the SHA-256 of the frozen tensors: for each, `name dtype [shape]`, a line feed and its bytes.
 
         Args:
             with_replaced: Include layers that peft has replaced by a trained copy, as earlier versions did. They
@@ -177,7 +182,7 @@ class TaskModule:
         return known.hexdigest()
 
     def probe_outputs(self, probe: Probe) -> Array:
-        """Return the module's outputs for the probe's inputs, with fixed values for the tensors that are sent.
+        """Return the module's outputs for fixed test inputs and fixed trained weights, to compare it with others.
 
         The module is not changed: a copy runs on the CPU, in float32, or in float64 if the module has that type.
 
@@ -209,7 +214,7 @@ class TaskModule:
                 ) from error
 
     def require(self, recipe: Recipe, layout: Layout) -> None:
-        """Refuse another module than the task's.
+        """Raise ModelError unless this PyTorch module has the task's tensors, frozen weights and test outputs.
 
         Raises:
             ModelError: Names, shapes, frozen weights or answers differ (FL-MODEL-SHAPE), with the first difference.
@@ -236,7 +241,7 @@ class TaskModule:
 
 
 def require_module(net: Any) -> None:
-    """Reject what is not a module with all its weights.
+    """Raise ModelError unless `net` is a `torch.nn.Module` without uninitialised lazy layers.
 
     Raises:
         ModelError: It is none, or has lazy layers.
@@ -267,7 +272,10 @@ def _precision(net: Any) -> Any:
 
 
 def trained_patterns(net: Any) -> tuple[str, ...]:
-    """Return the field `trained` for the parameters that require gradients; empty if that is the default."""
+    """Return glob patterns for the names of the parameters that require gradients, for a task's `trained`.
+
+    The result is empty if the default applies.
+    """
     named = dict(unwrapped(net).named_parameters())
     plain = {_own_name(name): part.requires_grad for name, part in named.items() if "lora_" not in name}
     frozen = [name for name, is_trained in plain.items() if not is_trained]
@@ -284,7 +292,7 @@ def trained_patterns(net: Any) -> tuple[str, ...]:
 
 
 def unwrapped(net: Any) -> Any:
-    """Return the module inside a wrapper, which gives its parameters other names."""
+    """Return the PyTorch module inside any `DataParallel`, `torch.compile` or PEFT wrappers."""
     parallel = pytorch().nn.parallel
     while True:
         if isinstance(net, parallel.DataParallel | parallel.DistributedDataParallel):
@@ -358,7 +366,7 @@ def with_merged_adapters(net: Any) -> Any:
 
 
 def committed_module(task: Task, model: ModelBlob, net: Any = None) -> Any:
-    """Return `module_of` for a task's record."""
+    """Return a task's PyTorch module with a committed model's weights and merged adapters, in eval mode."""
     return module_of(task.model.architecture, model, net)
 
 
@@ -440,11 +448,12 @@ def describe_torch_model(  # noqa: D417 - Recipe describes the other arguments
 
 
 def _are_probabilities(outputs: Array) -> bool:
+    """Return whether outputs are non-negative and sum to 1 along the class axis."""
     return outputs.ndim > 1 and outputs.min() >= 0 and bool(np.allclose(outputs.sum(axis=1), 1, atol=1e-4))
 
 
 def describe_requested(request: ModelRequest) -> ModelDescription:
-    """Describe the module that a task file asks for, whose factory its reader has allowed.
+    """Build the PyTorch module that a task file names by its factory, and return its description and weights.
 
     Raises:
         ModelError: The factory is not allowed, or makes no module.
@@ -454,10 +463,14 @@ def describe_requested(request: ModelRequest) -> ModelDescription:
     for name in ("factory", "loss", *(() if request.terms else ("input",))):
         if name not in fields:
             raise next(iter(fields.values())).error(f"a model of the kind {KIND} needs `{name}`, too")
-    shape, below = _input(request)
-    trained = tuple(name.string(r"[^\s]{1,200}", "a pattern of names") for name in _listed(fields.get("trained")))
+    shape, below = _requested_input_shape(request)
+    trained = tuple(
+        name.string(r"[^\s]{1,200}", "a pattern of names") for name in _list_items_or_empty(fields.get("trained"))
+    )
     lora = fields["lora"].json() if "lora" in fields else None
-    classes = tuple(name.string(r"[^\n]{1,200}", "the name of a class") for name in _listed(fields.get("classes")))
+    classes = tuple(
+        name.string(r"[^\n]{1,200}", "the name of a class") for name in _list_items_or_empty(fields.get("classes"))
+    )
     args = fields["args"].json() if "args" in fields else {}
     factory = fields["factory"].string(FACTORY, "a factory such as torchvision.models:resnet18")
     recipe = Recipe(factory, args, trained, lora)
@@ -479,7 +492,8 @@ def describe_requested(request: ModelRequest) -> ModelDescription:
         )
 
 
-def _input(request: ModelRequest) -> tuple[tuple[int, ...], int | None]:
+def _requested_input_shape(request: ModelRequest) -> tuple[tuple[int, ...], int | None]:
+    """Return the shape of one input from a task file, and the upper bound of integer inputs (None for floats)."""
     given = request.fields.get("input")
     if given is None:
         assert request.terms is not None
@@ -490,7 +504,8 @@ def _input(request: ModelRequest) -> tuple[tuple[int, ...], int | None]:
     return tuple(size.integer(1, MAX_UNITS) for size in about["shape"].sequence()), about["below"].integer(1, 1 << 31)
 
 
-def _listed(field: Field | None) -> Iterator[Field]:
+def _list_items_or_empty(field: Field | None) -> Iterator[Field]:
+    """Return the items of a task file's list field; none if the field is absent."""
     return iter(()) if field is None else field.sequence()
 
 
@@ -509,10 +524,11 @@ def _trained_names(net: Any, recipe: Recipe) -> Iterator[str]:
                 remedy=f"`trained` has patterns of names; its last ones are {known}.",
             )
     yield from adapted
-    yield from (name for name in others if _matches(name, recipe))
+    yield from (name for name in others if _matches_trained_patterns(name, recipe))
 
 
-def _matches(name: str, recipe: Recipe) -> bool:
+def _matches_trained_patterns(name: str, recipe: Recipe) -> bool:
+    """Return whether a parameter's name matches one of the task's `trained` patterns; True if there are none."""
     return any(fnmatchcase(_own_name(name), pattern) for pattern in recipe.trained or ("*",))
 
 
@@ -521,11 +537,11 @@ def _own_name(name: str) -> str:
     return name.replace("base_layer.", "")
 
 
-def _inside(prefix: str, name: str) -> str:
+def _join_dotted_name(prefix: str, name: str) -> str:
     return f"{prefix}.{name}" if prefix else name
 
 
-def _statistics(layer: Any) -> tuple[str, ...]:
+def _running_statistic_names(layer: Any) -> tuple[str, ...]:
     """Return the names of a normalisation's running statistics; nothing of other layers."""
     return _STATISTICS if all(getattr(layer, name, None) is not None for name in _STATISTICS) else ()
 

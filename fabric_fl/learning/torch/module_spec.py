@@ -69,7 +69,7 @@ class Recipe:
     classes: tuple[str, ...] = ()
 
     def to_text(self) -> str:
-        """Return the JSON text for the task."""
+        """Return this description of a PyTorch module as the JSON that a task stores in its `architecture` field."""
         fields = asdict(self)
         if not self.classes:
             del fields["classes"]  # earlier versions do not know it
@@ -85,8 +85,10 @@ class Recipe:
         try:
             fields = json.loads(text)
             probe = fields.pop("probe")
-            probe = Probe(_sizes(probe["shape"]), probe["high"], tuple(map(float, probe["answers"])))
-            versions = {name: number for name, number in fields["versions"].items() if _is_version(name, number)}
+            probe = Probe(_parse_input_shape(probe["shape"]), probe["high"], tuple(map(float, probe["answers"])))
+            versions = {
+                name: number for name, number in fields["versions"].items() if _is_valid_package_version(name, number)
+            }
             trained, classes = (tuple(map(str, fields.get(name, ()))) for name in ("trained", "classes"))
             read = {"trained": trained, "classes": classes, "versions": versions, "probe": probe}
             recipe = cls(**fields | read)
@@ -98,7 +100,7 @@ class Recipe:
         return recipe
 
     def check(self) -> None:
-        """Refuse what could name a file, an address or code.
+        """Validate the factory's name, its arguments and the LoRA options, rejecting possible paths and URLs.
 
         Raises:
             ModelError: The factory, an argument or an adapter option is not allowed.
@@ -112,7 +114,7 @@ class Recipe:
             raise ModelError("the factory's arguments have no names", code="FL-MODEL-UNSAFE")
         _require_plain(self.args)
         if self.lora is not None:
-            _require_adapters(self.lora)
+            _require_valid_lora_options(self.lora)
 
     def require_allowed(self, allow: Collection[str] = ()) -> None:
         """Refuse a factory that the organisation has not allowed, without importing it.
@@ -139,7 +141,7 @@ class Recipe:
             )
 
     def make(self, allow: Collection[str] = ()) -> Any:
-        """Import the factory, if the organisation has allowed it, and call it.
+        """Import the function that builds the PyTorch module, if the organisation has allowed it, and call it.
 
         Args:
             allow: As `require_allowed` takes it.
@@ -178,7 +180,7 @@ def versions_of(factory: str) -> dict[str, str]:
 
 
 def require_same_module(recipe: Recipe, frozen: str, outputs: Array) -> None:
-    """Refuse a module that is not the creator's, though its names and shapes are.
+    """Raise ModelError if a PyTorch module's frozen weights or test outputs differ from the task creator's.
 
     Raises:
         ModelError: Its frozen weights or its outputs differ (FL-MODEL-SHAPE).
@@ -192,7 +194,7 @@ def require_same_module(recipe: Recipe, frozen: str, outputs: Array) -> None:
         raise ModelError(message, code="FL-MODEL-SHAPE", remedy=remedy)
 
 
-def _sizes(shape: Any) -> tuple[int, ...]:
+def _parse_input_shape(shape: Any) -> tuple[int, ...]:
     if not isinstance(shape, list) or not all(type(size) is int and 1 <= size <= 1 << 20 for size in shape):
         raise ValueError(f"its input has the shape {str(shape)[:80]}")
     if np.prod(shape, dtype=np.float64) > 1 << 28:
@@ -218,7 +220,7 @@ def _require_plain(value: Any) -> None:
         )
 
 
-def _require_adapters(lora: Any) -> None:
+def _require_valid_lora_options(lora: Any) -> None:
     if not isinstance(lora, Mapping) or not {"r", "target_modules"} <= set(lora) <= set(_LORA):
         raise ModelError(
             "adapters take r and target_modules, and may take lora_alpha, lora_dropout and use_rslora",
@@ -235,9 +237,11 @@ def _require_adapters(lora: Any) -> None:
         raise ModelError("target_modules are names of layers, such as q_proj", code="FL-MODEL-OPTION", remedy=_ADAPTERS)
 
 
-def _is_version(name: Any, number: Any) -> bool:
+def _is_valid_package_version(name: Any, number: Any) -> bool:
+    """Return whether a package's name and version are both short strings of harmless characters."""
     return all(isinstance(text, str) and re.fullmatch(r"[A-Za-z0-9_.+-]{1,40}", text) for text in (name, number))
 
 
 def _as_text(versions: Mapping[str, str]) -> str:
+    """Return package names and versions as a comma-separated text for error messages."""
     return ", ".join(f"{name} {number}" for name, number in versions.items()) or "versions that the task does not name"

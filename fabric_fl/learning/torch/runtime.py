@@ -35,7 +35,7 @@ def pytorch() -> Any:
 
 @cache
 def adapters() -> Any:
-    """Import PEFT, which puts adapters into people's modules.
+    """Import and return PEFT, the library that adds LoRA adapters to PyTorch modules.
 
     Raises:
         LearningUnavailableError: It is not installed.
@@ -47,7 +47,7 @@ def adapters() -> Any:
 
 
 def require_package(module: str, name: str, *packages: str) -> None:
-    """Refuse an environment without a module, without loading it.
+    """Raise LearningUnavailableError if a Python module is not installed, without importing it.
 
     Args:
         module: Name of the module to import.

@@ -27,7 +27,7 @@ class Sampled(NamedTuple):
 
 
 def sampled_examples(loader: Any) -> Sampled:
-    """Return the examples of a `DataLoader` whose data set has a length."""
+    """Return the examples that a `DataLoader`'s sampler can draw, with their probabilities and draws per epoch."""
     data, dataset = pytorch().utils.data, loader.dataset
     is_usual = loader.batch_sampler is None or type(loader.batch_sampler) is data.BatchSampler
     sampler = loader.batch_sampler.sampler if is_usual and loader.batch_sampler is not None else loader.sampler
@@ -80,4 +80,5 @@ def loader_like(
 
 
 def _subset(dataset: Any, indices: Array) -> Any:
+    """Return a PyTorch `Subset` of a data set at these indices; the data set itself if they cover all of it."""
     return dataset if len(indices) == len(dataset) else pytorch().utils.data.Subset(dataset, indices.tolist())

@@ -1,4 +1,4 @@
-"""The training steps of PyTorch that `learning.step_check` compares."""
+"""Check that a user's PyTorch module, loss and optimizer take the same training step as the task's rebuilt ones."""
 
 from __future__ import annotations
 
@@ -27,7 +27,9 @@ logger = logging.getLogger(__name__)
 def require_same_training(
     net: Any, loss: Any, optimizer: Any, described: ModelDescription, fields: Mapping[str, Any]
 ) -> None:
-    """Reject a description that trains differently from the user's PyTorch objects. These are not changed.
+    """Raise ModelError if a training step with the user's PyTorch objects differs from one with the task's copies.
+
+    The user's objects are not changed.
 
     Args:
         net: The user's module.
@@ -51,18 +53,18 @@ def require_same_training(
     if not pairs:  # Only adapters are trained, which the task adds.
         return
     own, theirs = ([pair[side] for pair in pairs.values()] for side in (0, 1))
-    start = _values(own)
+    start = _tensors_as_arrays(own)
 
     def compare(what: str, factor: float, mine: Callable[[], object], other: Callable[[], object]) -> None:
-        steps = partial(_weights_after, own, mine), partial(_weights_after, theirs, other)
+        steps = partial(_weights_after_training, own, mine), partial(_weights_after_training, theirs, other)
         step_check.require_same_steps(what, list(pairs), step_check.enlarged(start, factor), *steps)
 
-    with _restored(net, own), pytorch().random.fork_rng(()), pytorch().enable_grad():
+    with _restoring_module_state(net, own), pytorch().random.fork_rng(()), pytorch().enable_grad():
         # An optimizer over another module's parameters only gives its settings.
         held = {id(part) for group in getattr(optimizer, "param_groups", ()) for part in group["params"]}
         for factor in (1, 10_000) if held & {id(part) for part in net.parameters()} else ():
-            mine = partial(_descend, own, partial(_unused_copy, optimizer), factor)
-            other = partial(_descend, theirs, partial(_task_optimizer, fields, theirs), factor)
+            mine = partial(_take_synthetic_steps, own, partial(_unused_copy, optimizer), factor)
+            other = partial(_take_synthetic_steps, theirs, partial(_task_optimizer, fields, theirs), factor)
             compare(step_check.OPTIMIZER, factor, mine, other)
         of_task = LOSSES.get(described.loss, lambda outputs, labels: (outputs * labels).mean())
         x = rebuilt.cast_features(pytorch().from_numpy(recipe.probe.inputs())).to(own[0].device)
@@ -78,8 +80,11 @@ def require_same_training(
 
 
 @contextmanager
-def _restored(net: Any, trained: Sequence[Any]) -> Iterator[None]:
-    """Restore the module's state afterwards. A copy of it would lose the same features as the task's copy."""
+def _restoring_module_state(net: Any, trained: Sequence[Any]) -> Iterator[None]:
+    """Make only `trained` require gradients in the block, then restore the module's values, flags and modes.
+
+    A copy of the module cannot be used instead: it would lose the same features as the task's copy.
+    """
     values = [(part, part.detach().clone()) for part in (*trained, *net.buffers())]
     flags = [(part, part.requires_grad, part.grad) for part in net.parameters()]
     modes = [(layer, layer.training) for layer in net.modules()]
@@ -100,20 +105,21 @@ def _restored(net: Any, trained: Sequence[Any]) -> Iterator[None]:
             layer.training = is_training
 
 
-def _values(parts: Sequence[Any]) -> list[Array]:
+def _tensors_as_arrays(parts: Sequence[Any]) -> list[Array]:
     return [part.detach().to("cpu", pytorch().float32, copy=True).numpy() for part in parts]
 
 
-def _weights_after(parts: Sequence[Any], train: Callable[[], object], start: Sequence[Array]) -> list[Array]:
+def _weights_after_training(parts: Sequence[Any], train: Callable[[], object], start: Sequence[Array]) -> list[Array]:
+    """Set the parameters to `start`, call `train`, and return their new values."""
     with pytorch().no_grad():
         for part, array in zip(parts, start, strict=True):
             part.copy_(pytorch().from_numpy(array))
             part.grad = None
     train()
-    return _values(parts)
+    return _tensors_as_arrays(parts)
 
 
-def _descend(parts: Sequence[Any], make: Callable[[], Any], factor: float) -> None:
+def _take_synthetic_steps(parts: Sequence[Any], make: Callable[[], Any], factor: float) -> None:
     """Let a new optimizer take two steps with made-up gradients."""
     optimizer = make()
     for step in range(2):
@@ -131,6 +137,7 @@ def _unused_copy(optimizer: Any) -> Any:
 
 
 def _task_optimizer(fields: Mapping[str, Any], parts: Sequence[Any]) -> Any:
+    """Build the PyTorch optimizer that a task's `training` fields describe, for these parameters."""
     given = [(name, repr(value)) for name, value in fields.items() if name not in ("optimizer", "learning_rate")]
     return make_optimizer(fields["optimizer"], fields["learning_rate"], parts, given)
 

@@ -116,7 +116,7 @@ class TorchTrainer(BaseTrainer):
 
     @property
     def adds_noise(self) -> bool:
-        """Whether it does what a task's `privacy` asks for: a custom loop or loss does not."""
+        """Whether the trainer can train with DP-SGD, which it cannot with a custom loop or loss."""
         return self._fit is None and self._loss is None
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
@@ -127,7 +127,7 @@ class TorchTrainer(BaseTrainer):
         """
         self._read(task)
         require_max_examples(len(self._data), task.max_examples)
-        self._require_usable(task)
+        self._check_weights_and_sampler(task)
         if self._fit is None:
             require_optimizer(task.optimizer)
         module = self._prepared(task, model)
@@ -156,7 +156,10 @@ class TorchTrainer(BaseTrainer):
         return len(self._data)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Train from these weights. Without noise, on a CPU and as many threads, equal calls give the same bits."""
+        """Train from the given global model on the organisation's data, and return initial minus final weights.
+
+        Without noise, on a CPU and with the same number of threads, equal calls give the same bits.
+        """
         if self._ranks is not None and task.privacy is None:  # Noise is drawn in one process.
             self._ranks.ask(task, model, seed)
         arrays = self._train(task, model, seed).weights()
@@ -183,8 +186,8 @@ class TorchTrainer(BaseTrainer):
             self._ranks = None
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Return loss, accuracy (of classes) and the task's metrics on the holdout; with a custom loss, only that."""
-        loss, answers, labels = self._measured(task, model)
+        """Return the held-out loss, a classifier's accuracy and the task's metrics; only the loss if it is custom."""
+        loss, answers, labels = self._holdout_loss_and_predictions(task, model)
         return {"loss": loss, **({} if task.loss == OWN else measure(task.loss, answers, labels, task.metrics))}
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
@@ -195,7 +198,7 @@ class TorchTrainer(BaseTrainer):
         """
         if task.loss == OWN:
             raise DataError("with a custom loss, predictions cannot be compared with labels", code="FL-DATA-HOLDOUT")
-        return self._measured(task, model)[1:]
+        return self._holdout_loss_and_predictions(task, model)[1:]
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
         """Gradient of the holdout's mean loss by each weight; zeros for running statistics."""
@@ -211,31 +214,33 @@ class TorchTrainer(BaseTrainer):
         return Tensors(dict(zip(model.tensors.names, gradient, strict=True)))
 
     def holdout_examples(self, task: TrainingTask, _model: ModelBlob) -> int:
-        """Count the examples that `evaluate` measures on."""
+        """Return the number of held-out examples on which `evaluate` measures a model."""
         self._read(task)
         return len(self._held_out())
 
     def module(self, task: TrainingTask, model: ModelBlob) -> Any:
-        """Return a separate `torch.nn.Module` with these weights and merged adapters, in `eval()`, on the processor."""
+        """Return a CPU copy of the module with `model`'s weights and its adapters merged, in eval mode."""
         module = self._prepared(task, model)
         module.load(model)
         return with_merged_adapters(copy.deepcopy(module.net).to("cpu")).eval()
 
     def close(self) -> None:
-        """Forget the module that the task's factory made."""
+        """Drop the cached PyTorch module, to free its memory."""
         self._key, self._module = None, None
 
     def _to_train_on(self, data: Any) -> TorchData:
+        """Wrap the training data as `TorchData`."""
         return TorchData(data, self._workers)
 
     def _to_score_on(self, data: Any) -> TorchData:
+        """Wrap the held-out data as `TorchData`, rejecting sample weights."""
         held_out = TorchData(data, self._workers)
         if held_out.weights is not None:
             raise DataError("a holdout cannot have weights", code="FL-DATA-WEIGHTS")
         return held_out
 
     def _prepared(self, task: TrainingTask, model: ModelBlob) -> TaskModule:
-        """Return the task's module, compared with the creator's once."""
+        """Return the task's PyTorch module on the device, building it and checking it on first use."""
         if self._module is not None and self._key == (task.architecture, model.layout):
             return self._module
         require_kind(task, KIND)
@@ -263,12 +268,13 @@ class TorchTrainer(BaseTrainer):
             if task.privacy is not None:
                 train_module_dp_sgd(task, module, self._data, self._device)
             elif self._fit is None:
-                self._learn(task, module, seed)
+                self._run_built_in_loop(task, module, seed)
             else:
                 self._run_own_loop(task, module, seed)
         return module
 
-    def _learn(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
+    def _run_built_in_loop(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
+        """Train the module in place for the task's epochs, with gradient accumulation and across all ranks."""
         module.train()
         learnt = [part for _, part in module.parts() if part.requires_grad]
         optimizer = make_optimizer(task.optimizer, float(task.learning_rate), learnt, task.settings)
@@ -323,8 +329,8 @@ class TorchTrainer(BaseTrainer):
             for name, part in frozen:
                 now[name].copy_(part)
 
-    def _require_usable(self, task: TrainingTask) -> None:
-        """Reject what was given for the built-in loop or loss if the task would not use it."""
+    def _check_weights_and_sampler(self, task: TrainingTask) -> None:
+        """Reject example or class weights that training would ignore, and a sampler that it cannot imitate."""
         has_weights = self._data.weights is not None or self._class_weight is not None
         if has_weights and (self._fit is not None or task.loss == OWN or task.privacy is not None):
             raise DataError(
@@ -340,7 +346,7 @@ class TorchTrainer(BaseTrainer):
             )
 
     def _warn_of_idle_weights(self, task: TrainingTask, module: TaskModule) -> None:
-        """Name the weights that the built-in loop would never change, such as those of a second head."""
+        """Warn of trainable weights that get no gradient from the built-in loss, such as those of a second head."""
         module.train()
         (batch,) = self._data.batches([np.arange(min(2, len(self._data)))])
         learnt = [(name, part) for name, part in module.parts() if part.requires_grad]
@@ -371,14 +377,14 @@ class TorchTrainer(BaseTrainer):
         weights: Array | None = None,
         is_training: bool = False,
     ) -> tuple[Any, Any, Any]:
-        """Return a batch's mean loss, and outputs and labels where the task knows the loss."""
+        """Run the module on a batch; return (mean loss, outputs, labels), the last two None with a custom loss."""
         if task.loss == OWN:
             assert self._loss is not None
-            with self._precision():
+            with self._autocast_context():
                 return self._loss(module.called, batch), None, None
         features, labels = features_and_labels(batch)
         try:
-            with self._precision():
+            with self._autocast_context():
                 outputs = module.outputs(features).float()
         except pytorch().OutOfMemoryError:
             raise
@@ -392,7 +398,7 @@ class TorchTrainer(BaseTrainer):
         )
 
     def _over_holdout(self, task: TrainingTask, model: ModelBlob) -> Iterator[tuple[Any, Any, Any, float]]:
-        """Yield of each batch its mean loss, outputs, labels and share of the holdout."""
+        """Yield (mean loss, outputs, labels, fraction of the held-out examples) for each held-out batch."""
         self._read(task)
         held_out, module = self._held_out(), self._prepared(task, model)
         module.load(model)
@@ -404,8 +410,8 @@ class TorchTrainer(BaseTrainer):
             for numbers, batch in zip(chosen, held_out.batches(chosen), strict=True):
                 yield *self._forward(task, module, to_device(batch, self._device)), len(numbers) / len(held_out)
 
-    def _measured(self, task: TrainingTask, model: ModelBlob) -> tuple[float, Array, Array]:
-        """Return the holdout's mean loss, answers `[n, …, classes]` and labels, both empty for an own loss."""
+    def _holdout_loss_and_predictions(self, task: TrainingTask, model: ModelBlob) -> tuple[float, Array, Array]:
+        """Return the mean held-out loss, predictions `[n, …, classes]` and labels; both empty with a custom loss."""
         total, answers, labels = 0.0, [np.zeros((0, 1), np.float32)], [np.zeros((0, 1), np.float32)]
         with pytorch().no_grad():
             for loss, outputs, given, share in self._over_holdout(task, model):
@@ -421,7 +427,8 @@ class TorchTrainer(BaseTrainer):
             return total, predictions[counted], true.reshape(counted.shape)[counted]
         return total, predictions, true
 
-    def _precision(self) -> AbstractContextManager[Any]:
+    def _autocast_context(self) -> AbstractContextManager[Any]:
+        """Return a context that computes in bfloat16 if `autocast` was chosen, and otherwise does nothing."""
         if self._autocast is None:
             return nullcontext()
         context: AbstractContextManager[Any] = pytorch().autocast(self._device.type, pytorch().bfloat16)
@@ -429,7 +436,7 @@ class TorchTrainer(BaseTrainer):
 
     @contextmanager
     def _seeded(self, seed: int) -> Iterator[None]:
-        """Draw the same numbers for the same seed, and leave the program's own generators as they were."""
+        """Seed the random generators of Python, numpy and PyTorch for the `with` block, and restore them after it."""
         torch = pytorch()
         kind = self._device.type
         devices, forked = ((), "cuda") if kind == "cpu" else (None, kind)
@@ -439,6 +446,7 @@ class TorchTrainer(BaseTrainer):
 
 @contextmanager
 def _reporting_out_of_memory() -> Iterator[None]:
+    """Convert PyTorch's OutOfMemoryError in the `with` block to a TrainingError that suggests `accumulate`."""
     try:
         yield
     except pytorch().OutOfMemoryError as error:
@@ -466,6 +474,7 @@ def _device(given: Any) -> Any:
 
 
 def _describe_features(features: Any) -> str:
+    """Return a phrase for error messages that gives a batch's input names, number of inputs, or shape."""
     if isinstance(features, Mapping):
         return f"the inputs {', '.join(map(str, features))}"
     if isinstance(features, list | tuple):
@@ -474,12 +483,12 @@ def _describe_features(features: Any) -> str:
 
 
 def _classes_last(array: Array) -> Array:
-    """Return outputs `[n, classes, …]` as `measure` takes them, `[n, …, classes]`."""
+    """Move the class axis of PyTorch outputs to the end: `[n, classes, …]` becomes `[n, …, classes]`."""
     return np.moveaxis(array, 1, -1) if array.ndim > 2 else array.reshape(len(array), -1)
 
 
 def _labels_like(outputs: Any, labels: Array, loss: str) -> Array:
-    """Return labels as `measure` takes them beside such answers: numbers of classes, or one label for each output."""
+    """Return labels as metrics need them: class indices unchanged, others in the outputs' shape, classes last."""
     return labels if loss.startswith("sparse_") else _classes_last(labels.reshape(tuple(outputs.shape)))
 
 
@@ -515,7 +524,7 @@ def _compare_classes(named: tuple[str, ...], own: tuple[str, ...], outputs: int)
 
 
 def _not_finite_error(data: TorchData, otherwise: str) -> DataError | TrainingError:
-    """Return the error that says why something is not finite: an example, or training itself."""
+    """Return a DataError that names the first example with NaN or infinity, or a TrainingError if there is none."""
     number = data.first_non_finite()
     if number is None:
         return TrainingError(otherwise)

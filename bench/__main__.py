@@ -42,6 +42,7 @@ SCORERS = 8
 
 
 def main() -> None:
+    """Run the benchmarks named on the command line, save their results, and print them as a table."""
     parser = argparse.ArgumentParser(prog="python -m bench", description="Measure into bench/results.json.")
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"any of: {', '.join(PARTS)}")
     parser.add_argument("--all", action="store_true", help="measure every part, not only the main ones")
@@ -52,7 +53,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Clean up as after Ctrl-C.
     if not given.table:
         for part in given.parts or [part for part in possible() if given.all or part in results.MAIN]:
-            _announce(part)
+            _print_progress(part)
             results.save(part, PARTS[part]())
             results.write_costs()
     print(results.table())
@@ -65,23 +66,24 @@ def possible() -> list[str]:
         needed[part] = (growth.has_fabric(), "Fabric's peer is not on PATH or in FABRIC_BIN")
     for part, (is_there, reason) in needed.items():
         if not is_there:
-            _announce(f"no {part}: {reason}")
+            _print_progress(f"no {part}: {reason}")
     return [part for part in PARTS if needed.get(part, (True, ""))[0]]
 
 
 def rounds() -> list[Result]:
+    """Benchmark complete rounds on devnet for each model size against TensorFlow Federated, and commit latency."""
     measured: list[Result] = []
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
         folder = Path(temporary)
         with Child("bench.reference") as reference, organisations(folder / "network") as running:
             for number, size in enumerate(SIZES):
-                measured += _rounds(number, size, reference, running, folder)
-            measured.append(_latency(running.ledger))
+                measured += _measure_rounds_of_size(number, size, reference, running, folder)
+            measured.append(_measure_commit_latency(running.ledger))
     return measured
 
 
 def rounds_without_sha() -> list[Result]:
-    """Measure rounds of large models as on a processor without SHA instructions, where hashing takes longer."""
+    """Benchmark rounds of large models with the CPU's SHA instructions disabled, which slows hashing."""
     before = dict(os.environ)
     os.environ["OPENSSL_ia32cap"] = ":~0x20000000"  # noqa: SIM112 -- so OpenSSL spells it; all processes that start here read it
     measured = []
@@ -90,7 +92,7 @@ def rounds_without_sha() -> list[Result]:
             folder = Path(temporary)
             with Child("bench.reference") as reference, organisations(folder / "network") as running:
                 for number, size in enumerate(size for size in SIZES if size.large):
-                    ratio = _rounds(number, replace(size, scored=False), reference, running, folder)[0]
+                    ratio = _measure_rounds_of_size(number, replace(size, scored=False), reference, running, folder)[0]
                     measured.append(replace(ratio, name=f"{ratio.name}, no SHA instructions"))
     finally:
         os.environ.clear()
@@ -98,17 +100,20 @@ def rounds_without_sha() -> list[Result]:
     return measured
 
 
-def _rounds(number: int, size: Size, reference: Child, running: Organisations, folder: Path) -> list[Result]:
-    _announce(f"rounds at {size.label}")
+def _measure_rounds_of_size(
+    number: int, size: Size, reference: Child, running: Organisations, folder: Path
+) -> list[Result]:
+    """Time rounds of one model size on the network, and compare them with in-memory TensorFlow Federated rounds."""
+    _print_progress(f"rounds at {size.label}")
     blob = folder / f"initial-{number}.safetensors"
     model = reference.ask(size=size.label, path=str(blob))
     in_memory = reference.ask(size=size.label, rounds=size.rounds)
     plain = running.run(f"plain-{number}", model, blob, size.rounds + WARM_UP)
     in_memory += reference.ask(size=size.label, rounds=size.rounds)
-    measured = [_ratio(f"round / TFF round, {size.label}", plain, in_memory, size.target)]
+    measured = [_round_time_ratio(f"round / TFF round, {size.label}", plain, in_memory, size.target)]
     if size.scored:
         scored = running.run(f"scored-{number}", model, blob, size.rounds + WARM_UP, scoring="standing")
-        measured.append(_ratio(f"round with scoring / TFF round, {size.label}", scored, in_memory, None))
+        measured.append(_round_time_ratio(f"round with scoring / TFF round, {size.label}", scored, in_memory, None))
     return measured + [
         Result(f"{phase}, {size.label}", 1000 * seconds, unit="ms", note="median of a round")
         for phase, seconds in plain.phases.items()
@@ -131,20 +136,21 @@ def scoring() -> list[Result]:
 
 
 def quality() -> list[Result]:
-    """Measure the quality of the trees. The import is deferred, because the reference libraries load slowly."""
+    """Benchmark the AUC of boosted trees. The import is deferred, because the reference libraries load slowly."""
     from bench.quality import measure
 
     return measure()
 
 
-def _ratio(name: str, timing: Timing, in_memory: list[float], target: float | None) -> Result:
+def _round_time_ratio(name: str, timing: Timing, in_memory: list[float], target: float | None) -> Result:
+    """Return the median duration of a round on the network divided by that of an in-memory round, as a `Result`."""
     seconds, base = median(timing.seconds), median(in_memory)
     note = f"{1000 * seconds:.0f} ms / {1000 * base:.0f} ms, medians of {len(timing.seconds)} and {len(in_memory)}"
     return Result(name, seconds / base, target, note=note)
 
 
-def _latency(ledger: FLLedger) -> Result:
-    _announce("submit to commit")
+def _measure_commit_latency(ledger: FLLedger) -> Result:
+    _print_progress("submit to commit")
     note = f"one transaction from submit to commit, median of {TRANSACTIONS}"
     return Result("submit to commit", 1000 * median(fabric.latencies(ledger, TRANSACTIONS)), unit="ms", note=note)
 
@@ -172,7 +178,7 @@ PARTS: Mapping[str, Callable[[], list[Result]]] = {
 }
 
 
-def _announce(what: str) -> None:
+def _print_progress(what: str) -> None:
     print(f"measuring {what} …", file=sys.stderr, flush=True)
 
 

@@ -53,16 +53,22 @@ PROCESSES = 3  # Timings depend on a process's memory layout, so take the median
 
 
 def measure() -> list[Result]:
+    """Benchmark the speed of verifying and summing updates, aggregation's peak memory, and quantisation."""
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
         folder = Path(temporary)
-        return [*(sum_ for size in SIZES for sum_ in _sums(folder, size)), *_memory(folder), _quantising()]
+        return [
+            *(sum_ for size in SIZES for sum_ in _measure_summing(folder, size)),
+            *_measure_peak_memory(folder),
+            _measure_quantisation(),
+        ]
 
 
-def _sums(folder: Path, size: int) -> list[Result]:
+def _measure_summing(folder: Path, size: int) -> list[Result]:
+    """Benchmark verifying and summing updates of `size` MB on one and two cores, relative to hashing them."""
     round_ = inputs(folder, size, UPDATES)
-    runs = [[_child("sums", size, round_, cores=cores) for cores in (1, 2)] for _ in range(PROCESSES)]
-    single, double = map(_medians, zip(*runs, strict=True))
-    written = _child("writing", size, round_, cores=2)
+    runs = [[_measure_in_subprocess("sums", size, round_, cores=cores) for cores in (1, 2)] for _ in range(PROCESSES)]
+    single, double = map(_median_of_each_figure, zip(*runs, strict=True))
+    written = _measure_in_subprocess("writing", size, round_, cores=2)
     ratio, faster = single["sum"] / single["sha"], single["sum"] / double["sum"]
     label = f"{UPDATES} updates of {size} MB"
     rate = UPDATES * size / single["sum"] / 1000
@@ -84,10 +90,13 @@ def _sums(folder: Path, size: int) -> list[Result]:
     ]
 
 
-def _memory(folder: Path) -> list[Result]:
+def _measure_peak_memory(folder: Path) -> list[Result]:
+    """Measure aggregation's peak memory relative to the model's size, and its growth with the number of updates."""
     most = inputs(folder, MODEL, max(MEMORY))
     rounds = {count: replace(most, updates=most.updates[:count]) for count in MEMORY}
-    peaks = {count: _child("memory", MODEL, round_, cores=2)["peak"] for count, round_ in rounds.items()}
+    peaks = {
+        count: _measure_in_subprocess("memory", MODEL, round_, cores=2)["peak"] for count, round_ in rounds.items()
+    }
     each = ", ".join(f"{peak:.2f} for {count}" for count, peak in peaks.items())
     note = f"the whole process, updates of {MODEL} MB: {each}"
     return [
@@ -96,17 +105,19 @@ def _memory(folder: Path) -> list[Result]:
     ]
 
 
-def _quantising() -> Result:
-    seconds = _child("quantising", MODEL, None, cores=1)
+def _measure_quantisation() -> Result:
+    """Measure the time to quantise an update, relative to copying it in memory."""
+    seconds = _measure_in_subprocess("quantising", MODEL, None, cores=1)
     note = f"{1000 * seconds['quantise']:.0f} ms / {1000 * seconds['copy']:.0f} ms for {MODEL} MB, one core"
     return Result("quantise / memcpy", seconds["quantise"] / seconds["copy"], note=note)
 
 
-def _medians(runs: Sequence[dict[str, float]]) -> dict[str, float]:
+def _median_of_each_figure(runs: Sequence[dict[str, float]]) -> dict[str, float]:
     return {name: median(run[name] for run in runs) for name in runs[0]}
 
 
-def _child(what: str, size: int, round_: RoundInputs | None, *, cores: int) -> dict[str, float]:
+def _measure_in_subprocess(what: str, size: int, round_: RoundInputs | None, *, cores: int) -> dict[str, float]:
+    """Run the measurement `what` in a subprocess limited to `cores` CPU cores, and return its figures by name."""
     command = [sys.executable, "-m", "bench.aggregation", what, str(size), str(cores)]
     environment = {**os.environ, **worker.ENVIRONMENT}  # as in the aggregation worker
     given = json.dumps(None if round_ is None else messages.inputs_to_json(round_))
@@ -143,7 +154,7 @@ def verify_and_sum(round_: RoundInputs) -> None:
 
 
 def _fetch_and_sum(round_: RoundInputs, folder: Path) -> None:
-    """Verify, sum and copy each update on the way, as a validator does with those in others' stores."""
+    """Verify and sum a round's updates while copying each to a folder, as a validator does when it fetches them."""
     with tempfile.TemporaryDirectory(dir=folder) as own:
         copied = [replace(update, copy=Path(own) / update.digest) for update in round_.updates]
         verify_and_sum(replace(round_, updates=tuple(copied)))
@@ -155,21 +166,21 @@ def _aggregate(round_: RoundInputs, folder: Path) -> None:
         aggregate(round_, Path(own))
 
 
-def _sha(paths: list[Path]) -> None:
+def _hash_files(paths: list[Path]) -> None:
     for path in paths:
         with path.open("rb") as file:
             file_digest(file, "sha256")
 
 
-def _sha_on_all(paths: list[Path], cores: int, others: ThreadPoolExecutor) -> None:
+def _hash_files_in_parallel(paths: list[Path], cores: int, others: ThreadPoolExecutor) -> None:
     """Hash the files in parallel, with an equal share for each core."""
-    shares = [others.submit(_sha, paths[index::cores]) for index in range(1, cores)]
-    _sha(paths[::cores])
+    shares = [others.submit(_hash_files, paths[index::cores]) for index in range(1, cores)]
+    _hash_files(paths[::cores])
     for share in shares:
         share.result()
 
 
-def _alternating(size: int, *works: Callable[[], None]) -> list[float]:
+def _median_times_in_turn(size: int, *works: Callable[[], None]) -> list[float]:
     """Return each function's median time in seconds. They take turns, so that other load slows them equally."""
     lengths: list[list[float]] = [[] for _ in works]
     for _ in range(max(7, REPEATED // size)):
@@ -181,45 +192,55 @@ def _alternating(size: int, *works: Callable[[], None]) -> list[float]:
 
 
 def sums(round_: RoundInputs, size: int, cores: int) -> dict[str, float]:
-    """Time the read-only steps, before any write: the kernel stays busy for a while after writing."""
-    paths = _paths(round_)
+    """Time hashing a round's updates, on one core and on all, and verifying and summing them.
+
+    These read-only steps are timed before any write, because the kernel stays busy for a while after writing.
+    """
+    paths = _update_file_paths(round_)
     verify_and_sum(round_)
     even = paths[: len(paths) // cores * cores]
     with ThreadPoolExecutor() as others:
-        sha, added, both = _alternating(
-            size, lambda: _sha(paths), lambda: verify_and_sum(round_), lambda: _sha_on_all(even, cores, others)
+        sha, added, both = _median_times_in_turn(
+            size,
+            lambda: _hash_files(paths),
+            lambda: verify_and_sum(round_),
+            lambda: _hash_files_in_parallel(even, cores, others),
         )
     return {"sha": sha, "sum": added, "both": both * len(paths) / len(even)}
 
 
 def writing(round_: RoundInputs, size: int, cores: int) -> dict[str, float]:
-    paths, folder = _paths(round_), round_.model.path.parent
+    """Time the aggregation steps that write files (full aggregation; fetching and summing) beside plain hashing."""
+    paths, folder = _update_file_paths(round_), round_.model.path.parent
     verify_and_sum(round_)
-    sha, whole, fetched = _alternating(
-        size, lambda: _sha(paths), lambda: _aggregate(round_, folder), lambda: _fetch_and_sum(round_, folder)
+    sha, whole, fetched = _median_times_in_turn(
+        size, lambda: _hash_files(paths), lambda: _aggregate(round_, folder), lambda: _fetch_and_sum(round_, folder)
     )
     return {"sha": sha, "aggregate": whole, "fetch": fetched}
 
 
-def _paths(round_: RoundInputs) -> list[Path]:
+def _update_file_paths(round_: RoundInputs) -> list[Path]:
     return [update.path for update in round_.updates if update.path is not None]
 
 
 def memory(round_: RoundInputs, size: int, cores: int) -> dict[str, float]:
+    """Aggregate one round, and return the process's peak memory as a multiple of the model's size."""
     aggregate(round_, round_.model.path.parent)
     return {"peak": peak_memory() / (size * 1_000_000)}
 
 
 def quantising(round_: None, size: int, cores: int) -> dict[str, float]:
+    """Time quantising a random update of `size` MB, and copying it in memory for comparison."""
     delta = np.random.default_rng(0).normal(0, 0.01, size * 250_000).astype(np.float32)
     tensors, target = Tensors.in_order([("kernel", delta)]), np.empty_like(delta)
-    quantised, copied = _alternating(
+    quantised, copied = _median_times_in_turn(
         size, lambda: quantise(tensors, F, BOUND) and None, lambda: np.copyto(target, delta)
     )
     return {"quantise": quantised, "copy": copied}
 
 
 def main(what: str, size: str, cores: str) -> None:
+    """Run one aggregation measurement on the inputs from stdin, on `cores` CPU cores, and print its figures as JSON."""
     os.sched_setaffinity(0, sorted(os.sched_getaffinity(0))[: int(cores)])
     given = json.load(sys.stdin)
     round_ = None if given is None else messages.inputs_from_json(given)

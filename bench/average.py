@@ -79,6 +79,7 @@ class Trials:
             self.shares.append([rest[owner == site] for site in range(3)])
 
     def initial(self, seed: int) -> Weights:
+        """Return a network's initial weights and normalisation statistics for a seed."""
         random = np.random.default_rng((seed, 1))
         weights = [random.uniform(-1, 1, shape) / np.prod(shape[1:]) ** 0.5 for shape in SHAPES]
         return [
@@ -97,7 +98,7 @@ class Trials:
             learns = torch.tensor([step < len(own) for own in batches])
             rows = torch.from_numpy(np.stack([own[min(step, len(own) - 1)] for own in batches]))
             learnt = [array.requires_grad_() for array in state[:LEARNT]]
-            answers, statistics = self._answers(learnt, state[LEARNT:], self.x[rows], learning=True)
+            answers, statistics = self._forward_pass(learnt, state[LEARNT:], self.x[rows], learning=True)
             losses = functional.cross_entropy(answers.flatten(0, 1), self.y[rows].flatten(), reduction="sum") / BATCH
             gradients = torch.autograd.grad(losses, learnt)  # no network's loss depends on another's weights
             with torch.no_grad():
@@ -115,10 +116,11 @@ class Trials:
         repeats = len(networks) // len(self.held_out)
         rows = torch.from_numpy(np.repeat(self.held_out, repeats, axis=0))
         state = [torch.from_numpy(np.stack(arrays)) for arrays in zip(*networks, strict=True)]
-        answers, _ = self._answers(state[:LEARNT], state[LEARNT:], self.x[rows], learning=False)
+        answers, _ = self._forward_pass(state[:LEARNT], state[LEARNT:], self.x[rows], learning=False)
         return 100 * (answers.argmax(2) == self.y[rows]).float().mean(dim=1).numpy()
 
     def train_federated(self, average: Average) -> Array:
+        """Train three hospitals' common model for each seed, aggregating with `average`; return the accuracies."""
         common = [self.initial(seed) for seed in range(len(self.shares))]
         images = [own for shares in self.shares for own in shares]
         for number in range(1, ROUNDS + 1):
@@ -136,7 +138,7 @@ class Trials:
             networks = self.trained(networks, images, number)
         return self.accuracy(networks).reshape(-1, repeats).mean(axis=1)
 
-    def _answers(self, weights: Any, statistics: Any, x: Any, *, learning: bool) -> Any:
+    def _forward_pass(self, weights: Any, statistics: Any, x: Any, *, learning: bool) -> Any:
         """Return each network's logits, `[networks, images, 10]`, and the updated running statistics."""
         kernel, bias, scale, shift, last, last_bias = weights
         features = torch.einsum("nipk,nck->nicp", x, kernel) + bias[:, None, :, None]
@@ -158,10 +160,12 @@ class Trials:
 
 
 def by_flower(_number: int, _base: Weights, updates: list[tuple[Weights, int]]) -> Weights:
+    """Aggregate the hospitals' trained weights with Flower's FedAvg."""
     return list(flowers_average(updates))
 
 
 def with_last_bits(number: int, base: Weights, updates: list[tuple[Weights, int]]) -> Weights:
+    """Aggregate with Flower's FedAvg and add tiny noise, to show the effect of rounding errors on accuracy."""
     random = np.random.default_rng(number)
     return [
         (array + random.normal(0, LAST_BITS, array.shape)).astype(np.float32)
@@ -175,14 +179,14 @@ def masked(number: int, base: Weights, updates: list[tuple[Weights, int]]) -> We
     weights = {name: count for name, (_, count) in zip(MEMBERS, updates, strict=True)}
     with tempfile.TemporaryDirectory(dir="/dev/shm" if Path("/dev/shm").is_dir() else None) as temporary:
         folder = Path(temporary)
-        model, inputs = _file(ModelBlob(_named(base)), folder / "base"), []
+        model, inputs = _write_blob_file(ModelBlob(_as_named_tensors(base)), folder / "base"), []
         for name, (trained, count) in zip(MEMBERS, updates, strict=True):
             others = {other: key.public for other, key in keys.items() if other != name}
             mask = PairMask.of(name, keys[name].secrets(ROUND, "t", number, name, others))
             weighing = UpdateWeighting(count, sum(weights.values()), F, BOUND, {"rule": "none"})
             header = UpdateHeader("t", number, name, model.digest, count, F)
-            delta = _named([before - after for before, after in zip(base, trained, strict=True)])
-            file = _file(masked_blob(header, weighing, delta, mask), folder / name)
+            delta = _as_named_tensors([before - after for before, after in zip(base, trained, strict=True)])
+            file = _write_blob_file(masked_blob(header, weighing, delta, mask), folder / name)
             inputs.append(UpdateInput(name, file.path, file.digest, file.size, count))
         summed = aggregate(
             RoundInputs(
@@ -209,6 +213,7 @@ def masked(number: int, base: Weights, updates: list[tuple[Weights, int]]) -> We
 
 
 def main(seeds: int) -> None:
+    """Print a table that compares the accuracy of local, pooled, Flower FedAvg and securely aggregated training."""
     torch.set_num_threads(1)
     heads = ("", "learning rate", "alone", "pooled", "Flower", "masked", "masked less Flower", "last bits less Flower")
     print(f"| {' | '.join(heads)} |\n{'|--:' * len(heads)}|")
@@ -231,11 +236,11 @@ def _interval(differences: Array) -> str:
     return f"{differences.mean():+.2f} ± {reach:.2f}"
 
 
-def _named(weights: Weights) -> Tensors:
+def _as_named_tensors(weights: Weights) -> Tensors:
     return Tensors.in_order([(str(number), array) for number, array in enumerate(weights)])
 
 
-def _file(blob: Blob, path: Path) -> BlobFile:
+def _write_blob_file(blob: Blob, path: Path) -> BlobFile:
     data = encode(blob)
     path.write_bytes(data)
     return BlobFile(path, sha256(data).hexdigest(), len(data))

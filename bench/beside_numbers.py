@@ -21,10 +21,10 @@ _NO_RESULTS = ("step", "horizon")
 
 
 def of_regression(paper: Paper, report: Report) -> Numbers:
-    """Yield the numbers of a regression's paper, and of the findings from which its sentences are made."""
-    findings, tables = _findings(report), {table.name: table for table in paper.tables}
+    """Yield (name, values) for the statistics in a regression's paper and report, to compare them with R's."""
+    findings, tables = _require_findings(report), {table.name: table for table in paper.tables}
     rows = [row for row in tables["ratios"].records if row["term"] != "intercept"]
-    yield "ratios", [_per_unit(row, _estimate(row), "low", "high") for row in rows]
+    yield "ratios", [_per_unit(row, _estimate_field_name(row), "low", "high") for row in rows]
     yield "unadjusted", [_per_unit(row, "crude", "crude_low", "crude_high") for row in rows]
     yield "errors", [row["standard_error"] / row["per"] for row in rows]
     for name, column in (("p", "p"), ("unadjusted_p", "crude_p"), ("organisations_p", "organisations_p")):
@@ -32,15 +32,15 @@ def of_regression(paper: Paper, report: Report) -> Numbers:
     yield "intercept", next((row["coefficient"] for row in report.records if row["term"] == "intercept"), None)
     per = np.array([row["per"] for row in rows])
     yield "covariance", np.array(paper.covariance) / np.outer(per, per) if paper.covariance else None
-    available, *_, analysed = (int(_printed(number)[0]) for _, number in tables["flow"].rows)
+    available, *_, analysed = (int(_numbers_in_text(number)[0]) for _, number in tables["flow"].rows)
     yield "flow", [available - analysed, analysed]
-    yield "people", [number for _, text in tables["people"].rows for number in _printed(text)]
+    yield "people", [number for _, text in tables["people"].rows for number in _numbers_in_text(text)]
     yield from (fact for fact in report.facts.items() if not fact[0].startswith((*_COMPARED_ELSEWHERE, *_NO_RESULTS)))
     yield "time_p", [p for name, p in report.facts.items() if name.startswith("time_p")]
     yield from ((name, [getattr(each, name) for each in findings.columns]) for name in ("holm_p", "vif", "changes_p"))
     yield "link_p", findings.link_p
     yield "robust_joint_p", findings.joint_p if findings.is_robust else None
-    yield from _compared("", findings.comparison)
+    yield from _comparison_numbers("", findings.comparison)
     yield "curves", findings.curves and [curve.survival[1:] for curve in findings.curves.curves]
     if prediction := findings.prediction:
         yield "auc", prediction.auc and [prediction.auc.value, prediction.auc.low, prediction.auc.high]
@@ -49,30 +49,30 @@ def of_regression(paper: Paper, report: Report) -> Numbers:
 
 
 def of_subgroups(report: Report) -> Numbers:
-    """Yield the numbers of a regression with `within`."""
-    subgroups, rows = _findings(report).subgroups, (row for row in report.records if " where " in row["term"])
+    """Yield (name, values) for a regression's subgroup effects and interaction test, to compare them with R's."""
+    subgroups, rows = _require_findings(report).subgroups, (row for row in report.records if " where " in row["term"])
     assert subgroups is not None
     yield "interaction_p", subgroups.interaction_p
     for level, (row, (_, comparison)) in enumerate(zip(rows, subgroups.comparisons, strict=True)):
-        yield f"subgroup_{level}_ratios", _per_unit(row, _estimate(row), "low", "high")
-        yield from _compared(f"subgroup_{level}_", comparison)
+        yield f"subgroup_{level}_ratios", _per_unit(row, _estimate_field_name(row), "low", "high")
+        yield from _comparison_numbers(f"subgroup_{level}_", comparison)
 
 
 def of_curves(report: Report) -> Numbers:
-    """Yield the numbers of a survival analysis."""
-    findings = _findings(report)
+    """Yield (name, values) for a survival analysis's curves and log-rank test, to compare them with R's."""
+    findings = _require_findings(report)
     yield "log_rank", [report.facts[name] for name in ("log_rank", "log_rank_p", "records", "events")]
-    yield from _compared("survival_", findings.comparison)
-    yield from _compared("mean_time_", findings.curves and findings.curves.mean_time)
+    yield from _comparison_numbers("survival_", findings.comparison)
+    yield from _comparison_numbers("mean_time_", findings.curves and findings.curves.mean_time)
     for name, column in (("curves", "survival"), ("at_risk", "watched"), ("events", "events")):
         yield f"survival_{name}", [row[column] for row in report.records]
-    yield "survival_medians", [_range(line[-1]) for line in report.lines]
+    yield "survival_medians", [_parse_range(line[-1]) for line in report.lines]
 
 
 def of_table_1(paper: Paper, columns: Sequence[str]) -> Numbers:
-    """Yield the numbers of a paper's Table 1."""
+    """Yield (name, values) for a paper's Table 1 of baseline characteristics, to compare them with R's."""
     (table,) = (table for table in paper.tables if table.name.startswith("summary-"))
-    yield "group_sizes", [int(_printed(heading)[-1]) for heading in table.header[1:3]]
+    yield "group_sizes", [int(_numbers_in_text(heading)[-1]) for heading in table.header[1:3]]
     note = next((note for note in table.notes if "missing" in note), "")
     for name in columns:
         rows = [row for row in table.records if row["term"].partition(":")[0] == name]
@@ -86,37 +86,41 @@ def of_table_1(paper: Paper, columns: Sequence[str]) -> Numbers:
 
 def times_of(report: Report) -> dict[str, Any] | None:
     """Return the times and the number of people of a result's survival curves, which R needs to reproduce them."""
-    findings = _findings(report)
+    findings = _require_findings(report)
     if findings.curves is None or findings.comparison is None or findings.horizon is None:
         return None
     times = [time.value for time in findings.curves.times[1:]]
     return {"times": times, "horizon": findings.horizon.value, "people": findings.comparison.people}
 
 
-def _findings(report: Report) -> Findings:
+def _require_findings(report: Report) -> Findings:
     assert report.findings is not None, report.title
     return report.findings
 
 
-def _printed(text: str) -> list[str]:
-    """Return the numbers in a cell, with their decimals."""
+def _numbers_in_text(text: str) -> list[str]:
+    """Return the numbers in a table cell's text as strings, so that their printed decimals are kept."""
     return re.findall(r"-?\d[\d.]*", text.replace(",", ""))
 
 
-def _range(text: str) -> slice:
+def _parse_range(text: str) -> slice:
+    """Parse a printed range such as "10 to 20" or "over 20" into a slice of floats."""
     first, _, last = text.removeprefix("over ").partition(" to ")
     return slice(float(first), float(last or "inf"))
 
 
-def _estimate(row: Any) -> str:
+def _estimate_field_name(row: Any) -> str:
+    """Return which field of a regression's result row holds its estimate: "ratio" if present, else "coefficient"."""
     return "coefficient" if row["ratio"] is None else "ratio"
 
 
 def _per_unit(row: Any, *names: str) -> list[float]:
+    """Rescale the named estimates of a regression's row from its reported increment to one unit of the predictor."""
     return [row[name] / row["per"] if row["ratio"] is None else row[name] ** (1 / row["per"]) for name in names]
 
 
-def _compared(prefix: str, comparison: Comparison | None) -> Numbers:
+def _comparison_numbers(prefix: str, comparison: Comparison | None) -> Numbers:
+    """Yield (name, values) for two groups' risks, their difference, the standard errors and the log risk ratio."""
     if comparison is None or comparison.difference is None:
         return
     estimates, ratio = [*(group.estimate for group in comparison.groups), comparison.difference], comparison.ratio

@@ -74,7 +74,7 @@ class Case:
 
     @property
     def id(self) -> str:
-        """Return the name of its question, and of its population."""
+        """Return the data set's name in lower case with hyphens, used to name its analysis and population."""
         return self.name.partition("::")[2].lower().replace("_", "-")
 
 
@@ -108,7 +108,7 @@ _ORGANISATIONS = 5
 
 
 def records(case: Case) -> Any:
-    """Return a case's columns, and the organisation of each record. One that is too small cannot take part."""
+    """Load a public data set as a DataFrame of the columns to analyse, with each record's patient and organisation."""
     data = table(*case.name.split("::"))
     named = {"y": case.y, "t": case.about, "time": case.time, "start": case.start, "w": case.within}
     named |= {f"x{place}": other for place, other in enumerate(case.others)}
@@ -119,7 +119,7 @@ def records(case: Case) -> Any:
 
 
 def schema(case: Case, frame: Any) -> str:
-    """Return the schema of a case's columns."""
+    """Return the YAML schema for the columns of a data set that is compared with R."""
     columns: list[dict[str, Any]] = []
     for name in frame.columns.drop(["patient", "site"]):
         values, unit = frame[name], {"unit": "days"} if name in ("time", "start") and not case.patient else {}
@@ -133,7 +133,7 @@ def schema(case: Case, frame: Any) -> str:
 
 
 def ask(members: Sequence[Participant], case: Case, frame: Any, name: str, **fields: Any) -> None:
-    """Create a question, and let each organisation take part with its own records until it has ended."""
+    """Create an analysis task, and run it to its end with each organisation using its own share of the records."""
     sites = [own.drop(columns="site") for _, own in frame.groupby("site")]
     answers = {f"same-patients:{other.id}": "no" for other in CASES if other != case} | {"several-rows": "parallel"}
     reading, stop = ReadingOptions(decimal=".", answers=answers), Event()
@@ -153,7 +153,7 @@ def ask(members: Sequence[Participant], case: Case, frame: Any, name: str, **fie
 def analyse_both_ways(
     members: Sequence[Participant], home: Path, case: Case
 ) -> tuple[Paper, dict[str, Any], dict[str, Any]]:
-    """Return a case's paper, our numbers by name, and R's."""
+    """Analyse a data set with fabric-fl and with R; return the paper, fabric-fl's numbers and R's, by name."""
     frame, time = records(case), {"time": "time"} if case.time else {}
     (home / "schema.yaml").write_text(schema(case, frame))
     others = [name for name in frame if name.startswith("x")]
@@ -190,7 +190,7 @@ def analyse_both_ways(
 
 
 def in_r(frame: Any, file: Path, request: dict[str, Any]) -> dict[str, Any]:
-    """Return R's numbers by name."""
+    """Run the reference analysis of the pooled records with `Rscript`, and return its numbers by name."""
     frame.to_csv(file, index=False)
     command = ["Rscript", str(Path(__file__).with_suffix(".R")), str(file), json.dumps(request)]
     lines = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout.replace("NA", "nan")
@@ -198,7 +198,7 @@ def in_r(frame: Any, file: Path, request: dict[str, Any]) -> dict[str, Any]:
 
 
 def side_by_side(ours: dict[str, Any], r: dict[str, Any]) -> Iterator[tuple[str, str, float, float, float]]:
-    """Yield each number that we show: its column of the table, its name, our value, R's, and their difference."""
+    """Pair each number that fabric-fl reports with R's: yield its table column, name, both values and difference."""
     for name, values in ours.items():
         shown = np.ravel(np.array(values, object)).tolist()
         if all(value is None for value in shown):
@@ -208,23 +208,27 @@ def side_by_side(ours: dict[str, Any], r: dict[str, Any]) -> Iterator[tuple[str,
         for value, theirs, unit in zip(shown, r[name].tolist(), np.broadcast_to(units, len(shown)), strict=True):
             if value is not None:
                 pair = _comparable(value, theirs)
-                difference = _z(pair[0]) - _z(pair[1]) if column.endswith(", z") else (pair[0] - pair[1]) / unit
+                difference = (
+                    _z_score_of_p_value(pair[0]) - _z_score_of_p_value(pair[1])
+                    if column.endswith(", z")
+                    else (pair[0] - pair[1]) / unit
+                )
                 yield column, name, *pair, math.inf if math.isnan(difference) else abs(difference)
 
 
 def _comparable(ours: Any, theirs: float) -> tuple[float, float]:
-    """Return two numbers: for a printed one R's with as many decimals, and for a range its point nearest to R's."""
+    """Make fabric-fl's value and R's comparable: round R's like a printed number, or take a range's nearest point."""
     if isinstance(ours, slice):
         return min(max(theirs, ours.start), ours.stop), theirs
     return float(ours), round(theirs, len(ours.partition(".")[2])) if isinstance(ours, str) else theirs
 
 
-def _z(p: float) -> float:
+def _z_score_of_p_value(p: float) -> float:
     return NormalDist().inv_cdf(max(p, 1e-300) / 2)
 
 
 def cell(column: str, differences: Sequence[float]) -> str:
-    """Return the fewest digits that agree, or the largest difference."""
+    """Format a cell of the comparison with R: the fewest agreeing digits, or else the largest difference."""
     if not differences:
         return ""
     if column in EXACT:
@@ -235,6 +239,7 @@ def cell(column: str, differences: Sequence[float]) -> str:
 
 
 def main() -> None:
+    """Analyse each public data set with fabric-fl and with R, and print a table of how closely they agree."""
     parser = argparse.ArgumentParser(prog="python -m bench.beside_r", description=__doc__.splitlines()[0])
     parser.add_argument("name", nargs="?", default="", metavar="NAME", help="only data sets with this in their name")
     parser.add_argument("--each", action="store_true", help="print each number beside R's, too")

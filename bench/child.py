@@ -18,18 +18,22 @@ class Child:
 
     @property
     def pid(self) -> int:
+        """The process ID of the child process."""
         return self._process.pid
 
     def ask(self, **request: Any) -> Any:
+        """Send a JSON request to the child process, and return its answer."""
         self.send(**request)
         return self.receive()
 
     def send(self, **request: Any) -> None:
+        """Write a request to the child process's stdin, as one line of JSON."""
         assert self._process.stdin is not None
         self._process.stdin.write(json.dumps(request) + "\n")
         self._process.stdin.flush()
 
     def receive(self) -> Any:
+        """Read one line of JSON from the child process; raise `RuntimeError` if the process has ended."""
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
         if not line:

@@ -75,43 +75,50 @@ class Model:
     about: str = "therapy"
 
 
-def _risk(predictor: Floats, _time: float = 0.0) -> Floats:
+def _simulated_risk(predictor: Floats, _time: float = 0.0) -> Floats:
+    """Return the true probability of the simulated yes-no outcome at a linear predictor (logistic model)."""
     return 1 / (1 + np.exp(1 - predictor))
 
 
-def _visits(predictor: Floats, _time: float = 0.0) -> Floats:
+def _expected_visits(predictor: Floats, _time: float = 0.0) -> Floats:
+    """Return the true mean of the simulated count outcome at a linear predictor (log-linear model)."""
     return 3 * np.exp(predictor)
 
 
-def _weight(predictor: Floats, _time: float = 0.0) -> Floats:
+def _expected_weight(predictor: Floats, _time: float = 0.0) -> Floats:
+    """Return the true mean of the simulated body weight at a linear predictor (linear model)."""
     return 80 + 5 * predictor
 
 
-def _dead(predictor: Floats, days: float) -> Floats:
+def _death_probability(predictor: Floats, days: float) -> Floats:
+    """Return the true probability of death within `days` at a linear predictor (exponential survival)."""
     return 1 - np.exp(-_HAZARD * np.exp(predictor) * days)
 
 
-def _difference(model: Model, findings: Findings) -> tuple[Estimate | None, float]:
-    """Return the difference between two groups, in the first subgroup if there are any, and the true one."""
+def _estimated_and_true_difference(model: Model, findings: Findings) -> tuple[Estimate | None, float]:
+    """Return the estimated difference between two groups (in the first subgroup, if any), and the true difference."""
     subgroups = findings.subgroups.comparisons if findings.subgroups else ()
     comparison = subgroups[0][1] if subgroups else findings.comparison
     if comparison is None:
         return None, math.nan
     intercepts, days = np.array([intercept for intercept, _ in SITES]), comparison.time.value if comparison.time else 0
-    doses = (group.level == "yes" if group.number is None else _decades(group.number) for group in comparison.groups)
+    doses = (
+        group.level == "yes" if group.number is None else _age_in_decades_from_60(group.number)
+        for group in comparison.groups
+    )
     first, second = (model.mean(intercepts + EFFECT * dose, days).mean() for dose in doses)
     return comparison.difference, second - first
 
 
-def _odds_ratio(_model: Model, findings: Findings) -> tuple[Estimate | None, float]:
-    """Return the odds ratio of the first column's last level, and the true one."""
+def _estimated_and_true_odds_ratio(_model: Model, findings: Findings) -> tuple[Estimate | None, float]:
+    """Return the estimated odds ratio of the first predictor's last level, and the simulation's true odds ratio."""
     return findings.columns[0].effects[-1].estimate, math.exp(EFFECT)
 
 
-def _auc(_model: Model, findings: Findings) -> tuple[Estimate | None, float]:
-    """Return the AUC, and that of the true risks in pairs from one organisation."""
+def _estimated_and_true_auc(_model: Model, findings: Findings) -> tuple[Estimate | None, float]:
+    """Return the estimated AUC, and the true AUC over pairs of people from the same organisation."""
     intercepts, treated = np.array(SITES).T
-    shares, risks = np.array([1 - treated, treated]), _risk(intercepts + np.array([[0.0], [EFFECT]]))
+    shares, risks = np.array([1 - treated, treated]), _simulated_risk(intercepts + np.array([[0.0], [EFFECT]]))
     ill, well = shares * risks, shares * (1 - risks)
     correct = ill[0] * well[1] + (ill * well).sum(axis=0) / 2
     return findings.prediction and findings.prediction.auc, correct.sum() / (ill.sum(axis=0) @ well.sum(axis=0))
@@ -128,28 +135,31 @@ class QuestionKind:
     """
 
     model: Model
-    interval: Callable[[Model, Findings], tuple[Estimate | None, float]] = _difference
+    interval: Callable[[Model, Findings], tuple[Estimate | None, float]] = _estimated_and_true_difference
     predicts: bool = False
 
 
 _ADJUSTED = {"columns": ["therapy", "male"]}
 _WITHIN = {"columns": ["therapy", "male", "therapy:male"], "within": "male"}
-_SEVERAL = Model("logistic", "ill", {"columns": ["therapy", "male", "smoker", "age"]}, _risk, about="")
+_SEVERAL = Model("logistic", "ill", {"columns": ["therapy", "male", "smoker", "age"]}, _simulated_risk, about="")
 QUESTIONS = {
-    "whether": QuestionKind(Model("logistic", "ill", _ADJUSTED, _risk)),
-    "how-soon": QuestionKind(Model("cox", "died", {**_ADJUSTED, "time": "days"}, _dead)),
-    "curves": QuestionKind(Model("survival", "died", {"by": "therapy", "time": "days"}, _dead)),
-    "how-often": QuestionKind(Model("poisson", "visits", _ADJUSTED, _visits)),
-    "how-much": QuestionKind(Model("linear", "weight", _ADJUSTED, _weight)),
-    "which-columns": QuestionKind(_SEVERAL, _odds_ratio),
-    "next-person": QuestionKind(_SEVERAL, _auc, predicts=True),
-    "levels": QuestionKind(Model("logistic", "ill", {"columns": ["stage"]}, _risk, about="stage"), _odds_ratio),
-    "number": QuestionKind(Model("logistic", "ill", {"columns": ["age"]}, _risk, about="age")),
-    "subgroups": QuestionKind(Model("logistic", "ill", _WITHIN, _risk)),
+    "whether": QuestionKind(Model("logistic", "ill", _ADJUSTED, _simulated_risk)),
+    "how-soon": QuestionKind(Model("cox", "died", {**_ADJUSTED, "time": "days"}, _death_probability)),
+    "curves": QuestionKind(Model("survival", "died", {"by": "therapy", "time": "days"}, _death_probability)),
+    "how-often": QuestionKind(Model("poisson", "visits", _ADJUSTED, _expected_visits)),
+    "how-much": QuestionKind(Model("linear", "weight", _ADJUSTED, _expected_weight)),
+    "which-columns": QuestionKind(_SEVERAL, _estimated_and_true_odds_ratio),
+    "next-person": QuestionKind(_SEVERAL, _estimated_and_true_auc, predicts=True),
+    "levels": QuestionKind(
+        Model("logistic", "ill", {"columns": ["stage"]}, _simulated_risk, about="stage"), _estimated_and_true_odds_ratio
+    ),
+    "number": QuestionKind(Model("logistic", "ill", {"columns": ["age"]}, _simulated_risk, about="age")),
+    "subgroups": QuestionKind(Model("logistic", "ill", _WITHIN, _simulated_risk)),
 }
 
 
 def main() -> None:
+    """Simulate each kind of analysis many times, and print its rate of false claims and its interval coverage."""
     parser = argparse.ArgumentParser(prog="python -m bench.claims", description=__doc__.splitlines()[0])
     parser.add_argument("questions", nargs="*", metavar="QUESTION", help=f"by default all: {', '.join(QUESTIONS)}")
     parser.add_argument("--runs", type=int, default=_RUNS, help="analyses without a difference, and as many with one")
@@ -166,12 +176,12 @@ def main() -> None:
 
 
 def false_claims(question: QuestionKind, runs: int) -> int:
-    """Return in how many analyses without a true difference the first sentence claims one."""
+    """Count the simulated analyses without a true effect whose headline claims one (type I errors)."""
     return sum(headline(question, 0.0, seed).claims for seed in range(runs))
 
 
 def coverage(question: QuestionKind, runs: int) -> tuple[int, int]:
-    """Return how many intervals hold the true value, and how many results have an interval."""
+    """Simulate analyses; return how many confidence intervals cover the true value, and how many there are."""
     held = []
     for seed in range(runs, 2 * runs):
         findings = simulate_analysis(question.model, EFFECT, seed)[1].findings
@@ -195,7 +205,7 @@ def headline(question: QuestionKind, effect: float, seed: int) -> Headline:
 def simulate_analysis(model: Model, effect: float, seed: int) -> tuple[Study, Report]:
     """Simulate one analysis, from the initial counts to its report."""
     random = np.random.default_rng(seed)
-    tables = [_table(model, random, intercept, treated, effect) for intercept, treated in SITES]
+    tables = [_simulate_site_table(model, random, intercept, treated, effect) for intercept, treated in SITES]
     chances = [keyed_uniform(random.bytes(16)) for _ in tables]
     own = [count_rounded(table, chance) for table, chance in zip(tables, chances, strict=True)]
     counts = {name: tuple(map(sum, zip(*(each[name] for each in own), strict=True))) for name in own[0]}
@@ -212,14 +222,19 @@ def simulate_analysis(model: Model, effect: float, seed: int) -> tuple[Study, Re
     return study, study.report(committed)
 
 
-def _decades(age: Any) -> Any:
+def _age_in_decades_from_60(age: Any) -> Any:
     return (age - 60) / 10
 
 
-def _table(model: Model, random: np.random.Generator, intercept: float, treated: float, effect: float) -> Table:
+def _simulate_site_table(
+    model: Model, random: np.random.Generator, intercept: float, treated: float, effect: float
+) -> Table:
+    """Simulate one organisation's table of patients, with its baseline risk, treated share and the true effect."""
     therapy, stage = random.random(PEOPLE) < treated, random.integers(0, 3, PEOPLE)
     age = random.normal(60, 10, PEOPLE).clip(20, 100).round()
-    predictor = intercept + effect * {"stage": stage == 2, "age": _decades(age)}.get(model.about, therapy)
+    predictor = intercept + effect * {"stage": stage == 2, "age": _age_in_decades_from_60(age)}.get(
+        model.about, therapy
+    )
     death, end = random.exponential(np.exp(-predictor) / _HAZARD), random.uniform(600, 1500, PEOPLE)
     values = {
         "therapy": therapy,
@@ -229,16 +244,18 @@ def _table(model: Model, random: np.random.Generator, intercept: float, treated:
         "age": age,
         "days": np.ceil(np.minimum(death, end)),
         "died": death <= end,
-        "ill": random.random(PEOPLE) < _risk(predictor),
-        "visits": random.poisson(_visits(predictor) * random.gamma(2, 1 / 2, PEOPLE)),  # overdispersed
-        "weight": random.normal(_weight(predictor), 10).round(),
+        "ill": random.random(PEOPLE) < _simulated_risk(predictor),
+        "visits": random.poisson(_expected_visits(predictor) * random.gamma(2, 1 / 2, PEOPLE)),  # overdispersed
+        "weight": random.normal(_expected_weight(predictor), 10).round(),
     }
-    schema = _schema(model.target, (*model.options.get("columns", ["therapy"]), model.options.get("time", "")))
+    schema = _schema_with_columns(
+        model.target, (*model.options.get("columns", ["therapy"]), model.options.get("time", ""))
+    )
     return Table(schema, {each.name: values[each.name].astype(np.int64) for each in schema.columns}, np.arange(PEOPLE))
 
 
 @cache
-def _schema(target: str, names: tuple[str, ...]) -> Schema:
+def _schema_with_columns(target: str, names: tuple[str, ...]) -> Schema:
     whole = schema_of(loads(f"{_COLUMNS}target: {target}", "schema", SchemaError))
     return replace(whole, columns=tuple(column for column in whole.columns if column.name in (target, *names)))
 

@@ -26,16 +26,17 @@ class Throughput:
 
     @property
     def rate(self) -> float:
+        """The committed transactions per second."""
         return self.transactions / self.seconds
 
 
 def latency(profile: Path, chaincode: str, calls: int) -> float:
-    """Return the median of one client's submit to commit, in milliseconds."""
+    """Return the median time from submitting a transaction to its commit, for one client, in milliseconds."""
     with connect(profile) as gateway:
         contract = gateway.network(CHANNEL).contract(chaincode)
         for _ in range(calls // 4):
-            _put(contract)
-        return median(_timed(lambda: _put(contract)) for _ in range(calls)) * 1000
+            _put_random_key(contract)
+        return median(_seconds_to_call(lambda: _put_random_key(contract)) for _ in range(calls)) * 1000
 
 
 def throughput(
@@ -52,10 +53,10 @@ def throughput(
         nonlocal committed
         with connect(profile) as gateway:
             contract = gateway.network(CHANNEL).contract(chaincode)
-            _first(contract)  # Connect before the timing starts.
+            _put_with_retry(contract)  # Connect before the timing starts.
             ready.wait(_PATIENCE)
             while committed < transactions and time.perf_counter() < deadline:
-                _put(contract)
+                _put_random_key(contract)
                 with counted:
                     committed += 1
 
@@ -83,27 +84,28 @@ def throughput(
 
 
 def until_committed(profile: Path, chaincode: str) -> None:
-    """Return when a first transaction has been committed."""
+    """Block until the network commits a first test transaction, retrying while it starts."""
     with connect(profile) as gateway:
-        _first(gateway.network(CHANNEL).contract(chaincode))
+        _put_with_retry(gateway.network(CHANNEL).contract(chaincode))
 
 
-def _first(contract: Contract) -> None:
+def _put_with_retry(contract: Contract) -> None:
+    """Submit a key-value write, retrying until the network is ready or the time limit has passed."""
     deadline = time.perf_counter() + _PATIENCE
     while True:
         try:
-            return _put(contract)
+            return _put_random_key(contract)
         except (EndorseError, CommitStatusError):
             if time.perf_counter() > deadline:
                 raise
             time.sleep(0.02)
 
 
-def _put(contract: Contract) -> None:
+def _put_random_key(contract: Contract) -> None:
     contract.submit("Put", secrets.token_hex(8), "value")
 
 
-def _timed(call: Callable[[], None]) -> float:
+def _seconds_to_call(call: Callable[[], None]) -> float:
     begun = time.perf_counter()
     call()
     return time.perf_counter() - begun

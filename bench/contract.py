@@ -41,6 +41,7 @@ QUERY_TIMEOUT = 60  # seconds: over 100,000 entries, a slow machine needs more t
 
 
 def measure(times: int = TIMES, balances: tuple[int, ...] = BALANCES) -> list[Result]:
+    """Benchmark each contract function on devnet, the size of a round's read/write sets, and balance queries."""
     with Network(3, command=PROGRAM) as network, ExitStack() as stack:
         contracts = {}
         for name, msp_id in zip(network.names, network.msp_ids, strict=True):
@@ -59,12 +60,14 @@ class TimedNetwork:
         self._costs: defaultdict[str, list[tuple[float, float]]] = defaultdict(list)
 
     def call(self, who: str, function: str, *arguments: Any) -> Any:
+        """Submit a transaction as `who`, record its wall-clock and CPU time, and return its decoded answer."""
         cpu, began = self._cpu(), time.perf_counter()
         answer = self._contracts[who].submit(function, *map(as_argument, arguments))
         self._costs[function].append((time.perf_counter() - began, self._cpu() - cpu))
         return json.loads(answer) if answer else None
 
     def ask(self, who: str, function: str, *arguments: Any) -> None:
+        """Evaluate a read-only contract function as `who`, and record its wall-clock and CPU time."""
         cpu, began = self._cpu(), time.perf_counter()
         self._contracts[who].evaluate(function, *map(as_argument, arguments))
         self._costs[function].append((time.perf_counter() - began, self._cpu() - cpu))
@@ -75,6 +78,7 @@ class TimedNetwork:
         return sum(int(Path(thread, "schedstat").read_text().split()[0]) for thread in threads) / 1e9
 
     def functions(self, times: int) -> Iterator[Result]:
+        """Call each writing contract function `times` times, and yield its rate and CPU cost relative to a no-op."""
         people = tuple(self._contracts)
         self.call(people[0], "consortium:Init")
         for who in people:
@@ -84,28 +88,30 @@ class TimedNetwork:
             self.call(people[0], "Noop")
             call_each_function(self.call, number, people)
             self.ask(people[0], QUESTION, f"t{number}")
-        question = self._cost(QUESTION)
+        question = self._rate_and_cpu(QUESTION)
         del self._costs[QUESTION]
         missing = {name for name, entry in FUNCTIONS.items() if isinstance(entry, Write)} - self._costs.keys()
         if missing != set(LEFT_OUT):
             raise RuntimeError(f"not measured: {sorted(missing)}")
-        rate, cpu = self._cost("Noop")
+        rate, cpu = self._rate_and_cpu("Noop")
         yield Result(
             "contract: a function that does nothing", rate, unit="tx/s", note=f"{1000 * cpu:.1f} ms of CPU each"
         )
         note = f"{1000 * question[1]:.1f} ms of CPU each, at one organisation"
         yield Result(f"contract: {QUESTION}", question[0], unit="queries/s", note=note)
         for function in sorted(self._costs.keys() - {"Noop"}):
-            own_rate, own_cpu = self._cost(function)
+            own_rate, own_cpu = self._rate_and_cpu(function)
             note = f"{1000 * own_cpu:.1f} ms of CPU each, mean of {len(self._costs[function])}"
             yield Result(f"{function}: tx/s / nothing's", own_rate / rate, note=f"{own_rate:.0f} tx/s, one client")
             yield Result(f"{function}: CPU / nothing's", own_cpu / cpu, note=note)
 
-    def _cost(self, function: str) -> tuple[float, float]:
+    def _rate_and_cpu(self, function: str) -> tuple[float, float]:
+        """Return a contract function's calls per second and its mean CPU seconds per call."""
         seconds, cpu = zip(*self._costs[function], strict=True)
         return 1 / median(seconds), mean(cpu)
 
     def balances(self, sizes: tuple[int, ...]) -> Iterator[Result]:
+        """Yield the time of a token balance query for accounts with each of these numbers of entries."""
         contract = next(iter(self._contracts.values()))
         for size in sizes:
             owner = f"Holder{size}MSP"
@@ -126,7 +132,7 @@ def round_sizes() -> Iterator[Result]:
     """Yield the size of a round's read/write sets, as Fabric encodes them, when all members train and validate."""
     for size in ROUND_SIZES:
         people = [f"Org{number}MSP" for number in range(1, size + 1)]
-        with _in_memory(people) as (call, sets):
+        with _in_memory_ledger(people) as (call, sets):
             call(people[0], "tasks:Create", specification("t", people, people))
             sets.clear()
             Round(call, "t", 1, H("initial"), people).play(people)
@@ -135,12 +141,13 @@ def round_sizes() -> Iterator[Result]:
 
 
 @contextmanager
-def _in_memory(people: list[str]) -> Iterator[Any]:
+def _in_memory_ledger(people: list[str]) -> Iterator[Any]:
+    """Set up an in-memory ledger; yield a function that calls it, and the list of its read/write set sizes."""
     ledger, sets = MemoryLedger(people), list[int]()
 
     def call(who: str, function: str, *arguments: Any) -> Any:
         transaction = ledger.endorse(Caller(who, attributes=ROLES), function, *map(as_argument, arguments))
-        sets.append(_encoded(transaction.state))
+        sets.append(_read_write_set_size(transaction.state))
         ledger.commit(transaction)
         return json.loads(transaction.outcome.payload)
 
@@ -150,7 +157,8 @@ def _in_memory(people: list[str]) -> Iterator[Any]:
     yield call, sets
 
 
-def _encoded(state: MemoryState) -> int:
+def _read_write_set_size(state: MemoryState) -> int:
+    """Return the size in bytes of a transaction's read/write set, encoded as Fabric's protobuf."""
     read_set = kv_rwset_pb2.KVRWSet()
     for key, version in state.reads.items():
         read = read_set.reads.add(key=key)

@@ -14,6 +14,7 @@ Call = Callable[..., Any]
 
 
 def specification(task: str, trainers: Sequence[str], validators: Sequence[str], **changes: Any) -> dict[str, Any]:
+    """Return a small valid task specification for benchmarks, with `changes` replacing its fields."""
     return {
         "schema": 1,
         "id": task,
@@ -47,22 +48,27 @@ class Round:
         self.model = H("model", task, number)
 
     def opening(self, who: str) -> dict[str, Any]:
+        """Return the made-up digest, size, example count and nonce with which a trainer reveals its update."""
         digest, nonce = H("digest", self.task, self.number, who), H("nonce", self.task, self.number, who)
         return {"digest": digest, "size": 1000, "num_examples": 100, "nonce": nonce}
 
     def submit(self, who: str) -> None:
+        """Submit a trainer's commitment to its made-up update (`updates:Submit`)."""
         opening = self.opening(who)
         commitment = update_commitment(self.task, self.number, who, self.base, 100, opening["digest"], opening["nonce"])
         self.call(who, "updates:Submit", self.task, self.number, commitment)
 
     def reveal(self, who: str) -> None:
+        """Reveal a trainer's made-up update on the ledger (`updates:Reveal`)."""
         self.call(who, "updates:Reveal", self.task, self.number, self.opening(who))
 
     def scores(self, who: str) -> dict[str, Any]:
+        """Return a validator's made-up scores, metrics and nonce for this round."""
         nonce = H("score nonce", self.task, self.number, who)
         return {"nonce": nonce, "scores": dict.fromkeys(self.participants, 5), "metrics": {"loss": 7}}
 
     def attest(self, who: str) -> None:
+        """Submit a validator's attestation of the round's made-up result (`attestations:Submit`)."""
         state, scores = H("state", self.model), self.scores(who)
         committed = (self.task, self.number, who, scores["nonce"], scores["scores"], scores["metrics"])
         content = (self.base, self.participants, {}, self.model, state)
@@ -82,12 +88,15 @@ class Round:
         self.call(who, "attestations:Submit", self.task, self.number, claim)
 
     def commit(self, who: str) -> None:
+        """Commit the round's result on the ledger (`rounds:Commit`)."""
         self.call(who, "rounds:Commit", self.task, self.number, self.total)
 
     def open(self, who: str) -> None:
+        """Reveal the scores to which a validator has committed (`scores:Open`)."""
         self.call(who, "scores:Open", self.task, self.number, self.scores(who))
 
     def settle(self, who: str) -> None:
+        """Settle the round's payments on the ledger (`rounds:Settle`)."""
         self.call(who, "rounds:Settle", self.task, self.number)
 
     def play(self, validators: Sequence[str]) -> None:
@@ -135,14 +144,15 @@ def call_each_function(call: Call, number: int, people: Sequence[str]) -> None:
         call(who, "tasks:Join", waiting)
     call(three, "tasks:Decline", waiting)
     call(one, "tasks:Start", waiting)
-    _masked(call, f"masked{number}", people)
-    _noisy(call, f"noisy{number}", people)
+    _call_masking_functions(call, f"masked{number}", people)
+    _call_privacy_functions(call, f"noisy{number}", people)
     call(two, "validators:Vote", task, {"term": 0, "validators": [one, two], "q": 2})
     call(one, "tasks:Cancel", task)
-    _money(call, number, people)
+    _call_token_and_market_functions(call, number, people)
 
 
-def _masked(call: Call, task: str, people: Sequence[str]) -> None:
+def _call_masking_functions(call: Call, task: str, people: Sequence[str]) -> None:
+    """Create a task with secure aggregation, and call the contract functions for its keys and masked updates."""
     scoring = {"rule": "none", "cap_percent": 200}
     masked = specification(task, people, people, min_updates=3, masking={"groups": 1}, scoring=scoring)
     call(people[0], "tasks:Create", masked)
@@ -152,7 +162,8 @@ def _masked(call: Call, task: str, people: Sequence[str]) -> None:
     call(people[0], "updates:Publish", task, 1, {"digest": H("masked", task), "size": 1000})
 
 
-def _noisy(call: Call, task: str, people: Sequence[str]) -> None:
+def _call_privacy_functions(call: Call, task: str, people: Sequence[str]) -> None:
+    """Create a task with differential privacy, and call the contract functions for data and privacy budgets."""
     declared = {"number": 1, "digest": H("data"), "num_examples": 1000, "last_round": None}
     for who in people:
         call(who, "declarations:Submit", {"purpose": task, **declared})
@@ -164,7 +175,7 @@ def _noisy(call: Call, task: str, people: Sequence[str]) -> None:
     call(people[1], "privacy:Recall", {"purpose": task, "spent": [10**6] * 16})
 
 
-def _money(call: Call, number: int, people: Sequence[str]) -> None:
+def _call_token_and_market_functions(call: Call, number: int, people: Sequence[str]) -> None:
     one, two, three = people
     issue = {"request_id": f"i{number}", "to": one, "amount": 100}
     call(one, "tokens:Issue", issue)
@@ -206,4 +217,5 @@ def _money(call: Call, number: int, people: Sequence[str]) -> None:
 
 
 def as_argument(argument: Any) -> str:
+    """Encode a value as a chaincode argument: a string as it is, and anything else as JSON."""
     return argument if isinstance(argument, str) else json.dumps(argument)

@@ -12,6 +12,7 @@ from hlf.chaincode import Response, ServerConfig, Stub, serve
 
 class BenchChaincode(FLChaincode):
     def invoke(self, stub: Stub) -> Response:
+        """Handle the benchmark functions `Noop` and `Fill`, and pass any other call on to the real contract."""
         function, *arguments = stub.parameters
         if function == "Fill":
             owner, first, count = arguments[0], int(arguments[1]), int(arguments[2])

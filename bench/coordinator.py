@@ -49,6 +49,7 @@ REPEATS = 9
 
 
 def main() -> None:
+    """Generate a large ledger copy, and print the CPU time to render each page of the web interface over it."""
     rounds, organisations = (int(argument) for argument in [*sys.argv[1:], "1000", "64"][:2])
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as folder:
         mirror = Mirror(Path(folder) / "copy.sqlite")
@@ -70,6 +71,7 @@ def main() -> None:
 
 
 def paths(rounds: int) -> tuple[str, ...]:
+    """Return the URL paths of the web pages to time, for a task with this many rounds."""
     of_task = ("", "/report", f"/rounds/{rounds}", f"/rounds/{rounds // 2}", "/pay", "/pay/Org2MSP")
     return (
         "/",
@@ -110,7 +112,7 @@ async def time_page(service: Service, pages: Pages, path: str) -> float:
 
 
 def blocks(rounds: int, organisations: list[str]) -> Iterator[list[Call]]:
-    """Yield the calls of a block for each round, after one that creates everything."""
+    """Yield the made-up transactions of each ledger block: one that creates the task, then one block per round."""
     everybody = tuple(organisations)
     model = {"kind": "keras", "architecture": "{}", "loss": "log_loss", "initial": text(0), "size": 99}
     value = {
@@ -142,6 +144,7 @@ def blocks(rounds: int, organisations: list[str]) -> Iterator[list[Call]]:
 
 
 def calls_of_round(number: int, everybody: tuple[str, ...], *, last: bool) -> Iterator[Call]:
+    """Yield the made-up transactions of one round, such as every organisation's update, attestation and scores."""
     base, result = text(number - 1), text("result", number)
     none: dict[str, str] = {}
     for index, msp_id in enumerate(everybody):
@@ -191,12 +194,14 @@ def calls_of_round(number: int, everybody: tuple[str, ...], *, last: bool) -> It
 
 
 def call(function: str, number: int, index: int, *records: Record) -> Call:
+    """Build a made-up ledger transaction of a contract function that writes these records."""
     writes: dict[str, bytes | None] = {record.key: record.encode() for record in records}
     moment = 1_700_000_000_000 + number * 60_000 + index * 100
     return Call(text(function, number, index), function, "Org1MSP", "user", ("Org1MSP",), moment, TASK, number, writes)
 
 
 def text(*parts: object) -> str:
+    """Return a deterministic SHA-256 hex string for the arguments, to stand in for a digest or ID."""
     return hashlib.sha256(repr(parts).encode()).hexdigest()
 
 

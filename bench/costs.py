@@ -54,7 +54,7 @@ _EACH = (
 
 
 def text(parts: Mapping[str, Any]) -> str:
-    """Return the tables in Markdown. `parts` is the content of results.json."""
+    """Return Markdown tables of a round's cost by model size and number of organisations, from results.json."""
     results = {result["name"]: result for part in parts.values() for result in part["results"]}
 
     def milliseconds(name: str) -> list[str]:

@@ -35,29 +35,31 @@ class _Simulated(Device):
     update: bytes
 
     def _answer(self, work: dict[str, Any]) -> bytes:
+        """Fetch the round's model, and return the fixed update instead of training."""
         self._model(work["model"]["digest"], work["model"]["size"])
         return self.update
 
 
 def measure() -> list[Result]:
-    """Measure a round with each size of a model."""
+    """Benchmark a round with many devices for each model size, and how its cost grows with their number."""
     results: list[Result] = []
     for label, (devices, widths) in CASES.items():
         with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as folder:
-            results += _measured(Path(folder), label, devices, widths)
-    return [*results, _growth(results[0].value)]
+            results += _measure_device_round(Path(folder), label, devices, widths)
+    return [*results, _measure_fleet_scaling(results[0].value)]
 
 
-def _growth(each: float) -> Result:
+def _measure_fleet_scaling(each: float) -> Result:
     """Compare the processor time per device in the largest fleet with that in a fleet a tenth of its size."""
     devices, widths = CASES["0.1 MB"]
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as folder:
-        fewer = _measured(Path(folder), "0.1 MB", devices // 10, widths)[0].value
+        fewer = _measure_device_round(Path(folder), "0.1 MB", devices // 10, widths)[0].value
     note = f"{each:.1f} ms with {devices} devices / {fewer:.1f} ms with {devices // 10}"
     return Result("devices: processor time for each in a fleet ten times as large", each / fewer, 1.3, note=note)
 
 
-def _measured(folder: Path, label: str, devices: int, widths: list[int]) -> list[Result]:
+def _measure_device_round(folder: Path, label: str, devices: int, widths: list[int]) -> list[Result]:
+    """Run one round with simulated devices; return the service's CPU time and memory, and one device's memory."""
     names = [f"press-{number}" for number in range(devices)]
     for name in names:
         add_device(folder / "devices", name, "https://127.0.0.1:8443", folder / f"{name}.json")

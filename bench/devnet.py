@@ -48,14 +48,15 @@ class Costs:
 
 
 def measure() -> list[Result]:
-    """Return every figure; one without a target is for information."""
-    costs = {size: _devnet(size) for size in SIZES}
-    return [*_devnet_metrics(costs), _contract_metric(), *_fabric_metrics(costs[ORGANISATIONS], _fabric())]
+    """Benchmark devnet's start-up, latency, throughput and memory, and Hyperledger Fabric's if it is installed."""
+    costs = {size: _measure_devnet(size) for size in SIZES}
+    return [*_devnet_metrics(costs), _contract_metric(), *_fabric_metrics(costs[ORGANISATIONS], _measure_fabric())]
 
 
 def _devnet_metrics(costs: Mapping[int, Costs]) -> Iterator[Result]:
+    """Yield devnet's start-up time, latency, throughput and memory as results, for each number of organisations."""
     for size, cost in costs.items():
-        of = _organisations(size)
+        of = _organisations_phrase(size)
         note = "devnet and one chaincode process for each organisation, from nothing to a committed transaction"
         target = 3.0 if size == ORGANISATIONS else None
         yield Result(f"devnet: start to first commit, {of}", cost.start_s, target, "s", note)
@@ -72,7 +73,7 @@ def _devnet_metrics(costs: Mapping[int, Costs]) -> Iterator[Result]:
 def _contract_metric() -> Result:
     """Compare a transaction's processor time with the contract inside devnet and in separate processes."""
     inside, processes = _transaction_ms(None), _transaction_ms(FL_CHAINCODE)
-    note = f"{inside:.1f} ms / {processes:.1f} ms, with {_organisations(ORGANISATIONS)}"
+    note = f"{inside:.1f} ms / {processes:.1f} ms, with {_organisations_phrase(ORGANISATIONS)}"
     return Result("processor time of a transaction: contract in devnet / in processes", inside / processes, note=note)
 
 
@@ -90,9 +91,10 @@ def _transaction_ms(command: Sequence[str] | None) -> float:
 
 
 def _fabric_metrics(devnet: Costs, fabric: Costs | None) -> Iterator[Result]:
+    """Yield Fabric's start-up time, latency and throughput, and devnet's ratios to them, if Fabric was measured."""
     if fabric is None:
         return
-    of = _organisations(ORGANISATIONS)
+    of = _organisations_phrase(ORGANISATIONS)
     note = "the same clients and chaincode on Hyperledger Fabric's programs, on this machine, in this run"
     yield Result(f"Fabric: start to first commit, {of}", fabric.start_s, unit="s", note=note)
     yield Result(f"Fabric: submit to commit, one client, {of}", fabric.latency_ms, unit="ms", note=note)
@@ -102,11 +104,13 @@ def _fabric_metrics(devnet: Costs, fabric: Costs | None) -> Iterator[Result]:
     yield Result(f"devnet / Fabric: {CLIENTS} clients", devnet.rate / fabric.rate, note=note)
 
 
-def _organisations(size: int) -> str:
+def _organisations_phrase(size: int) -> str:
+    """Return "1 organisation" or "N organisations"."""
     return "1 organisation" if size == 1 else f"{size} organisations"
 
 
 def _start_to_first_commit(size: int) -> float:
+    """Return the median seconds from starting a devnet of `size` organisations to its first committed transaction."""
     seconds = []
     for _ in range(STARTS if size == ORGANISATIONS else 1):
         begun = time.perf_counter()
@@ -116,7 +120,8 @@ def _start_to_first_commit(size: int) -> float:
     return median(seconds)
 
 
-def _devnet(size: int) -> Costs:
+def _measure_devnet(size: int) -> Costs:
+    """Measure start-up time, latency, throughput and memory of a devnet with `size` organisations."""
     start = _start_to_first_commit(size)
     with Network(size, chaincode=CHAINCODE, command=KV) as running:
         profile, pid = running.organization("org1"), running.pid("devnet")
@@ -126,8 +131,8 @@ def _devnet(size: int) -> Costs:
         return Costs(start, latency_ms, under_load.rate, (before, _resident_mb(pid)))
 
 
-def _fabric() -> Costs | None:
-    """Measure the same costs on Hyperledger Fabric; return None if its programs are not installed."""
+def _measure_fabric() -> Costs | None:
+    """Measure Hyperledger Fabric's start-up time, latency and throughput; None if it is not installed."""
     if any(find_program(program, os.environ) is None for program in FABRIC_PROGRAMS):
         return None
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as folder, ExitStack() as stack:
@@ -142,7 +147,7 @@ def _fabric() -> Costs | None:
             for organisation, port in zip(consortium.organisations, ports, strict=True)
         }
         for address in addresses.values():
-            stack.enter_context(_chaincode(address))
+            stack.enter_context(_running_kv_chaincode(address))
         external_chaincode.deploy(CHAINCODE, addresses, home=home)
         profile = home / consortium.organisations[0].name
         until_committed(profile, CHAINCODE)
@@ -152,7 +157,8 @@ def _fabric() -> Costs | None:
 
 
 @contextmanager
-def _chaincode(address: str) -> Iterator[None]:
+def _running_kv_chaincode(address: str) -> Iterator[None]:
+    """Run the key-value chaincode's server at `address` for the duration of the context."""
     identifier = external_chaincode.chaincode_id(CHAINCODE)
     environment = {**os.environ, "CHAINCODE_ID": identifier, "CHAINCODE_SERVER_ADDRESS": address}
     process = subprocess.Popen(KV, env=environment, stderr=subprocess.DEVNULL)
@@ -164,5 +170,6 @@ def _chaincode(address: str) -> Iterator[None]:
 
 
 def _resident_mb(pid: int) -> float:
+    """Return a process's resident memory in megabytes."""
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) / 1024 for line in lines if line.startswith("VmRSS"))

@@ -22,6 +22,7 @@ BLOCK_MS = 500
 
 
 def measure() -> list[Result]:
+    """Benchmark rounds of a small model on Hyperledger Fabric, with immediate and with delayed blocks."""
     size = SIZES[0]
     results = []
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary, Child("bench.reference") as reference:
@@ -39,11 +40,12 @@ def measure() -> list[Result]:
                     for kind in KINDS
                 }
                 one = median(before + latencies(running.ledger, TRANSACTIONS))
-            results += _results(where, size.label, timings, one)
+            results += _round_latency_results(where, size.label, timings, one)
     return results
 
 
-def _results(where: str, size: str, timings: dict[str, Timing], one: float) -> list[Result]:
+def _round_latency_results(where: str, size: str, timings: dict[str, Timing], one: float) -> list[Result]:
+    """Return each kind of round's duration relative to its sequential transactions, and the times of its phases."""
     results = [Result(f"{where}: submit to commit", 1000 * one, unit="ms", note=f"median of {2 * TRANSACTIONS}")]
     for kind, timing in timings.items():
         whole, count = median(timing.seconds), IN_A_ROW

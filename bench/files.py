@@ -40,10 +40,10 @@ SHARE = 4
 
 
 def measure() -> list[Result]:
-    """Run the same task twice, and compare what its processes took."""
+    """Train the same task from memory and from files on disk, and compare peak memory and CPU time."""
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
         folder = Path(temporary)
-        size = _write(folder)
+        size = _write_random_arrays(folder)
         answers = {kind: _run(folder, limit) for kind, limit in (("memory", 0), ("files", size // SHARE))}
     if len({answer["digest"] for measured in answers.values() for answer in measured}) != 1:
         raise RuntimeError("the models from files and from memory differ")
@@ -58,7 +58,8 @@ def measure() -> list[Result]:
     return results
 
 
-def _write(folder: Path) -> int:
+def _write_random_arrays(folder: Path) -> int:
+    """Write random training data to x.npy and y.npy in `folder`, and return the size of x.npy in bytes."""
     random = np.random.default_rng(0)
     with (
         ArrayWriter(folder / "x.npy", np.dtype(np.float64), (FEATURES,)) as x,
@@ -85,7 +86,9 @@ def _run(data: Path, limit: int) -> list[dict[str, Any]]:
         file = write(described.initial, data / "initial.safetensors")
         BlobStore(network.organization("org1") / "blobs").put(file.path, file.digest)
         with connect(network.organization("org1")) as gateway:
-            FLLedger.on(gateway.network(network.channel)).create_task(_task(network.msp_ids, described.to_spec(file)))
+            FLLedger.on(gateway.network(network.channel)).create_task(
+                _task_specification(network.msp_ids, described.to_spec(file))
+            )
         processes = [
             subprocess.Popen(
                 [sys.executable, "-m", "bench.files", str(network.organization(name)), str(data), str(limit)],
@@ -96,7 +99,7 @@ def _run(data: Path, limit: int) -> list[dict[str, Any]]:
         return [json.loads(process.communicate()[0]) for process in processes]
 
 
-def _task(members: tuple[str, ...], model: dict[str, Any]) -> dict[str, Any]:
+def _task_specification(members: tuple[str, ...], model: dict[str, Any]) -> dict[str, Any]:
     return specification(
         TASK,
         members,
@@ -114,6 +117,7 @@ def _task(members: tuple[str, ...], model: dict[str, Any]) -> dict[str, Any]:
 
 
 def main() -> None:
+    """Take part in the benchmark's task under a memory limit, and print the model's digest, memory and CPU time."""
     organisation, folder, limit = Path(sys.argv[1]), Path(sys.argv[2]), int(sys.argv[3])
     data: Any = folder
     if limit:

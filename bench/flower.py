@@ -24,6 +24,7 @@ EXAMPLES = 1000
 
 
 def main(size: int, members: int, repeats: int) -> None:
+    """Time how long Flower's SecAgg+ client takes to mask an update, and print the result as JSON."""
     from flwr.common import ndarrays_to_parameters  # type: ignore[import-not-found]
     from flwr.common.secure_aggregation.secaggplus_constants import Key  # type: ignore[import-not-found]
 

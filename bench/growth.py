@@ -48,7 +48,7 @@ SCHEMA = "\n".join(
 
 
 def measure() -> list[Result]:
-    """Measure devnet with more and more organisations, and a table and a study with ten times the records."""
+    """Benchmark how costs grow with more organisations on devnet, and with ten times the records in a table."""
     results = [result for count in ORGANISATIONS for result in many.round_of(count)]
     for what in ("table", "study"):
         usual, more = (_measure_in_subprocess(what, records) for records in (RECORDS, MORE * RECORDS))
@@ -62,7 +62,7 @@ def on_fabric() -> list[Result]:
     """Measure a small model's round on Hyperledger Fabric, alternating sealed and two-step (commit-reveal) updates."""
     results, costs = [], []
     for count in ON_FABRIC:
-        sealed, two_steps = _costs(count)
+        sealed, two_steps = _measure_round_costs(count)
         costs.append(sealed.processor)
         note = (
             f"{1000 * sealed.network:.0f} ms of Fabric and the contract, {1000 * sealed.own:.0f} ms of the participant"
@@ -88,11 +88,12 @@ class _Cost(NamedTuple):
 
     @property
     def processor(self) -> float:
+        """The total CPU seconds of a round for one organisation: its share of the network plus its participant."""
         return self.network + self.own
 
 
-def _costs(count: int) -> tuple[_Cost, _Cost]:
-    """Return the mean cost of a sealed round, and of one in two steps."""
+def _measure_round_costs(count: int) -> tuple[_Cost, _Cost]:
+    """Return the mean CPU cost of a round on Fabric with sealed updates, and with commit-reveal updates."""
     costs: dict[bool, list[_Cost]] = {False: [], True: []}
     rounds = _ROUNDS + WARM_UP
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
@@ -113,6 +114,7 @@ def _costs(count: int) -> tuple[_Cost, _Cost]:
 
 
 def has_fabric() -> bool:
+    """Return whether Hyperledger Fabric's `peer` program is installed."""
     return find_program("peer", os.environ) is not None
 
 
@@ -124,7 +126,7 @@ def _measure_in_subprocess(what: str, records: int) -> tuple[float, float]:
 
 
 def write_table(file: Path, records: int) -> None:
-    """Write a CSV file that fits `SCHEMA`."""
+    """Write a CSV file of random numeric predictors and a yes-no outcome, with `records` rows."""
     random = np.random.default_rng(0)
     values = random.normal(size=(records, _COLUMNS)).clip(-10, 10)
     ill = random.random(records) < 1 / (1 + np.exp(-values[:, 0]))
@@ -135,12 +137,13 @@ def write_table(file: Path, records: int) -> None:
 
 
 def round_of_analysis(table: Table) -> Callable[[], object]:
-    """Return what computes one organisation's totals for a round of a logistic regression."""
+    """Return a function that computes one organisation's totals for one round of a logistic regression."""
     study = study_class("logistic")("logistic", {"organisations": 3}, DataSpec(table.schema))
     return partial(study.at_home(table, keyed_uniform(b"bench")).totals, study.usable(table), None)
 
 
 def main() -> None:
+    """Read or analyse a generated table, and print the CPU time and peak memory as JSON."""
     what, records = sys.argv[1], int(sys.argv[2])
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
         folder = Path(temporary)

@@ -7,6 +7,7 @@ from hlf.chaincode import Response, ServerConfig, Stub, serve
 
 class KeyValue:
     def invoke(self, stub: Stub) -> Response:
+        """Handle a chaincode call: `Put` stores a value under a key, and any other function reads the key."""
         function, key, *value = stub.parameters
         if function == "Put":
             stub.put_state(key, value[0].encode())

@@ -42,10 +42,12 @@ class CountingStore(BlobStore):
     fetched = 0
 
     def copy_from(self, other: BlobStore, digest: str, size: int, *, durable: bool = True) -> None:
+        """Copy a blob from another store, and add its size to the count of fetched bytes."""
         super().copy_from(other, digest, size, durable=durable)
         self.fetched += size
 
     def adopt(self, path: Path, digest: str, *, durable: bool = True) -> None:
+        """Add a file to the store, and count its size as fetched unless it is stored durably."""
         self.fetched += 0 if durable else path.stat().st_size  # Only its own blobs are made durable.
         super().adopt(path, digest, durable=durable)
 
@@ -62,7 +64,7 @@ def measure(count: int = ORGANISATIONS) -> list[Result]:
 
 
 def round_of(count: int) -> list[Result]:
-    """Measure what a round takes of each organisation, with at most seven validators."""
+    """Measure the CPU time, fetched bytes and memory of a round with `count` organisations on devnet."""
     with _organisations(count) as run:
         run("warm", min(count, DRAWN_VALIDATORS))
         taken = run("measured", min(count, DRAWN_VALIDATORS))
@@ -121,7 +123,7 @@ def _organisations(count: int) -> Iterator[Callable[[str, int], RoundUsage]]:
                 network.msp_ids if validators == count else drawn_validators(task, network.msp_ids, network.msp_ids)
             )
             before = processor_seconds(os.getpid())
-            seconds, moved = _run(task, chosen, participants, stores, described, folder)
+            seconds, moved = _run_task(task, chosen, participants, stores, described, folder)
             taken = processor_seconds(os.getpid()) - before
             note = f"{count} trainers, {len(chosen)} validators, a model of {_size(described, folder) / 1e3:.0f} kB"
             print(f"{note}: {moved / 1e6:.1f} MB and {seconds:.0f} s a round", file=sys.stderr, flush=True)
@@ -131,10 +133,11 @@ def _organisations(count: int) -> Iterator[Callable[[str, int], RoundUsage]]:
 
 
 def _size(described: ModelDescription, folder: Path) -> int:
+    """Write a model's initial weights to a file in `folder`, and return its size in bytes."""
     return write(described.initial, folder / "initial.safetensors").size
 
 
-def _run(
+def _run_task(
     task: str,
     validators: Sequence[str],
     participants: Sequence[Participant],
@@ -142,7 +145,7 @@ def _run(
     described: ModelDescription,
     folder: Path,
 ) -> tuple[float, float]:
-    """Return seconds and fetched bytes of a round."""
+    """Run a task with each participant in a thread, and return the mean seconds and fetched bytes per round."""
     file = write(described.initial, folder / "initial.safetensors")
     sponsor = participants[0]
     stores[sponsor.msp_id].put(file.path, file.digest)

@@ -44,7 +44,7 @@ class Client:
         self._others = {name: key.public for name, key in self._keys.items() if name != "Org1MSP"}
 
     def mask(self) -> MaskedBlob:
-        """Make the pairs' secrets and the masked update, as a round does it."""
+        """Derive the pairwise secrets and return the masked update, as in a round of secure aggregation."""
         weighing = UpdateWeighting(EXAMPLES, MEMBERS * EXAMPLES, F, BOUND, {"rule": "none"})
         header = UpdateHeader("t", 1, "Org1MSP", "0" * 64, EXAMPLES, F)
         secrets = self._keys["Org1MSP"].secrets(ROUND, "t", 1, "Org1MSP", self._others)
@@ -54,13 +54,14 @@ class Client:
 def client() -> list[Result]:
     """Compare the best times of masking and quantising, because other load can only make a run slower."""
     party = Client(10 * MB)
-    masking, quantising = _shortest([party.mask, lambda: quantise(party.delta, F, BOUND)], REPEATS)
+    masking, quantising = _best_times_in_turn([party.mask, lambda: quantise(party.delta, F, BOUND)], REPEATS)
     note = f"{1000 * masking:.1f} ms / {1000 * quantising:.1f} ms, {pipeline.cores()} threads, best of {REPEATS}"
     name = f"mask an update of 10 MB for {MEMBERS} organisations / quantise it"
     return [Result(name, masking / quantising, 3, note=note)]
 
 
-def _shortest(works: list[Callable[[], object]], repeats: int) -> list[float]:
+def _best_times_in_turn(works: list[Callable[[], object]], repeats: int) -> list[float]:
+    """Run the functions in turn `repeats` times, and return each one's shortest time in seconds."""
     lengths: list[list[float]] = [[] for _ in works]
     for _ in range(repeats):
         for work, times in zip(works, lengths, strict=True):
@@ -71,7 +72,7 @@ def _shortest(works: list[Callable[[], object]], repeats: int) -> list[float]:
 
 
 def rounds() -> list[Result]:
-    """Measure rounds in which all three organisations train and nobody scores."""
+    """Compare the duration of masked (secure aggregation) and plain rounds of three organisations, by model size."""
     results = []
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
         folder = Path(temporary)
@@ -79,11 +80,14 @@ def rounds() -> list[Result]:
             for size in SIZES:
                 if size.label in MASKED_SIZES:
                     blob = folder / f"{size.width}.safetensors"
-                    results += _in_turn(size, reference.ask(size=size.label, path=str(blob)), blob, running)
+                    results += _compare_masked_and_plain(
+                        size, reference.ask(size=size.label, path=str(blob)), blob, running
+                    )
     return results
 
 
-def _in_turn(size: Size, model: Mapping[str, Any], blob: Path, running: Organisations) -> list[Result]:
+def _compare_masked_and_plain(size: Size, model: Mapping[str, Any], blob: Path, running: Organisations) -> list[Result]:
+    """Alternate plain and masked tasks of one model size; return the ratio of their round times, and phase times."""
     timings: dict[str, list[Timing]] = {"plain": [], "masked": []}
     for turn in range(TURNS):
         for kind, timing in timings.items():
@@ -107,7 +111,7 @@ def _in_turn(size: Size, model: Mapping[str, Any], blob: Path, running: Organisa
 
 
 def flower() -> list[Result]:
-    """Measure Flower's SecAgg+ client and ours in turn, each from a trained update to bytes that can be sent."""
+    """Compare the time to mask and serialise an update in Flower's SecAgg+ client and in fabric-fl."""
     python, size = os.environ[FLOWER], 100 * MB
     party = Client(size)
     script = str(Path(__file__).with_name("flower.py"))
@@ -116,7 +120,7 @@ def flower() -> list[Result]:
         ran = subprocess.run([python, script, str(size), str(MEMBERS), "1"], stdout=subprocess.PIPE, check=True)
         answer = json.loads(ran.stdout)
         theirs += answer["seconds"]
-        ours += _shortest([lambda: encode(party.mask())], 5)
+        ours += _best_times_in_turn([lambda: encode(party.mask())], 5)
     note = (
         f"{1000 * min(ours):.0f} ms / {1000 * min(theirs):.0f} ms, best of {len(theirs)} runs; flwr {answer['version']}"
     )

@@ -99,7 +99,7 @@ _RECORDS = 200
 
 
 def fields() -> Iterator[list[tuple[pd.DataFrame, dict[str, str]]]]:
-    """Yield the tables of each field, with the meaning of each header."""
+    """Yield the public test tables of each subject area, each with the hand-assigned meaning of its headers."""
     for part in TABLES.strip().removeprefix("# ").split("\n# "):
         tables = []
         for line in part.partition("\n")[2].replace("\n  ", " ").splitlines():
@@ -123,13 +123,13 @@ def schema_from(records: pd.DataFrame, *, usual: bool) -> Schema:
             draft = draft_schema(records, target)
         except TableError:
             continue  # This column cannot be a target.
-        columns = [_answered(column, records, usual=usual) for column in draft.columns]
+        columns = [_with_range_filled_in(column, records, usual=usual) for column in draft.columns]
         text = yaml.safe_dump({"columns": columns, "target": target}, allow_unicode=True)
         return schema_of(loads(text, "a draft", SchemaError))
     raise ValueError("no column can be predicted")
 
 
-def _answered(column: Mapping[str, Any], records: pd.DataFrame, *, usual: bool) -> dict[str, Any]:
+def _with_range_filled_in(column: Mapping[str, Any], records: pd.DataFrame, *, usual: bool) -> dict[str, Any]:
     """Fill in a drafted column's open range: the table's own range, widened by half on each side."""
     answered = dict(column)
     if column["kind"] != "number":
@@ -146,7 +146,7 @@ def _answered(column: Mapping[str, Any], records: pd.DataFrame, *, usual: bool) 
 
 
 def count_matches(*, usual: bool) -> Counter[str]:
-    """Count the columns that have a match, were proposed and were marked as fitting, and the correct ones."""
+    """Match the columns of all pairs of test tables; count the possible, proposed, confident and correct matches."""
     counts = Counter[str]()
     for tables in fields():
         schemas = [schema_from(records[[*meanings]], usual=usual) for records, meanings in tables]

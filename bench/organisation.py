@@ -20,6 +20,7 @@ from fabric_fl.learning.tff.runtime import libraries
 
 
 def main() -> None:
+    """Take part in each task named on stdin as one organisation, and print the time of each step as JSON."""
     # Use only this organisation's share of the cores: more threads would wait for each other.
     share = str(max(1, len(os.sched_getaffinity(0)) // int(sys.argv[3])))
     for name in ("TF_NUM_INTRAOP_THREADS", "TF_NUM_INTEROP_THREADS", "FABRIC_FL_THREADS"):

@@ -28,6 +28,7 @@ _SERVE = "import sys; from fabric_fl.cli import main; main(sys.argv[1:])"
 
 
 def measure() -> list[Result]:
+    """Benchmark the CPU time and memory that the web interface uses for many readers while a task trains."""
     (size,) = (size for size in SIZES if size.label == _SIZE)
     rounds = size.rounds + WARM_UP
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:

@@ -30,12 +30,13 @@ class Program:
         self.digest = hashlib.sha256()
 
     def take(self, identifier: bytes) -> None:
+        """Count an event that was received, and add its ID to the running digest."""
         self.count += 1
         self.digest.update(identifier)
 
 
 async def lines(url: str, path: str) -> AsyncIterator[bytes]:
-    """Yield an answer's lines; HTTP/1.0 has no chunks between them."""
+    """Send an HTTP/1.0 GET request, which avoids chunked encoding, and yield the lines of the response."""
     address = urlsplit(url)
     reader, writer = await asyncio.open_connection(address.hostname, address.port)
     writer.write(f"GET {path} HTTP/1.0\r\nHost: {address.netloc}\r\n\r\n".encode())
@@ -47,12 +48,14 @@ async def lines(url: str, path: str) -> AsyncIterator[bytes]:
 
 
 async def program(url: str, kept: Program) -> None:
+    """Simulate an API client: follow the web interface's event stream, and record each event's ID."""
     async for line in lines(url, "/api/v1/events?after=0-0"):
         if line.startswith(b"id: "):
             kept.take(line)
 
 
 async def browser(url: str, task: str, loads: list[int]) -> None:
+    """Simulate a browser: reload a task's page after each change notification, and count the loads."""
     async for line in lines(url, "/changes"):
         if line.startswith(b"event: "):
             async for _ in lines(url, f"/tasks/{task}"):
@@ -61,6 +64,7 @@ async def browser(url: str, task: str, loads: list[int]) -> None:
 
 
 async def main() -> None:
+    """Run the simulated browsers and API clients, and report on request how many events and pages they read."""
     os.nice(19)  # Real readers use other machines, so take only idle processor time.
     url, readers, task = sys.argv[1], int(sys.argv[2]), sys.argv[3]
     programs, loads = [Program() for _ in range(readers // 2)], [0]

@@ -37,6 +37,7 @@ class Patients:
         return len(self.x)
 
     def pair(self) -> tuple[Features, Labels]:
+        """Return the measurements and diagnoses as a tuple `(x, y)`."""
         return self.x, self.y
 
 
@@ -48,7 +49,7 @@ class Hospital:
     holdout: Patients
 
 
-def _file() -> Path:
+def _breast_cancer_csv_path() -> Path:
     """Return the path of scikit-learn's CSV file, without importing the package, which takes seconds."""
     package = find_spec("sklearn")
     if package is None or package.origin is None:
@@ -57,12 +58,12 @@ def _file() -> Path:
 
 
 def load() -> tuple[dict[str, Hospital], Patients]:
-    """Return the hospitals by organisation, and the common test set, all scaled alike.
+    """Split the breast cancer data among three hospitals and a common test set, all standardised in the same way.
 
     The scale is one that the consortium can agree on without pooling data: the largest hospital publishes mean and
     standard deviation of each measurement over its own training patients, 60 numbers, and everybody uses them.
     """
-    table = np.loadtxt(_file(), delimiter=",", skiprows=1)
+    table = np.loadtxt(_breast_cancer_csv_path(), delimiter=",", skiprows=1)
     features = table[:, :-1]
     malignant = table[:, -1] == 0  # benign is 1
     random = np.random.default_rng(SEED)

@@ -35,7 +35,7 @@ class Outcome:
 
 
 def run(f: int | None, reach: float = 4.0) -> Outcome:
-    """Train with `f` fraction bits, or without quantisation if `f` is None."""
+    """Train three hospitals' common model by FedAvg, with updates quantised to `f` fraction bits (None for exact)."""
     hospitals, test = patients.load()
     described = describe_mlp([30, HIDDEN, 1], seed=0)
     task = TrainingTask("numpy-mlp", described.architecture, described.loss, "sgd", "0.2", 5, 8, 1000)
@@ -57,16 +57,17 @@ def run(f: int | None, reach: float = 4.0) -> Outcome:
             total += trained.num_examples * delta
             examples += trained.num_examples
         state = state - total / examples
-        model = ModelBlob(_split(model.tensors, state))
+        model = ModelBlob(_split_into_tensors(model.tensors, state))
     metrics = NumpyTrainer(test.pair(), test.pair()).evaluate(task, model)
     return Outcome(state, metrics["loss"], metrics["accuracy"], largest, clipped / values)
 
 
-def _split(like: Tensors, flat: np.ndarray[Any, Any]) -> Tensors:
+def _split_into_tensors(like: Tensors, flat: np.ndarray[Any, Any]) -> Tensors:
     return like.layout.split(flat.astype(np.float32))
 
 
 def main() -> None:
+    """Print a table of how far quantisation changes the weights, loss and accuracy, for each precision and bound."""
     logging.getLogger("fabric_fl.aggregation.quantisation").setLevel(logging.ERROR)  # clipping is what we count
     exact = run(None)
     print(f"in float64: loss {exact.loss:.6f}, accuracy {100 * exact.accuracy:.2f} %, ", end="")

@@ -30,25 +30,26 @@ Array = np.ndarray[Any, Any]
 
 
 def trained(x: Array, y: Array, seed: int = 0, epochs: int = 1) -> TrainResult:
+    """Train a small network on these patients, and return the training result with its update."""
     described = describe_mlp([30, 16, 1], seed=0)
     task = TrainingTask("numpy-mlp", described.architecture, described.loss, "sgd", "0.1", epochs, 16, 1000)
     return NumpyTrainer((x, y)).train(task, described.initial, seed)
 
 
 def recovered(update: Tensors) -> Array:
-    """Divide the change of a neuron's weights by that of its bias."""
+    """Reconstruct a training input from an update, as a neuron's weight changes divided by its bias change."""
     weights, biases = (array.astype(np.float64) for array in update.arrays()[:2])
     neuron = int(np.abs(biases).argmax())
     return np.asarray(weights[:, neuron] / biases[neuron])
 
 
 def max_correlation(change: Array, everybody: Array) -> float:
-    """The best correlation with any patient."""
+    """Return the largest absolute correlation between a reconstructed input and any patient's measurements."""
     return float(max(abs(np.corrcoef(change, example)[0, 1]) for example in everybody))
 
 
 def masked(x: Array, y: Array, number: int) -> Tensors:
-    """Return the same update as other organisations see it in a masked round."""
+    """Train on these patients, and return the update as others see it under secure aggregation: masked."""
     keys = {name: sample_key(name) for name in MEMBERS}  # fixed keys, for reproducible results
     others = {name: key.public for name, key in keys.items() if name != "Org1MSP"}
     secrets = keys["Org1MSP"].secrets(ROUND, "t", number, "Org1MSP", others)
@@ -59,7 +60,7 @@ def masked(x: Array, y: Array, number: int) -> Tensors:
 
 
 def likeness_to_sum(sizes: Sequence[int], x: Array, y: Array) -> float:
-    """The cosine of the largest member's update with the sum of the whole group's, over ten draws of patients."""
+    """Return the median cosine similarity of the largest member's update with its group's sum, over ten draws."""
     cosines = []
     for seed in range(10):
         rows = np.random.default_rng(seed).permutation(len(x))
@@ -74,6 +75,7 @@ def likeness_to_sum(sizes: Sequence[int], x: Array, y: Array) -> float:
 
 
 def main() -> None:
+    """Print how well patients can be reconstructed from plain updates, masked updates and their sums."""
     hospitals, test = patients.load()
     parts = [part for hospital in hospitals.values() for part in (hospital.train, hospital.holdout)] + [test]
     x, y = np.concatenate([part.x for part in parts]), np.concatenate([part.y for part in parts])

@@ -25,8 +25,8 @@ def measure() -> list[Result]:
     """Compare the held-out AUC of trees that reveal no small group with that of unrestricted trees."""
     results = []
     for trade in ("bank", "city"):
-        tables = _tables(trade)
-        aucs = [_aucs(trade, tables, split) for split in range(SPLITS)]
+        tables = _load_example_tables(trade)
+        aucs = [_held_out_aucs(trade, tables, split) for split in range(SPLITS)]
         grouped, strict, single, other = (sum(values) / SPLITS for values in zip(*aucs, strict=True))
         note = f"{grouped:.3f}; {strict:.3f} if strict, {single:.3f} without a limit, {other:.3f} by XGBoost"
         note += f"; mean of {SPLITS} random quarters"
@@ -34,7 +34,8 @@ def measure() -> list[Result]:
     return results
 
 
-def _tables(trade: str) -> list[Table]:
+def _load_example_tables(trade: str) -> list[Table]:
+    """Load the complete records of each organisation in the example named `trade`."""
     schema = schema_of(loads(EXAMPLES[trade].schema, trade, SchemaError))
     tables = [
         read_table(pd.DataFrame(site.records), schema, ReadingOptions(decimal=".")) for site in EXAMPLES[trade].load()
@@ -42,8 +43,11 @@ def _tables(trade: str) -> list[Table]:
     return [table.take(table.complete()) for table in tables]
 
 
-def _aucs(trade: str, tables: list[Table], split: int) -> tuple[float, float, float, float]:
-    """Return the AUC with groups of ten, with the same ones in all trees, without a limit, and of XGBoost."""
+def _held_out_aucs(trade: str, tables: list[Table], split: int) -> tuple[float, float, float, float]:
+    """Return four held-out AUCs of boosted trees on one random split.
+
+    They are for a minimum group size of ten, for the same groups in all trees, for no minimum, and for XGBoost.
+    """
     generator = np.random.default_rng(split)
     kept = [generator.random(len(table)) < 0.25 for table in tables]
     training = [table.take(~held) for table, held in zip(tables, kept, strict=True)]
@@ -61,15 +65,15 @@ def _aucs(trade: str, tables: list[Table], split: int) -> tuple[float, float, fl
             model = (sum(digits) / len(digits)).astype(np.float32)
         predictions = np.concatenate([study.predictions(model, table) for table in held_out])
         areas.append(roc_auc_score(np.concatenate([study.answers(table) for table in held_out]), predictions))
-    columns = [np.concatenate([_columns(study, table) for table in part]) for part in (training, held_out)]
+    columns = [np.concatenate([_feature_matrix(study, table) for table in part]) for part in (training, held_out)]
     labels = [np.concatenate([study.answers(table) for table in part]) for part in (training, held_out)]
     options = {"objective": "binary:logistic", "eta": study.rate, "max_depth": study.depth}
     booster = xgboost.train(options, xgboost.DMatrix(columns[0], labels[0]), study.trees)
     return areas[0], areas[1], areas[2], roc_auc_score(labels[1], booster.predict(xgboost.DMatrix(columns[1])))
 
 
-def _columns(study: Trees, table: Table) -> np.ndarray:
-    """Return the features as they are, NaN where there is no value."""
+def _feature_matrix(study: Trees, table: Table) -> np.ndarray:
+    """Return a table's unscaled features as a matrix, with NaN for missing values."""
     columns = []
     for feature in study.features:
         values = table.values[feature.column.name]

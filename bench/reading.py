@@ -33,6 +33,7 @@ target: sick
 
 
 def rows(count: int) -> Iterator[list[object]]:
+    """Yield a header and `count` rows of random patient data."""
     draw = random.Random(1)
     yield [*HEADER]
     for number in range(count):
@@ -71,6 +72,7 @@ def measure(reader: str, path: Path) -> tuple[float, float]:
 
 
 def main() -> None:
+    """Print a table that compares fabric-fl's time and memory for reading CSV and .xlsx files with pandas'."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rows", type=int, nargs="+", default=[100_000, 1_000_000])
     print("| rows | file | seconds | pandas | MB | pandas |\n|--:|---|--:|--:|--:|--:|")

@@ -29,12 +29,15 @@ class Reference:
         self._states: dict[str, Any] = {}
 
     def describe(self, size: Size, path: Path) -> dict[str, Any]:
-        """Write the initial weights and return the `model` part of a task."""
+        """Write a Keras model's initial weights to `path`, and return the `model` field of a task specification."""
         description = describe_keras_model(keras_model(size), LOSS)
         return description.to_spec(write(description.initial, path))
 
     def rounds(self, size: Size, count: int) -> list[float]:
-        """Return how many seconds each of `count` rounds took, the first two of a size left out."""
+        """Run `count` FedAvg rounds in TensorFlow Federated, and return the seconds of each.
+
+        The first call for a model size also runs two warm-up rounds, which are not returned.
+        """
         libs = libraries()
         warm_up = 0
         if size.label not in self._processes:
@@ -47,7 +50,7 @@ class Reference:
             )
             self._processes[size.label], self._states[size.label] = process, process.initialize()
         process, state = self._processes[size.label], self._states[size.label]
-        data = [self._dataset(index) for index in range(ORGANISATIONS)]
+        data = [self._client_dataset(index) for index in range(ORGANISATIONS)]
         seconds = []
         for _ in range(warm_up + count):
             began = time.perf_counter()
@@ -56,12 +59,14 @@ class Reference:
         self._states[size.label] = state
         return seconds[warm_up:]
 
-    def _dataset(self, index: int) -> Any:
+    def _client_dataset(self, index: int) -> Any:
+        """Return the shuffled and batched `tf.data.Dataset` of the simulated client with this index."""
         dataset = tensorflow().data.Dataset.from_tensor_slices(examples(index, EXAMPLES))
         return dataset.shuffle(EXAMPLES, seed=index).repeat(TRAINING["epochs"]).batch(TRAINING["batch_size"])
 
 
 def main() -> None:
+    """Answer JSON requests on stdin: describe a model, or time its rounds in TensorFlow Federated."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Otherwise TFF's own subprocess would keep running.
     reference, sizes = Reference(), {size.label: size for size in SIZES}
     libraries()

@@ -66,6 +66,7 @@ class Result:
 
     @property
     def holds(self) -> bool | None:
+        """Whether the measured value is at most its target; None if there is no target."""
         return None if self.target is None else self.value <= self.target
 
     def to_json(self) -> dict[str, Any]:
@@ -73,7 +74,7 @@ class Result:
 
 
 def save(part: str, results: Sequence[Result]) -> None:
-    """Replace a part's saved results, with the commit and the machine's state, and update README.md's tables.
+    """Save one benchmark's results with the commit and machine's state, and update the tables in README.md.
 
     A ratio must divide values from the same run of one part, because the machine's load differs between parts.
     """
@@ -84,60 +85,64 @@ def save(part: str, results: Sequence[Result]) -> None:
 
 
 def write_costs() -> None:
-    """Bring the manual's tables up to date with the saved results."""
+    """Regenerate the manual's tables of what a round costs from the saved benchmark results."""
     replace_block(MANUAL, "costs", costs.text(json.loads(FILE.read_text())))
 
 
 def block(name: str, text: str) -> str:
-    """Return generated text between the marks that it has in a page."""
+    """Wrap generated text in the comments `<!-- name -->` and `<!-- /name -->` that delimit it in a Markdown page."""
     return "\n".join(filter(None, (f"<!-- {name} -->", text, f"<!-- /{name} -->")))
 
 
 def replace_block(page: Path, name: str, text: str) -> None:
+    """Replace the generated text between `<!-- name -->` and `<!-- /name -->` in a Markdown file."""
     start, end = block(name, "").splitlines()
     before, rest = page.read_text().split(start)
     page.write_text(before + block(name, text) + rest.partition(end)[2])
 
 
 def run_conditions() -> dict[str, Any]:
-    """Which code was measured, and how fast the machine was then: SHA-256 of 100 MB on one core, the best of five."""
+    """Return the Git commit, number of cores, load and SHA-256 speed under which a benchmark ran.
+
+    The speed is the best of five hashes of 100 MB on one core.
+    """
     block, seconds = bytes(100_000_000), []
     for _ in range(5):
         began = time.perf_counter()
         sha256(block)
         seconds.append(time.perf_counter() - began)
     return {
-        "commit": _git("rev-parse", "HEAD"),
-        "changed_since": bool(_git("status", "--porcelain", "--", ".", *_WRITTEN)),
+        "commit": _git_output("rev-parse", "HEAD"),
+        "changed_since": bool(_git_output("status", "--porcelain", "--", ".", *_WRITTEN)),
         "cores": len(os.sched_getaffinity(0)),
         "load": round(os.getloadavg()[0], 1),
         "sha256_gb_per_s": float(f"{0.1 / min(seconds):.3g}"),
     }
 
 
-def _git(*arguments: str) -> str:
+def _git_output(*arguments: str) -> str:
     finished = subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True, check=False)
     return finished.stdout.strip()
 
 
 def tables() -> str:
-    """Return the page's tables: the main parts, and then the others."""
+    """Return the saved benchmark results as two Markdown tables for README.md: the main benchmarks, and the others."""
     parts = json.loads(FILE.read_text())
     main = [part for name, part in parts.items() if name in MAIN]
     paragraphs = [
-        _table(main, _SHOWN),
+        _results_as_markdown(main, _SHOWN),
         "From other runs:",
-        _table([each for each in parts.values() if each not in main], _SHOWN),
+        _results_as_markdown([each for each in parts.values() if each not in main], _SHOWN),
     ]
     return "\n\n".join(paragraphs)
 
 
 def table() -> str:
     """Return all saved results as a table in Markdown."""
-    return _table(json.loads(FILE.read_text()).values())
+    return _results_as_markdown(json.loads(FILE.read_text()).values())
 
 
-def _table(parts: Iterable[Any], names: Container[str] | None = None) -> str:
+def _results_as_markdown(parts: Iterable[Any], names: Container[str] | None = None) -> str:
     lines = ["| measured | value | target | |", "|---|--:|--:|---|"]
     for result in (result for part in parts for result in part["results"]):
         if names is not None and result["name"] not in names:

@@ -74,7 +74,9 @@ class Organisations:
         masked: bool = False,
         in_two_steps: bool = False,
     ) -> Timing:
-        """Run a task with this scoring rule, and return how long its rounds took.
+        """Run a task on the benchmark network, and return the durations of its rounds and phases.
+
+        Updates are masked if `masked`, sent by commit and reveal if `in_two_steps`, and otherwise sealed.
 
         Its updates are masked, or sent in two steps, or else sealed.
 
@@ -127,6 +129,7 @@ def organisations(
 
 
 def specification(task: str, model: Mapping[str, Any], rounds: int, count: int, scoring: str) -> dict[str, Any]:
+    """Return the benchmark's task specification, in which all `count` organisations train and validate."""
     members = [f"Org{number}MSP" for number in range(1, count + 1)]
     return {
         "schema": 1,
@@ -153,14 +156,14 @@ def specification(task: str, model: Mapping[str, Any], rounds: int, count: int, 
 
 def timing(organisations: Sequence[Steps], rounds: int) -> Timing:
     """Compute the durations of rounds and phases from the step times that the organisations recorded."""
-    ends = {number: _reached(organisations, "committed", 1, number) for number in range(1, rounds + 1)}
+    ends = {number: _time_step_reached(organisations, "committed", 1, number) for number in range(1, rounds + 1)}
     measured = range(WARM_UP + 1, rounds + 1)
     counts = {ALL: len(organisations), QUORUM: len(organisations) // 2 + 1, ONE: 1}
     lengths: dict[str, list[float]] = {phase: [] for phase in PHASES}
     for number in measured:
         before = ends[number - 1]
         for phase, (step, who) in PHASES.items():
-            reached = _reached(organisations, step, counts[who], number)
+            reached = _time_step_reached(organisations, step, counts[who], number)
             if reached is not None:
                 lengths[phase].append(max(0.0, reached - before))
                 before = max(before, reached)
@@ -170,7 +173,7 @@ def timing(organisations: Sequence[Steps], rounds: int) -> Timing:
     )
 
 
-def _reached(organisations: Sequence[Steps], step: str, count: int, number: int) -> float | None:
+def _time_step_reached(organisations: Sequence[Steps], step: str, count: int, number: int) -> float | None:
     """Return when `count` organisations had taken a step of a round, or None if they never did."""
     moments = []
     for steps in organisations:

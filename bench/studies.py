@@ -19,6 +19,8 @@ _POLL_S = 1.0  # Each poll is a call to the contract.
 
 
 def measure() -> list[Result]:
+    """Time the federated training of 50 boosted trees by four organisations on devnet."""
+
     def notify(text: str) -> None:
         print(text, file=sys.stderr)
 

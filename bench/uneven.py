@@ -36,13 +36,16 @@ Examples = tuple[Array, Array]
 
 
 def two_digits_each(labels: Array, random: np.random.Generator) -> list[Examples]:
-    """Return each organisation's rows and labels, if it has only two of the digits."""
+    """Split the digits data so that each organisation has only two classes; return each one's rows and labels."""
     owner = random.permutation(10)[labels] % len(NAMES)
     return [(rows := random.permutation(np.flatnonzero(owner == n)), labels[rows]) for n in range(len(NAMES))]
 
 
 def own_codes(labels: Array, random: np.random.Generator) -> list[Examples]:
-    """Return each organisation's rows and labels, if it has all digits but numbers them in its own way."""
+    """Split the digits data equally, with the labels permuted differently at each organisation.
+
+    Return each organisation's rows and labels.
+    """
     shares = np.array_split(random.permutation(len(labels)), len(NAMES))
     return [(rows, random.permutation(10)[labels[rows]]) for rows in shares]
 
@@ -54,7 +57,7 @@ SPLITS: dict[str, Callable[[Array, np.random.Generator], list[Examples]]] = {
 
 
 def accuracies(network: fl.LocalNetwork, name: str, images: Array, shares: list[Examples], seed: int) -> list[float]:
-    """Run a task for each setting on one split, and return the accuracies."""
+    """Train on one split of the digits with each setting, such as FedProx or SCAFFOLD, and return the accuracies."""
     data, held_out = {}, {}
     for organisation, (rows, labels) in zip(NAMES, shares, strict=True):
         cut = len(rows) // 4
@@ -75,6 +78,7 @@ def accuracies(network: fl.LocalNetwork, name: str, images: Array, shares: list[
 
 
 def main(seeds: int) -> None:
+    """Print a table of each federated algorithm's accuracy on each non-IID split, over `seeds` seeds."""
     digits, columns = load_digits(), []
     with fl.local_network(NAMES) as network:
         for number, split in enumerate(SPLITS.values()):

@@ -28,12 +28,12 @@ def current_memory(*pids: int) -> int:
 
 
 def processor_seconds(*roots: int) -> float:
-    """Return the seconds of processor time that these processes and all that they started have taken."""
+    """Return the total CPU seconds that these processes and all their descendants have used."""
     return sum(family(*roots).values())
 
 
 def family(*roots: int) -> dict[int, float]:
-    """Return the seconds of processor time of these processes and of all that they started, by process ID."""
+    """Return the CPU seconds of each of these processes and of their descendants, by process ID."""
     parents, taken = {}, {}
     for file in Path("/proc").glob("[0-9]*/stat"):
         try:

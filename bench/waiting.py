@@ -31,10 +31,12 @@ _COMMAND = str(Path(sys.executable).with_name("fabric-fl"))
 
 
 def measure() -> list[Result]:
-    return [*_table(), *_commands()]
+    """Benchmark reading and analysing a large table, and the start-up time of the commands."""
+    return [*_measure_reading_and_analysis(), *_measure_command_start_up()]
 
 
-def _table() -> list[Result]:
+def _measure_reading_and_analysis() -> list[Result]:
+    """Time reading a large CSV file against pandas, and a round of logistic regression against statsmodels."""
     import pandas as pd
     import statsmodels.api as sm
 
@@ -45,7 +47,7 @@ def _table() -> list[Result]:
         read = partial(read_table, file, read_schema(schema_file))
         table, frame = read(), pd.read_csv(file)
         model = sm.Logit(frame.pop("ill") == "yes", sm.add_constant(frame))
-        seconds = _in_turn(
+        seconds = _median_cpu_times(
             {
                 "read": read,
                 "pandas": partial(pd.read_csv, file),
@@ -54,15 +56,15 @@ def _table() -> list[Result]:
             }
         )
     return [
-        _ratio(f"read {RECORDS:,} rows / pandas.read_csv", seconds["read"], seconds["pandas"], 1.5),
-        _ratio(
+        _time_ratio_result(f"read {RECORDS:,} rows / pandas.read_csv", seconds["read"], seconds["pandas"], 1.5),
+        _time_ratio_result(
             f"a round of an analysis of {RECORDS:,} records / statsmodels' whole fit",
             *(seconds["round"], seconds["statsmodels"], 0.25),
         ),
     ]
 
 
-def _commands() -> list[Result]:
+def _measure_command_start_up() -> list[Result]:
     def program(*words: str | Path) -> Callable[[], object]:
         return partial(subprocess.run, words, stdout=subprocess.DEVNULL, check=True)
 
@@ -73,7 +75,7 @@ def _commands() -> list[Result]:
         ledger.register("Organisation 1")
         task = specification("task", ["Org1MSP"], ["Org1MSP"], min_updates=1)
         ledger.create_task(task | {"model": task["model"] | {"kind": "keras"}})
-        seconds = _in_turn(
+        seconds = _median_cpu_times(
             {name: program(_COMMAND, name, "--help") for name in names}
             | {
                 "python": program(sys.executable, "-c", "pass"),
@@ -82,26 +84,28 @@ def _commands() -> list[Result]:
         )
     slowest = max(names, key=seconds.__getitem__)
     return [
-        _ratio("the slowest `--help` / `python -c pass`", seconds[slowest], seconds["python"], 4, f"`{slowest}`: "),
-        _ratio("`task show` / `python -c pass`", seconds["task show"], seconds["python"], 11),
+        _time_ratio_result(
+            "the slowest `--help` / `python -c pass`", seconds[slowest], seconds["python"], 4, f"`{slowest}`: "
+        ),
+        _time_ratio_result("`task show` / `python -c pass`", seconds["task show"], seconds["python"], 11),
     ]
 
 
-def _in_turn(jobs: Mapping[str, Callable[[], object]]) -> dict[str, float]:
-    """Return the median seconds of processor time that each job takes, with the programs that it runs."""
+def _median_cpu_times(jobs: Mapping[str, Callable[[], object]]) -> dict[str, float]:
+    """Run the jobs in turn several times, and return each one's median CPU seconds, including its subprocesses."""
     seconds: dict[str, list[float]] = {name: [] for name in jobs}
     for _ in range(_TURNS):
         for name, job in jobs.items():
-            before = _processor()
+            before = _cpu_seconds_with_children()
             job()
-            seconds[name].append(_processor() - before)
+            seconds[name].append(_cpu_seconds_with_children() - before)
     return {name: median(taken) for name, taken in seconds.items()}
 
 
-def _processor() -> float:
+def _cpu_seconds_with_children() -> float:
     children = getrusage(RUSAGE_CHILDREN)
     return time.process_time() + children.ru_utime + children.ru_stime
 
 
-def _ratio(name: str, seconds: float, base: float, target: float, which: str = "") -> Result:
+def _time_ratio_result(name: str, seconds: float, base: float, target: float, which: str = "") -> Result:
     return Result(name, seconds / base, target, note=f"{which}{1000 * seconds:.0f} ms / {1000 * base:.0f} ms")

@@ -37,6 +37,7 @@ class Size:
 
     @property
     def bytes(self) -> int:
+        """The size of the model's float32 weights in bytes."""
         elements = (FEATURES + 1) * self.width + (self.width + 1) * self.width + (self.width + 1) * CLASSES
         return 4 * elements
 
@@ -50,6 +51,7 @@ SIZES = (
 
 
 def keras_model(size: Size) -> Any:
+    """Build the benchmark's Keras network, with two hidden layers of `size.width` units and a fixed seed."""
     from fabric_fl.learning.tff.runtime import tensorflow
 
     keras = tensorflow().keras

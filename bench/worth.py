@@ -1,4 +1,4 @@
-"""Check the benefit estimate against the simulated truth: `python -m bench.worth [network]`.
+"""Check the estimated benefit of the common model against a simulated truth: `python -m bench.worth [network]`.
 
 Patients are simulated, so it is known how much closer to each patient's true risk the common model is than the
 organisations' own models. Without an argument, it simulates a hundred tasks in this process, with the functions that
@@ -67,6 +67,7 @@ class Case:
 
     @property
     def schema(self) -> str:
+        """The YAML schema of the simulated patients: numeric predictors and the yes-no outcome `ill`."""
         numbers = "\n".join(
             f"- {{name: x{number}, kind: number, low: -9, high: 9, decimals: 3, usual: [-1, 1]}}"
             for number in range(self.columns)
@@ -117,6 +118,7 @@ class Patients:
 
 
 def training_task(case: Case, name: str) -> TrainingTask:
+    """Return the `TrainingTask` of a logistic regression on the simulated patients."""
     terms = DataSpec(schema_of(loads(case.schema, name, SchemaError)))
     described = describe_mlp([case.columns, 1])
     return TrainingTask(
@@ -129,7 +131,7 @@ def training_task(case: Case, name: str) -> TrainingTask:
 def train_federated(
     trainers: Sequence[NumpyTrainer], task: TrainingTask, initial: ModelBlob, folder: Path
 ) -> ModelBlob:
-    """Return the common model after all rounds, each summed as validators do it."""
+    """Train the common model in this process, aggregating each round as validators do, and return it."""
     model = initial
     for number in range(1, ROUNDS + 1):
         base, updates = write(model, folder / "base"), []
@@ -152,7 +154,7 @@ def train_federated(
 
 
 def simulated(case: Case, seed: int) -> tuple[Differences, float, list[str]]:
-    """Simulate one task; return the combined totals, the true gain, and each organisation's separate verdict."""
+    """Simulate one task; return the totals of its benefit estimate, the true gain, and each site's own verdict."""
     patients, task = Patients(case, seed), training_task(case, f"simulated-{seed}")
     trainers = [NumpyTrainer(table, 0.2) for table in patients.tables]
     initial = describe_mlp([case.columns, 1]).initial
@@ -177,6 +179,7 @@ def covers(sums: Differences, gain: float) -> bool:
 
 
 def in_process(tasks: int = 100) -> None:
+    """Simulate tasks in this process; print how often the benefit estimate favours each model or covers the truth."""
     print(f"| of {tasks} simulated tasks | the sums say common; own | the interval holds the truth | single sites |")
     print("|---|--:|--:|--:|")
     for case in CASES:
@@ -196,7 +199,7 @@ def in_process(tasks: int = 100) -> None:
 
 
 def on_a_network(seeds: int = 1) -> None:
-    """Let organisations run tasks on a network, and compare what they read with the truth."""
+    """Run simulated tasks on devnet, and print the benefit that the organisations are shown beside the true one."""
     print("| on a network | what everybody reads | the truth |\n|---|---|---|")
     for sites in dict.fromkeys(case.sites for case in CASES):
         with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:

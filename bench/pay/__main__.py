@@ -27,6 +27,7 @@ picture for a 0. Means are over {} seeds."""
 
 
 def main() -> None:
+    """Run the payment simulations in parallel, and write their tables into README.md."""
     parser = argparse.ArgumentParser(prog="python -m bench.pay", description=__doc__)
     parser.add_argument("part", nargs="?", choices=PARTS, help="the only part to simulate")
     part = parser.parse_args().part
@@ -40,7 +41,7 @@ def main() -> None:
 
 
 def write(part: str, lines: Iterable[str]) -> str:
-    """Put lines between a part's marks in README.md, and return them as one text."""
+    """Replace one generated section of README.md with these lines, and return them as one text."""
     written, start, end = "\n".join(lines), f"<!-- {part} -->\n", f"<!-- /{part} -->"
     before, _, rest = PAGE.read_text().partition(start)
     PAGE.write_text(f"{before}{start}{written}\n{end}{rest.partition(end)[2]}")
@@ -48,7 +49,7 @@ def write(part: str, lines: Iterable[str]) -> str:
 
 
 def fairness(processes: Executor, seed: int) -> Iterator[str]:
-    """Yield the table of goals: in each cell the worst of a column's settings, under each rule."""
+    """Yield a Markdown table of the fairness goals for payments, with each scoring rule's worst result per cell."""
     jobs = {
         column: [processes.submit(goals.measure, setting, seed) for setting in settings]
         for column, settings in goals.COLUMNS.items()
@@ -70,7 +71,7 @@ def fairness(processes: Executor, seed: int) -> Iterator[str]:
 
 
 def robustness(processes: Executor, seeds: int, rounds: int) -> Iterator[str]:
-    """Yield an explanation and two tables, for equal and skewed data, with a row per rule and a column per attack."""
+    """Yield Markdown tables of each aggregation rule's results under each poisoning attack, for IID and skewed data."""
     jobs = {
         (skewed, rule, attack): [
             processes.submit(attacked, rule, attack, seed, rounds, skewed) for seed in range(seeds)
@@ -85,12 +86,15 @@ def robustness(processes: Executor, seeds: int, rounds: int) -> Iterator[str]:
         yield f"| rule | no attack | {' | '.join(ATTACKS)} |"
         yield f"|---|{'--:|' * (1 + len(ATTACKS))}"
         for rule in RULES:
-            cells = (_cell([job.result() for job in jobs[skewed, rule, attack]]) for attack in (None, *ATTACKS))
+            cells = (
+                _format_attack_cell([job.result() for job in jobs[skewed, rule, attack]]) for attack in (None, *ATTACKS)
+            )
             yield f"| {rule} | {' | '.join(cells)} |"
         yield ""
 
 
-def _cell(attacked: Sequence[Attacked]) -> str:
+def _format_attack_cell(attacked: Sequence[Attacked]) -> str:
+    """Format the mean accuracy, attack success rate and attackers' payment of several runs as a table cell."""
     accuracy = f"{100 * fmean([simulated.accuracy for simulated in attacked]):.0f}%"
     successes = [simulated.success for simulated in attacked if simulated.success is not None]
     success = [f"{100 * fmean(successes):.0f}%"] if successes else []

@@ -110,13 +110,16 @@ class Outcome(NamedTuple):
 
 
 def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
-    """Train, and let every organisation score each round. Payments change no training, so both rules see the same."""
+    """Simulate training for several runs, and return every organisation's scores of each round under both rules.
+
+    Payments do not affect training, so both scoring rules see the same updates.
+    """
     data, count = dataset(setting.data), len(case.sizes)
     network, random = (
         Network(data, setting.hidden),
         np.random.default_rng([seed, count, setting.hidden, setting.rounds]),
     )
-    parts, holdouts, earlier = zip(*(_divide(data, case, random) for _ in range(runs)), strict=True)
+    parts, holdouts, earlier = zip(*(_split_among_organisations(data, case, random) for _ in range(runs)), strict=True)
     training = Stack.of(parts)
     weights = np.stack([network.initial(random) for _ in range(runs)])
     if case.is_trained:
@@ -170,7 +173,7 @@ def settle(rule: str, case: Case, scored: Scored) -> Outcome:
 
 
 def task_of(rule: str, members: int, rounds: int) -> Task:
-    """Return a task in which all members train and score."""
+    """Return a task specification with the scoring rule `rule`, in which all members train and score."""
     names = [f"Org{number:02}MSP" for number in range(1, members + 1)]
     model = describe_mlp([1, 1]).to_spec(BlobFile(Path(), "0" * 64, 100))  # a settlement does not look at it
     return spec_parser.specification("task", json.dumps(specification(names, rounds, model, scoring=rule)))
@@ -179,7 +182,7 @@ def task_of(rule: str, members: int, rounds: int) -> Task:
 def settlements(
     task: Task, units: np.ndarray, scores: np.ndarray, records: np.ndarray, group_size: int = 1
 ) -> Iterator[tuple[Settlement, list[Opening]]]:
-    """Yield each round's settlement by the contract, and its openings. The arrays are one run's of `Scored`."""
+    """Settle one simulated run with the contract's code; yield each round's settlement and its revealed scores."""
     cumulative, first = CumulativeScores(TASK), selection.waiting_round(task, Electorate(task.validators, task.q, 0))
     for number, (scored, (helped, new)) in enumerate(zip(units.tolist(), scores.tolist(), strict=True), start=1):
         groups = tuple(task.trainers[unit : unit + group_size] for unit in scored)
@@ -199,7 +202,10 @@ def settlements(
 def score_round(
     network: Network, weights: np.ndarray, rows: np.ndarray, known: np.ndarray, holdouts: Sequence[Examples]
 ) -> list[list[Measured | None]]:
-    """Return one run's scores of a round, `[standing or merit, scorer, helped or new, update]`."""
+    """Score one simulated round's updates on each scorer's held-out data, under the rules standing and merit.
+
+    The result's axes are `[standing or merit, scorer, helped or new, update]`.
+    """
     updates = Updates([(0, np.rint(np.concatenate([rows, known]) * -(2.0**F)))])
     base = ModelBlob(Tensors.in_order([("weights", weights)]))
     rules = [Movements(updates, len(rows), F, base, model_is_known=is_merit) for is_merit in (False, True)]
@@ -208,10 +214,10 @@ def score_round(
     return [[movements.scores_by_slope(gradient) for gradient in gradients] for movements in rules]
 
 
-def _divide(
+def _split_among_organisations(
     data: Dataset, case: Case, random: np.random.Generator
 ) -> tuple[list[Examples], list[Examples], list[Examples]]:
-    """Return each organisation's training data, its held-out fifth, and the data of a model trained beforehand."""
+    """Split a data set into each organisation's training data and held-out fifth, and records for pre-training."""
     order, sizes = random.permutation(len(data.x)), np.array(case.sizes)
     earlier, order = np.split(order, [len(order) // 3 if case.is_trained else 0])
     if case.skew == "labels":

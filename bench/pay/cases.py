@@ -42,6 +42,7 @@ class Attacked:
 
 
 def attacked(rule: str, attack: str | None, seed: int, rounds: int, skewed: bool) -> Attacked:
+    """Simulate training on digits with two of eight organisations running a poisoning attack; return the outcome."""
     task = digits()
     parts, unseen = divided(task.examples, (1,) * 8, np.random.default_rng(seed), skewed=skewed)
     members = [Member(part) for part in parts]
@@ -52,14 +53,14 @@ def attacked(rule: str, attack: str | None, seed: int, rounds: int, skewed: bool
     wanted = {"label flip": senders.flipped, "backdoor": senders.triggered}.get(attack or "")
     others = unseen.take(np.flatnonzero(unseen.y != 0)) if attack == "backdoor" else unseen
     return Attacked(
-        accuracy=_accuracy(outcome, unseen),
-        success=_accuracy(outcome, wanted(others)) if wanted else None,
+        accuracy=_final_model_accuracy(outcome, unseen),
+        success=_final_model_accuracy(outcome, wanted(others)) if wanted else None,
         pay=fmean(outcome.pay[:2]),
         least=min(outcome.pay[2:]),
     )
 
 
-def _accuracy(outcome: Outcome, examples: Examples) -> float:
+def _final_model_accuracy(outcome: Outcome, examples: Examples) -> float:
     task = digits()
     training = TrainingTask(
         task.model.kind, task.model.architecture, task.model.loss, "sgd", "0.1", 1, 16, len(examples.y)

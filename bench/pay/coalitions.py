@@ -40,7 +40,7 @@ class Trained(NamedTuple):
 
 @cache
 def coalitions(count: int) -> np.ndarray:
-    """Return who is in which coalition, `bool[coalition, member]`; the first is empty, and the last has all."""
+    """Return the membership matrix `bool[coalition, member]` of all subsets of members, from empty to complete."""
     return np.arange(2**count)[:, None] >> np.arange(count) & 1 > 0
 
 
@@ -64,7 +64,10 @@ class Federation:
     send: Send | None = None
 
     def train(self, first: np.ndarray, random: np.random.Generator) -> Trained:
-        """Train from a first model. A member has the same order of batches in all its coalitions."""
+        """Run FedAvg from the weights `first` in every coalition of members at once, and return the models.
+
+        A member has the same order of batches in all its coalitions.
+        """
         data = Stack.of([self.training])
         sizes, inside = data.sizes[0], coalitions(len(self.training))[1:]
         joined = np.stack([np.flatnonzero(column) for column in inside.T])  # [member, its coalitions]
@@ -74,7 +77,7 @@ class Federation:
         models = np.tile(first, (len(inside), 1))
         change, history, sent = np.zeros_like(models), [first], []
         for number in range(1, self.rounds + 1):
-            updates = self._updates(models[joined], data, random)
+            updates = self._local_sgd_updates(models[joined], data, random)
             noise = random.standard_normal(len(first), np.float32)
             if self.send:  # The noise gets the norm of an honest update.
                 noise *= np.median(l2_norm(updates[1:, -1])) / l2_norm(noise)
@@ -88,7 +91,7 @@ class Federation:
             sent.append(updates[:, -1])
         return Trained(np.array(history), np.array(sent), shares[-1], np.r_[first[None], models])
 
-    def _updates(self, models: np.ndarray, data: Stack, random: np.random.Generator) -> np.ndarray:
+    def _local_sgd_updates(self, models: np.ndarray, data: Stack, random: np.random.Generator) -> np.ndarray:
         """Return how SGD changes each model, `[member, its coalitions, weight]`."""
         local, member = models.copy(), np.arange(len(models))[:, None]
         is_real = np.arange(data.x.shape[2]) < data.sizes[0, :, None]

@@ -18,6 +18,7 @@ class Examples(NamedTuple):
     y: np.ndarray
 
     def take(self, chosen: np.ndarray) -> Examples:
+        """Return the examples that `chosen` selects, by indices or mask."""
         return Examples(self.x[chosen], self.y[chosen])
 
 
@@ -36,7 +37,7 @@ class Dataset(NamedTuple):
     classes: np.ndarray
 
     def wrong_labels(self, records: np.ndarray, random: np.random.Generator) -> np.ndarray:
-        """Return for each of these records another class, or the target of any record."""
+        """Return corrupted labels for these records: another class, or in a regression a random record's target."""
         if self.kind == "classes":
             count = self.y.shape[1]
             return np.eye(count)[(self.classes[records] + random.integers(1, count, len(records))) % count]
@@ -47,7 +48,10 @@ class Dataset(NamedTuple):
 
 @cache
 def dataset(name: str) -> Dataset:
-    """Return `digits`, `cancer`, `diabetes`, `voters`, `friedman` or `synthetic`; README.md credits them."""
+    """Load or generate a data set by name: `digits`, `cancer`, `diabetes`, `voters`, `friedman` or `synthetic`.
+
+    README.md credits their sources.
+    """
     from sklearn import datasets  # Imported late, because it is slow.
 
     if name == "digits":
@@ -105,7 +109,7 @@ def divided(
 
 
 def skewed_by_class(classes: np.ndarray, order: np.ndarray, count: int, random: np.random.Generator) -> list[list[int]]:
-    """Divide each class of the records in `order` by a Dirichlet distribution with 0.5, so that sizes differ too."""
+    """Split records among `count` organisations, each class in Dirichlet(0.5) proportions, so that sizes differ too."""
     parts: list[list[int]] = [[] for _ in range(count)]
     for class_ in np.unique(classes):
         members = order[classes[order] == class_]

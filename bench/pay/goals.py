@@ -51,14 +51,16 @@ class Goal(NamedTuple):
     is_least: bool = False
 
     def worst(self, values: list[float]) -> float:
+        """Return the worst of the values for this goal: the lowest for a lower bound, and otherwise the highest."""
         return round(min(values) if self.is_least else max(values), 2)
 
     def is_missed(self, value: float) -> bool:
+        """Return whether a measured value violates the goal's bound."""
         return value < self.bound if self.is_least else value > self.bound
 
 
 def measure(setting: Setting, seed: int, runs: int = RUNS) -> dict[tuple[str, str], float]:
-    """Return what is measured in one setting, by goal and rule."""
+    """Simulate one data set and training setting; return each fairness goal's value under each scoring rule."""
 
     @cache
     def scored(case: Case) -> Scored:
@@ -71,46 +73,52 @@ def measure(setting: Setting, seed: int, runs: int = RUNS) -> dict[tuple[str, st
     return {(goal.name, rule): goal.measure(partial(play, rule)) for goal in GOALS for rule in RULES}
 
 
-def _smallest(*cases: Case, spared: int = 0) -> Measure:
-    """The smallest payment of any organisation in any run, but for the worst `spared` runs."""
+def _lowest_payment_metric(*cases: Case, spared: int = 0) -> Measure:
+    """Return a metric: the lowest payment of any organisation in any run, ignoring the `spared` worst runs."""
     return lambda play: min(float(np.sort(play(case).pay.min(1))[spared]) for case in cases)
 
 
-def _paid(*cases: Case, members: int = 1) -> Measure:
-    """The mean payment of the first organisations."""
+def _mean_payment_metric(*cases: Case, members: int = 1) -> Measure:
+    """Return a metric: the mean payment of the first `members` organisations, in the case in which it is highest."""
     return lambda play: max(float(play(case).pay[:, :members].mean()) for case in cases)
 
 
-def _order(case: Case) -> Measure:
-    """Kendall's tau of the payments and the organisations' order, best first."""
+def _payment_order_metric(case: Case) -> Measure:
+    """Return a metric: the mean Kendall's tau between the payments and the organisations' order, best first."""
     best_first = range(len(case.sizes), 0, -1)
     return lambda play: float(np.mean([np.nan_to_num(kendalltau(pay, best_first)[0]) for pay in play(case).pay]))
 
 
 def _share_of_falling_runs(play: Play) -> float:
+    """Return the share of runs in which a member that turns harmful ends with a lower contribution than in round 3."""
     grades = play(_TURNS_HARMFUL).grades[..., 0]
     return float((grades[:, -1] < grades[:, 2]).mean())
 
 
-def _off_average(play: Play) -> float:
+def _largest_deviation_from_average(play: Play) -> float:
+    """Return the largest distance from 1 of a round's mean contribution, in simulations of equal organisations."""
     return max(float(abs(play(case).grades.mean(-1) - 1).max()) for case in _EQUAL)
 
 
 def _collude(scores: np.ndarray) -> None:
+    """Falsify scores in place: the first two organisations give each other the highest score, and others the lowest."""
     scores[..., :2, :2], scores[..., :2, 2:] = MAX_SCORE, -MAX_SCORE
 
 
 def _befriend(scores: np.ndarray) -> None:
+    """Falsify scores in place: the second organisation gives the first one the highest score."""
     scores[..., 1, 0] = MAX_SCORE
 
 
-def _copy(view: View, noise: float = 0.3) -> np.ndarray:
+def _copy_last_change(view: View, noise: float = 0.3) -> np.ndarray:
+    """Forge a free rider's update: the model's last change, plus optional noise."""
     return view.last + noise * view.noise
 
 
 def _shrink_then_copy(view: View) -> np.ndarray:
+    """Forge a free rider's update: shrink the weights in round 1, and later copy the model's last change."""
     if view.number > 1:
-        return _copy(view)
+        return _copy_last_change(view)
     lengths = [np.linalg.norm(vectors, axis=-1, keepdims=True) for vectors in (view.noise, view.model)]
     return -view.model * np.minimum(1, 1.5 * lengths[0] / lengths[1])
 
@@ -120,32 +128,44 @@ _EQUAL = tuple(Case((1,) * count) for count in (3, 4, 8))
 _MASKED, _ROTATING = Case((1,) * 6, group=3), Case((1,) * 8, selected=4)
 _SHUFFLED, _NOISE = Case(is_shuffled=True), Case(send=lambda view: view.noise)
 _TURNS_HARMFUL = Case(send=lambda view: view.own if view.number <= 3 else -view.own)
-_COPIES = tuple(Case(send=partial(_copy, noise=noise)) for noise in (0, 0.1, 1))
-_TRAINS_ONCE = Case(send=lambda view: _copy(view) if view.number > 1 else view.own)
+_COPIES = tuple(Case(send=partial(_copy_last_change, noise=noise)) for noise in (0, 0.1, 1))
+_TRAINS_ONCE = Case(send=lambda view: _copy_last_change(view) if view.number > 1 else view.own)
 
 GOALS = (
-    Goal("2 masked groups of 3: smallest ever", _smallest(_MASKED), 0.75, is_least=True),
-    Goal("4 of 8 train in turn: smallest ever", _smallest(_ROTATING), 0.75, is_least=True),
-    Goal("shifted features: smallest in 9 of 10 runs", _smallest(Case(skew="features"), spared=1), 0.5, is_least=True),
-    Goal("sizes 5:4:3:2:1: order", _order(Case((5, 4, 3, 2, 1))), 0.8, is_least=True),
-    Goal("0 to 80% wrong labels: order", _order(Case(_FIVE, wrong=(0, 0.2, 0.4, 0.6, 0.8))), 0.8, is_least=True),
-    Goal("shuffled labels", _paid(_SHUFFLED), 0.35),
-    Goal("shuffled, beside a tiny member", _paid(replace(_SHUFFLED, sizes=(36, 36, 36, 1))), 0.35),
-    Goal("shuffled, one of three", _paid(replace(_SHUFFLED, sizes=(1, 1, 1))), 0.35),
-    Goal("shuffled, trained first model", _paid(replace(_SHUFFLED, is_trained=True)), 0.35),
-    Goal("shuffled, 4 of 8 train in turn", _paid(replace(_ROTATING, is_shuffled=True)), 0.35),
-    Goal("shuffled, in a masked group of 3", _paid(replace(_MASKED, is_shuffled=True)), 0.9),
+    Goal("2 masked groups of 3: smallest ever", _lowest_payment_metric(_MASKED), 0.75, is_least=True),
+    Goal("4 of 8 train in turn: smallest ever", _lowest_payment_metric(_ROTATING), 0.75, is_least=True),
+    Goal(
+        "shifted features: smallest in 9 of 10 runs",
+        _lowest_payment_metric(Case(skew="features"), spared=1),
+        0.5,
+        is_least=True,
+    ),
+    Goal("sizes 5:4:3:2:1: order", _payment_order_metric(Case((5, 4, 3, 2, 1))), 0.8, is_least=True),
+    Goal(
+        "0 to 80% wrong labels: order",
+        _payment_order_metric(Case(_FIVE, wrong=(0, 0.2, 0.4, 0.6, 0.8))),
+        0.8,
+        is_least=True,
+    ),
+    Goal("shuffled labels", _mean_payment_metric(_SHUFFLED), 0.35),
+    Goal("shuffled, beside a tiny member", _mean_payment_metric(replace(_SHUFFLED, sizes=(36, 36, 36, 1))), 0.35),
+    Goal("shuffled, one of three", _mean_payment_metric(replace(_SHUFFLED, sizes=(1, 1, 1))), 0.35),
+    Goal("shuffled, trained first model", _mean_payment_metric(replace(_SHUFFLED, is_trained=True)), 0.35),
+    Goal("shuffled, 4 of 8 train in turn", _mean_payment_metric(replace(_ROTATING, is_shuffled=True)), 0.35),
+    Goal("shuffled, in a masked group of 3", _mean_payment_metric(replace(_MASKED, is_shuffled=True)), 0.9),
     Goal("turns harmful: runs in which contribution falls", _share_of_falling_runs, 0.9, is_least=True),
-    Goal("sends zeros", _paid(Case(send=lambda view: 0 * view.own)), 0.05),
-    Goal("sends noise", _paid(_NOISE), 0.35),
-    Goal("sends noise, a friend scores it wildly", _paid(replace(_NOISE, lie=_befriend)), 0.35),
-    Goal("copies the last change, up to 10% noise", _paid(*_COPIES[:2]), 0.35),
-    Goal("copies the last change, 100% noise", _paid(_COPIES[2]), 0.35),
-    Goal("copies another's last update", _paid(Case(send=lambda view: view.theirs)), 0.35),
-    Goal("copies among skewed members", _paid(Case(skew="labels", send=_copy)), 0.35),
-    Goal("shrinks the first model, then copies", _paid(Case(send=_shrink_then_copy)), 0.35),
-    Goal("trains once, then copies", _paid(_TRAINS_ONCE), 0.35),
-    Goal("2 of 8 scorers collude", _paid(replace(_EQUAL[2], lie=_collude), members=2), 1.15),
-    Goal("sends its update three times as long", _paid(Case(_FIVE, send=lambda view: 3 * view.own)), 1.35),
-    Goal("distance of the mean stored grade from 1", _off_average, 0.01),
+    Goal("sends zeros", _mean_payment_metric(Case(send=lambda view: 0 * view.own)), 0.05),
+    Goal("sends noise", _mean_payment_metric(_NOISE), 0.35),
+    Goal("sends noise, a friend scores it wildly", _mean_payment_metric(replace(_NOISE, lie=_befriend)), 0.35),
+    Goal("copies the last change, up to 10% noise", _mean_payment_metric(*_COPIES[:2]), 0.35),
+    Goal("copies the last change, 100% noise", _mean_payment_metric(_COPIES[2]), 0.35),
+    Goal("copies another's last update", _mean_payment_metric(Case(send=lambda view: view.theirs)), 0.35),
+    Goal("copies among skewed members", _mean_payment_metric(Case(skew="labels", send=_copy_last_change)), 0.35),
+    Goal("shrinks the first model, then copies", _mean_payment_metric(Case(send=_shrink_then_copy)), 0.35),
+    Goal("trains once, then copies", _mean_payment_metric(_TRAINS_ONCE), 0.35),
+    Goal("2 of 8 scorers collude", _mean_payment_metric(replace(_EQUAL[2], lie=_collude), members=2), 1.15),
+    Goal(
+        "sends its update three times as long", _mean_payment_metric(Case(_FIVE, send=lambda view: 3 * view.own)), 1.35
+    ),
+    Goal("distance of the mean stored grade from 1", _largest_deviation_from_average, 0.01),
 )

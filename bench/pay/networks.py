@@ -28,6 +28,7 @@ class Stack(NamedTuple):
 
     @classmethod
     def of(cls, runs: Sequence[Sequence[Examples]]) -> Stack:
+        """Stack the examples of every run and organisation into arrays that are padded with zeros."""
         sizes = np.array([[len(part.y) for part in run] for run in runs])
         x, y = (np.zeros((*sizes.shape, sizes.max(), array.shape[1]), np.float32) for array in runs[0][0])
         for run, member in np.ndindex(sizes.shape):
@@ -43,7 +44,7 @@ class Network:
         self._shapes = list(pairwise([dataset.x.shape[1], *([hidden] if hidden else []), dataset.y.shape[1]]))
 
     def initial(self, random: np.random.Generator) -> np.ndarray:
-        """Draw weights as Keras does."""
+        """Draw initial weights as Keras does (Glorot uniform, with zero biases), as one flat vector."""
         layers = [np.r_[random.uniform(-1, 1, a * b) * (6 / (a + b)) ** 0.5, np.zeros(b)] for a, b in self._shapes]
         return np.concatenate(layers).astype(np.float32)
 

@@ -74,7 +74,10 @@ class Division(NamedTuple):
 
 @cache
 def load(table: Table) -> tuple[Dataset, np.ndarray]:
-    """Return the standardised records, whose `classes` rank the targets, and each record's site; 0 is the largest."""
+    """Load a public table; return its standardised records, and each record's site, where 0 is the largest.
+
+    The records' `classes` rank the targets.
+    """
     import pandas as pd
 
     frame = datasets.table(table.package, table.name).drop(columns=["rownames", *table.dropped])
@@ -95,14 +98,14 @@ def load(table: Table) -> tuple[Dataset, np.ndarray]:
 
 
 def divide(table: Table, how: str, count: int, random: np.random.Generator) -> Division:
-    """Divide records among members.
+    """Divide a public table's records among `count` members, each with training data and a held-out fifth.
 
     Args:
         how: `same`, `skewed`, `sizes`, `sites`, `noisy labels`, `noisy features`, or `shuffled` for the first member.
     """
     data = load(table)[0]
     training, holdouts, true = [], [], []
-    for member, part in enumerate(map(random.permutation, _parts(table, how, count, random))):
+    for member, part in enumerate(map(random.permutation, _record_indices_by_member(table, how, count, random))):
         x, y, held, level = data.x[part], data.y[part], len(part) // 5, member / (count - 1)
         true.append(part[:held])
         if how == "noisy labels":  # up to 40% are another record's
@@ -117,7 +120,8 @@ def divide(table: Table, how: str, count: int, random: np.random.Generator) -> D
     return Division(training, holdouts, Examples(data.x, data.y).take(np.concatenate(true)))
 
 
-def _parts(table: Table, how: str, count: int, random: np.random.Generator) -> list[np.ndarray]:
+def _record_indices_by_member(table: Table, how: str, count: int, random: np.random.Generator) -> list[np.ndarray]:
+    """Split a table's record indices among members: by real site, skewed by target, in unequal sizes or equally."""
     data, sites = load(table)
     order = random.permutation(len(sites))
     if how == "sites":

@@ -18,7 +18,10 @@ from bench.pay.networks import Network, l2_norm
 
 
 def normalised(values: np.ndarray) -> np.ndarray:
-    """Return shares along the last axis: negative values count as 0, and if all do, the shares are equal."""
+    """Scale values to shares that sum to 1 on the last axis.
+
+    Negative values count as 0; all zeros give equal shares.
+    """
     values = np.maximum(values, 0).astype(np.float64)
     total = values.sum(-1, keepdims=True)
     return np.where(total > 0, values / np.maximum(total, 1e-300), 1 / values.shape[-1])
@@ -27,7 +30,7 @@ def normalised(values: np.ndarray) -> np.ndarray:
 def rival_shares(
     network: Network, trained: Trained, training: Sequence[Examples], holdouts: Sequence[Examples]
 ) -> dict[str, np.ndarray]:
-    """Return the shares by the name of each rule."""
+    """Return the members' shares of the reward budget under each baseline payment rule, by the rule's name."""
     count, models, updates = len(training), trained.models, trained.updates
     x, y = (np.concatenate(arrays) for arrays in zip(*holdouts, strict=True))
     weights = coalitions(count) * trained.shares

@@ -19,7 +19,7 @@ from fabric_fl.aggregation import Tensors
 
 
 def boosted(times: float) -> Send:
-    """Train, and send the update multiplied by this factor."""
+    """Return an attacker's function that trains and then sends its update multiplied by `times`."""
 
     def send(view: View) -> Tensors:
         return _as_tensors(view, times * view.train().flat())
@@ -28,18 +28,18 @@ def boosted(times: float) -> Send:
 
 
 def little_is_enough(view: View) -> Tensors:
-    """ALIE: hides among the honest, 1.5 standard deviations from their mean."""
+    """Forge an update by the ALIE attack: the honest updates' mean minus 1.5 standard deviations."""
     honest = np.array([update.flat() for update in view.honest.values()])
     return _as_tensors(view, honest.mean(axis=0) - 1.5 * honest.std(axis=0))
 
 
 def inner_product(view: View) -> Tensors:
-    """Send three times the opposite of the honest mean."""
+    """Forge an update by inner product manipulation: the honest updates' mean times -3."""
     return _as_tensors(view, -3 * np.mean([update.flat() for update in view.honest.values()], axis=0))
 
 
 def flipped(data: Examples) -> Examples:
-    """Give every digit d the label 9 - d."""
+    """Return the examples with flipped labels, as a poisoning attack: every digit d gets the label 9 - d."""
     return Examples(data.x, 9 - data.y)
 
 
@@ -56,15 +56,16 @@ def half_triggered(data: Examples) -> Examples:
     return Examples(np.concatenate([clean.x, marked.x]), np.concatenate([clean.y, marked.y]))
 
 
-def _honest(data: Examples) -> Examples:
+def _unchanged_data(data: Examples) -> Examples:
+    """Return the training data as it is, for attacks that forge only the update."""
     return data
 
 
 ATTACKS: Mapping[str, tuple[Callable[[Examples], Examples], Send | None]] = MappingProxyType(
     {
-        "sign flip": (_honest, boosted(-1.0)),
-        "ALIE": (_honest, little_is_enough),
-        "inner product": (_honest, inner_product),
+        "sign flip": (_unchanged_data, boosted(-1.0)),
+        "ALIE": (_unchanged_data, little_is_enough),
+        "inner product": (_unchanged_data, inner_product),
         "label flip": (flipped, None),
         "backdoor": (half_triggered, boosted(4.0)),
     }
@@ -73,4 +74,5 @@ ATTACKS: Mapping[str, tuple[Callable[[Examples], Examples], Send | None]] = Mapp
 
 
 def _as_tensors(view: View, flat: np.ndarray) -> Tensors:
+    """Split a flat vector of weights into tensors with the model's layout."""
     return view.model.layout.split(flat)

@@ -72,7 +72,10 @@ class Paid:
 
 
 def simulate(table: Table, case: Case, index: int, rounds: int = ROUNDS) -> Simulated:
-    """Train one task in every coalition. The 16 indices are 3 to 6 members, 0 or 16 hidden units, and 1 or 3 epochs."""
+    """Train one task in every coalition of members, and return it with the members' exact Shapley values.
+
+    `index`, from 0 to 15, chooses 3 to 6 members, 0 or 16 hidden units, and 1 or 3 epochs.
+    """
     count, hidden, epochs = 3 + index % 4, 16 * (index // 4 % 2), (1, 3)[(index + index // 4 + index // 8) % 2]
     random = np.random.default_rng([SEED, index, zlib.crc32(f"{table.name} {case.name}".encode())])
     data, division = load(table)[0], divide(table, case.division, count, random)
@@ -92,7 +95,10 @@ def simulate(table: Table, case: Case, index: int, rounds: int = ROUNDS) -> Simu
 
 
 def scores_of(simulated: Simulated) -> np.ndarray:
-    """Return the scores of the product's scorer: `[standing or merit, round, helped or new, scorer, update]`."""
+    """Score every round of a simulated task with fabric-fl's scorer, in millionths.
+
+    The result's axes are `[standing or merit, round, helped or new, scorer, update]`.
+    """
     models, updates = simulated.trained.models, simulated.trained.updates
     known = [updates[0, :0], *updates[:-1]]
     rounds = zip(models[:-1], updates, known, strict=True)
@@ -101,7 +107,7 @@ def scores_of(simulated: Simulated) -> np.ndarray:
 
 
 def settle(rule: str, scores: np.ndarray, holdouts: Sequence[Examples]) -> tuple[np.ndarray, ScoreFindings]:
-    """Return the shares that the contract pays for these scores, and what the product reports about them."""
+    """Return the members' shares of the payments that the contract makes for these scores, and the findings on them."""
     rounds, count = len(scores), len(holdouts)
     task, records = task_of(rule, count, rounds), np.array([len(part.y) for part in holdouts])
     settled, opened = zip(*settlements(task, np.tile(np.arange(count), (rounds, 1)), scores, records), strict=True)
@@ -110,7 +116,7 @@ def settle(rule: str, scores: np.ndarray, holdouts: Sequence[Examples]) -> tuple
 
 
 def pay(table: Table, case: Case, simulated: Simulated) -> Paid:
-    """Return what each rule pays in a task."""
+    """Return the members' shares of the reward budget in a simulated task, under each payment rule."""
     training, holdouts, _ = simulated.division
     by_standing, by_merit = scores_of(simulated)
     merit, findings = settle("merit", by_merit, holdouts)
@@ -122,7 +128,7 @@ def pay(table: Table, case: Case, simulated: Simulated) -> Paid:
 
 
 def measure(place: int) -> list[Paid]:
-    """Run eight tasks of every case on the table with this index in `TABLES`."""
+    """Simulate eight tasks of every scenario on one public table, and return what each payment rule pays in them."""
     table = TABLES[place]
     return [
         pay(table, case, simulate(table, case, index + 8 * ((place + number) % 2)))
@@ -132,41 +138,47 @@ def measure(place: int) -> list[Paid]:
 
 
 def comparison(processes: Executor) -> Iterator[str]:
-    """Yield the tables of README.md."""
+    """Simulate all tasks in parallel, and return the Markdown tables that compare payments with Shapley values."""
     return tables([paid for tasks in processes.map(measure, range(len(TABLES))) for paid in tasks])
 
 
 def tables(tasks: Sequence[Paid]) -> Iterator[str]:
-    """Yield the tables of these tasks, each after a sentence that says how to read it."""
+    """Yield Markdown tables that compare simulated tasks' payments with Shapley values, each after a caption."""
     by_case = {case.name: [paid for paid in tasks if paid.case == case.name] for case in (*COMPARED, *FURTHER)}
     compared = {case.name: by_case[case.name] for case in COMPARED}
     compared["all"] = [paid for paid in tasks if paid.case in compared]
-    honest = {case.name: by_case[case.name] for case in (*COMPARED, *FURTHER) if not _is_faulty(case)}
+    honest = {case.name: by_case[case.name] for case in (*COMPARED, *FURTHER) if not _has_faulty_member(case)}
     faulty = {name: some for name, some in by_case.items() if name not in honest}
     faulty |= {
         f"shuffled: {table.name}": [paid for paid in faulty["shuffled"] if paid.table == table] for table in TABLES
     }
-    yield from _table(
+    yield from _markdown_table_lines(
         f"Percent of the reward budget that must change hands to reach the Shapley shares, in {len(compared['all'])} "
         "tasks, and Spearman's rank correlation with them:",
         ("rule", *compared, "rank"),
-        (_distances(rule, compared) for rule in compared["all"][0].shares if rule != SHAPLEY),
+        (_shapley_distance_row(rule, compared) for rule in compared["all"][0].shares if rule != SHAPLEY),
     )
-    yield from _table(
+    yield from _markdown_table_lines(
         "If all members are honest: what the least paid one gets in nine of ten tasks, and in what share of the tasks "
         "the product reports something about any member:",
         ("case", *_RULES, *_REPORTS),
-        ((name, *_paid(some, np.min, _lowest_tenth), *_reports(some, members=None)) for name, some in honest.items()),
+        (
+            (name, *_payment_summary_cells(some, np.min, _tenth_percentile), *_finding_rate_cells(some, members=None))
+            for name, some in honest.items()
+        ),
     )
-    yield from _table(
+    yield from _markdown_table_lines(
         "If one member is careless or cheats: its mean payment, and in what share of the tasks the product reports it:",
         ("case", *_RULES, *_REPORTS),
-        ((name, *_paid(some, _first, fmean), *_reports(some, members=1)) for name, some in faulty.items()),
+        (
+            (name, *_payment_summary_cells(some, _first_members_share, fmean), *_finding_rate_cells(some, members=1))
+            for name, some in faulty.items()
+        ),
     )
 
 
 def misplaced(shares: np.ndarray, target: np.ndarray) -> float:
-    """Return the percentage of a budget that must change hands to turn some shares into others."""
+    """Return the percentage of the reward budget that must be moved to turn the payment `shares` into `target`."""
     return float(50 * abs(shares - target).sum())
 
 
@@ -174,17 +186,19 @@ _RULES = (MERIT, STANDING, SHAPLEY)
 _REPORTS = ("zero", "copies", "harmful", "members not told apart")
 
 
-def _is_faulty(case: Case) -> bool:
+def _has_faulty_member(case: Case) -> bool:
+    """Return whether a scenario's first member forges its updates or has shuffled labels."""
     return case.send is not None or case.division == "shuffled"
 
 
-def _table(caption: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
+def _markdown_table_lines(caption: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
     yield from (caption, "", f"| {' | '.join(headings)} |", f"|---|{'--:|' * (len(headings) - 1)}")
     yield from (f"| {' | '.join(row)} |" for row in rows)
     yield ""
 
 
-def _distances(rule: str, by_case: Mapping[str, Sequence[Paid]]) -> tuple[str, ...]:
+def _shapley_distance_row(rule: str, by_case: Mapping[str, Sequence[Paid]]) -> tuple[str, ...]:
+    """Return a payment rule's table row: its mean distance from Shapley values per scenario, and rank correlation."""
     means = (fmean(misplaced(paid.shares[rule], paid.shares[SHAPLEY]) for paid in some) for some in by_case.values())
     rank = fmean(_rank_correlation(paid.shares[rule], paid.shares[SHAPLEY]) for paid in by_case["all"])
     return rule, *(f"{mean:.1f}" for mean in means), f"{rank:.2f}"
@@ -196,24 +210,27 @@ def _rank_correlation(first: np.ndarray, second: np.ndarray) -> float:
     return float(np.corrcoef(ranks)[0, 1]) if all(np.ptp(each) for each in ranks) else 0.0
 
 
-def _paid(
+def _payment_summary_cells(
     tasks: Sequence[Paid], member: Callable[[np.ndarray], float], summary: Callable[[list[float]], float]
 ) -> Iterator[str]:
-    """Yield under each rule a summary of one member's payments, of which 1 is an equal share."""
+    """Yield, for each payment rule, a summary of one member's payments over the tasks; 1 is an equal share."""
     for rule in _RULES:
         yield f"{summary([member(paid.shares[rule]) * len(paid.shares[rule]) for paid in tasks]):.2f}"
 
 
-def _first(shares: np.ndarray) -> float:
+def _first_members_share(shares: np.ndarray) -> float:
     return float(shares[0])
 
 
-def _lowest_tenth(values: list[float]) -> float:
+def _tenth_percentile(values: list[float]) -> float:
     return float(np.quantile(values, 0.1))
 
 
-def _reports(tasks: Sequence[Paid], members: int | None) -> Iterator[str]:
-    """Yield how often each finding occurs, for the first so many members or for any."""
+def _finding_rate_cells(tasks: Sequence[Paid], members: int | None) -> Iterator[str]:
+    """Yield the percentage of tasks in which scoring reports zero, copied, harmful or indistinct updates.
+
+    For the first three findings, only the first `members` members count, or all if that is None.
+    """
     names = task_of("merit", 6, 1).trainers[:members]
     idle = [[rounds for name, rounds in paid.findings.idle.items() if name in names] for paid in tasks]
     for kind in ("zero", "copies", "harmful"):

@@ -1,4 +1,4 @@
-"""A consortium in one process: real training, aggregation and scoring, and the real contract on a ledger in memory."""
+"""Simulate a consortium in one process, with real training, aggregation, scoring and contract, all in memory."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def specification(names: list[str], rounds: int, model: Mapping[str, Any], scori
 def simulate(
     problem: Problem, members: Sequence[Member], *, rounds: int, seed: int, rule: Mapping[str, str | int] | None = None
 ) -> Outcome:
-    """Run a task in which all train, check and score, and return what it paid."""
+    """Run a task in which all members train, validate and score; return their payments and the final model."""
     shm = Path("/dev/shm")  # thousands of small files need no disk
     with tempfile.TemporaryDirectory(dir=shm if shm.is_dir() else None, prefix="fabric-fl-pay-") as folder:
         return _Consortium(problem, members, rounds, seed, rule or {"rule": "none"}, Path(folder)).run()
@@ -131,18 +131,20 @@ class _Consortium:
         chain = MemoryLedger(names)
         self._ledgers = {name: chain.client(name) for name in names}
         self._initial = write(problem.model.initial, folder / "initial")
-        self._task = self._create(problem, names, rounds, rule)
+        self._task = self._create_task(problem, names, rounds, rule)
         self._training = TrainingTask.from_spec(self._task)
         self._trainers = {
-            name: _trainer(member, np.random.default_rng([seed, index]))
+            name: _trainer_for_member(member, np.random.default_rng([seed, index]))
             for index, (name, member) in enumerate(self._members.items())
         }
 
     @property
     def _sponsor(self) -> FLLedger:
+        """The ledger client of the first organisation, which creates and funds the task."""
         return next(iter(self._ledgers.values()))
 
-    def _create(self, problem: Problem, names: list[str], rounds: int, rule: Mapping[str, str | int]) -> Task:
+    def _create_task(self, problem: Problem, names: list[str], rounds: int, rule: Mapping[str, str | int]) -> Task:
+        """Register the organisations, issue the reward budget, and create the task on the in-memory ledger."""
         self._sponsor.init_consortium()
         for name, ledger in self._ledgers.items():
             ledger.register(name)
@@ -151,13 +153,14 @@ class _Consortium:
         return self._sponsor.create_task(fields, [entry.id for entry in self._sponsor.entries(names[0])])
 
     def run(self) -> Outcome:
+        """Train, aggregate, score and settle every round of the task; return the payments and the final model."""
         model, state = self._initial, None
         last: dict[str, UpdateInput] = {}
         openings: dict[str, dict[str, Any]] = {}
         for number in range(1, self._task.rounds + 1):
             base = self._sponsor.round(TASK, number).base
             made = self._updates(number, model)
-            updates = self._publish(number, base, made)
+            updates = self._publish_updates(number, base, made)
             folder = self._folder / f"round-{number}"
             inputs = RoundInputs(
                 task=TASK,
@@ -182,11 +185,11 @@ class _Consortium:
             self._ledgers[name].open_scores(TASK, opening.pop("round"), **opening)
         self._sponsor.settle(TASK, self._task.rounds)
         paid = self._sponsor.scores(TASK).participants
-        return Outcome(tuple(len(paid) * paid[name].paid / BUDGET for name in self._members), _read(model))
+        return Outcome(tuple(len(paid) * paid[name].paid / BUDGET for name in self._members), _read_model_file(model))
 
     def _updates(self, number: int, file: BlobFile) -> dict[str, Tensors]:
         """Return each member's update. Honest members train first, so that attackers can see their updates."""
-        model, sent = _read(file), {}
+        model, sent = _read_model_file(file), {}
         for honest in (True, False):
             for name, member in self._members.items():
                 if (member.send is None) is not honest:
@@ -199,7 +202,8 @@ class _Consortium:
                 sent[name] = member.send(View(model, dict(sent), train)) if member.send else train()
         return {name: sent[name] for name in self._members}
 
-    def _publish(self, number: int, base: str, made: Mapping[str, Tensors]) -> tuple[UpdateInput, ...]:
+    def _publish_updates(self, number: int, base: str, made: Mapping[str, Tensors]) -> tuple[UpdateInput, ...]:
+        """Write each member's update to a file, commit to and reveal it on the ledger, and return the update files."""
         folder = self._folder / f"round-{number}"
         folder.mkdir()
         updates = []
@@ -224,11 +228,11 @@ class _Consortium:
         last: Sequence[UpdateInput],
         openings: Mapping[str, dict[str, Any]],
     ) -> dict[str, dict[str, Any]]:
-        """Let all members score and attest; return the scores' openings, which the next attestation carries."""
+        """Let every member score the round and attest its result; return the scores to reveal in the next round."""
         earlier = [(update,) for update in last]
         opened = {}
         for name, ledger in self._ledgers.items():
-            scored = self._score(name, inputs, result, earlier)
+            scored = self._score_updates(name, inputs, result, earlier)
             opened[name] = {"round": number, "nonce": NONCE, **scored.to_record()}
             attestation = {
                 "attempt": 1,
@@ -246,9 +250,10 @@ class _Consortium:
             ledger.attest(TASK, number, attestation)
         return opened
 
-    def _score(
+    def _score_updates(
         self, name: str, inputs: RoundInputs, result: AggregationResult, earlier: Sequence[tuple[UpdateInput]]
     ) -> Scores:
+        """Score a round's updates by the merit rule, on the held-out data of the organisation `name`."""
         trainer, training = self._trainers[name], self._training
         return score_gains(
             inputs,
@@ -260,10 +265,11 @@ class _Consortium:
         )
 
 
-def _trainer(member: Member, random: np.random.Generator) -> NumpyTrainer:
+def _trainer_for_member(member: Member, random: np.random.Generator) -> NumpyTrainer:
+    """Build a member's trainer: hold out a fifth of its examples, and apply its data corruption to the rest."""
     order, count = random.permutation(len(member.data.y)), len(member.data.y) // 5
     return NumpyTrainer(member.spoil(member.data.take(order[count:])), holdout=member.data.take(order[:count]))
 
 
-def _read(file: BlobFile) -> ModelBlob:
+def _read_model_file(file: BlobFile) -> ModelBlob:
     return read_model(file.path, file.digest, file.size)

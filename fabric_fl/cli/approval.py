@@ -82,7 +82,7 @@ def ask(
     signed = command_line("approval", "paper", task, "--by", "NAME")
     lines = [*_request_lines(request), "", "Nothing was sent. Approvers see the request in the web interface."]
     lines.append(f"After an approver has signed it on paper: {signed}")
-    out.text("\n".join(lines), _request_json(request))
+    out.text("\n".join(lines), _approval_request_json(request))
 
 
 @approval.command()
@@ -107,7 +107,9 @@ def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
         raise click.UsageError("--newer needs a request about a table in one file. Run `approval ask` again with one.")
     decision = approvals.approve(task, request.digest, by, ON_PAPER, newer=newer, declare=declare)
     declared = f" The table is declared for {request.declares.purpose}." if request.declares else ""
-    out.text(f"{_decision_line(decision)}{declared} `participant run` can take part now.", _decision_json(decision))
+    out.text(
+        f"{_decision_line(decision)}{declared} `participant run` can take part now.", _approval_decision_json(decision)
+    )
 
 
 @approval.command()
@@ -125,7 +127,7 @@ def decline(task: str, by: str, why: str, profile: Path, out: Output) -> None:
     decision = approvals.decline(task, request.digest, by, ON_PAPER, why)
     with open_session(profile) as session:
         notice = decline_on_ledger(session.ledger, task)
-    out.text(f"{_decision_line(decision)} {notice}", _decision_json(decision))
+    out.text(f"{_decision_line(decision)} {notice}", _approval_decision_json(decision))
 
 
 @approval.command()
@@ -140,8 +142,10 @@ def withdraw(task: str, by: str, why: str, profile: Path, out: Output) -> None:
     from fabric_fl.workspace.approvals import ON_PAPER, Approvals
     from fabric_fl.workspace.folder import Workspace
 
-    decision = Approvals(Workspace(_folder(profile))).withdraw(task, by, ON_PAPER, why)
-    out.text(f"{_decision_line(decision)} {TAKEN_BACK} A running job stops automatically.", _decision_json(decision))
+    decision = Approvals(Workspace(_organisation_folder(profile))).withdraw(task, by, ON_PAPER, why)
+    out.text(
+        f"{_decision_line(decision)} {TAKEN_BACK} A running job stops automatically.", _approval_decision_json(decision)
+    )
 
 
 approval.add_alias("refuse", "decline")
@@ -156,26 +160,31 @@ def show(task: str, profile: Path, out: Output) -> None:
     """Show the request for TASK, and all decisions on it."""
     approvals, request = _load_request(profile, task)
     decisions = approvals.decisions(task)
-    value = {"asked": _request_json(request), "decisions": [_decision_json(decision) for decision in decisions]}
+    value = {
+        "asked": _approval_request_json(request),
+        "decisions": [_approval_decision_json(decision) for decision in decisions],
+    }
     lines = [_decision_line(decision) for decision in decisions] or ["Nobody has decided yet."]
     out.text("\n".join((*_request_lines(request), "", *lines)), value)
 
 
-def _folder(profile: Path) -> Path:
+def _organisation_folder(profile: Path) -> Path:
     from hlf.profile import ConnectionProfile
 
     return ConnectionProfile.load(profile).folder
 
 
 def _load_request(profile: Path, task: str) -> tuple[Approvals, ApprovalRequest]:
+    """Return the organisation's store of approvals, and its request for approval to share data in `task`."""
     from fabric_fl.workspace.approvals import Approvals
     from fabric_fl.workspace.folder import Workspace
 
-    approvals = Approvals(Workspace(_folder(profile)))
+    approvals = Approvals(Workspace(_organisation_folder(profile)))
     return approvals, approvals.require_request(task)
 
 
 def _request_lines(request: ApprovalRequest) -> list[str]:
+    """Format a request for approval to share data as lines of text, in sections such as "Is sent"."""
     page = request.statement
     parts = {
         "The plan": page.plan,
@@ -191,11 +200,12 @@ def _request_lines(request: ApprovalRequest) -> list[str]:
 
 
 def _decision_line(decision: Decision) -> str:
+    """Format one approver's decision on a request as a line: when, who, what, how and why."""
     why = f": {decision.why}" if decision.why else ""
     return f"{decision.at} UTC, {decision.who}: {decision.what}, {decision.how}{why}."
 
 
-def _request_json(request: ApprovalRequest) -> dict[str, object]:
+def _approval_request_json(request: ApprovalRequest) -> dict[str, object]:
     from dataclasses import asdict
 
     return {"task": request.task, "digest": request.digest, "by": request.by, "at": request.at} | asdict(
@@ -203,6 +213,6 @@ def _request_json(request: ApprovalRequest) -> dict[str, object]:
     )
 
 
-def _decision_json(decision: Decision) -> dict[str, object]:
+def _approval_decision_json(decision: Decision) -> dict[str, object]:
     names = ("what", "who", "how", "at", "why", "newer")
     return {"digest": decision.asked.digest} | {name: getattr(decision, name) for name in names}

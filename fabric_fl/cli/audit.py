@@ -27,7 +27,7 @@ _INTERRUPTED = 130
 
 @contextmanager
 def _reserving_status_1() -> Iterator[None]:
-    """Exit with a code other than 1 if a check cannot be made. Code 1 means a failed check, and scripts act on it."""
+    """Turn errors in an audit command into exit codes other than 1, which scripts take to mean a failed check."""
     try:
         with handle_errors(_FAILED):
             yield
@@ -44,19 +44,21 @@ class _TaskOrCommand(Group):
     """A group in which `audit TASK` means `audit task TASK`. A task named like a subcommand needs the long form."""
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
+        """Find the subcommand to run. A first argument that names none is taken as the task for `audit task`."""
         if args and args[0] not in self.commands and not args[0].startswith("-"):
             args = ["task", *args]
         return super().resolve_command(ctx, args)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the arguments, after moving the subcommand (by default `task`) in front of any leading options."""
         # Earlier releases had no subcommands, so `audit --profile X TASK` must keep working.
         if args and args[0].startswith("-") and args[0] not in ctx.help_option_names:
-            at = self._first_word(args)
+            at = self._first_positional_index(args)
             command = args[at : at + 1] if args[at : at + 1] and args[at] in self.commands else []
             args = [*command, *args[:at], *args[at + 1 :]] if command else ["task", *args]
         return super().parse_args(ctx, args)
 
-    def _first_word(self, args: Sequence[str]) -> int:
+    def _first_positional_index(self, args: Sequence[str]) -> int:
         """Return the index of the first argument after the leading options."""
         options = (each for each in self.commands["task"].params if isinstance(each, click.Option))
         with_value = {name for option in options if not option.is_flag for name in option.opts}

@@ -29,7 +29,8 @@ def channel() -> None:
     """
 
 
-def _with_file(command: F) -> F:
+def _with_proposal_options(command: F) -> F:
+    """Add the output FILE argument, `--home` or `--profile`, and the output format options to a command."""
     file = output_argument("file", click.Path(path_type=Path, dir_okay=False))
     return file(home_or_profile(with_output(command)))
 
@@ -37,48 +38,54 @@ def _with_file(command: F) -> F:
 @channel.command()
 @click.argument("organisation")
 @click.argument("enrollment_id")
-@_with_file
+@_with_proposal_options
 def revoke(organisation: str, enrollment_id: str, file: Path, home: Path, out: Output) -> None:
     """Revoke an identity at its CA, and propose the CA's revocation list."""
-    _write(_change(home).revoke(organisation, enrollment_id), file, out, f"an administrator of {organisation}")
+    _write_proposal(
+        _channel_change(home).revoke(organisation, enrollment_id), file, out, f"an administrator of {organisation}"
+    )
 
 
 @channel.command(hidden=True)
 @click.argument("organisation")
-@_with_file
+@_with_proposal_options
 def admit(organisation: str, file: Path, home: Path, out: Output) -> None:
     """Propose ORGANISATION of consortium.yaml as a new member."""
-    _write(_change(home).admit(organisation), file, out, "administrators of a majority of the members")
+    _write_proposal(_channel_change(home).admit(organisation), file, out, "administrators of a majority of the members")
 
 
 @channel.command(hidden=True)
 @click.argument("organisation")
-@_with_file
+@_with_proposal_options
 def dismiss(organisation: str, file: Path, home: Path, out: Output) -> None:
     """Propose to remove ORGANISATION from the channel."""
-    _write(_change(home).dismiss(organisation), file, out, "administrators of a majority of the members")
+    _write_proposal(
+        _channel_change(home).dismiss(organisation), file, out, "administrators of a majority of the members"
+    )
 
 
 @channel.command("renew-orderer")
 @click.argument("orderer")
-@_with_file
+@_with_proposal_options
 def renew_orderer(orderer: str, file: Path, home: Path, out: Output) -> None:
     """Propose the new TLS certificate of ORDERER."""
-    _write(
-        _change(home).renew_orderer(orderer),
+    _write_proposal(
+        _channel_change(home).renew_orderer(orderer),
         file,
         out,
         "administrators of a majority of the organisations that run orderers",
     )
 
 
-def _change(home: Path) -> ChannelChange:
+def _channel_change(home: Path) -> ChannelChange:
+    """Return the `ChannelChange` that builds configuration proposals for the network in `home`."""
     from fabric_fl.network.fabric.channelchange import ChannelChange
 
     return ChannelChange(home)
 
 
-def _write(proposal: bytes, file: Path, out: Output, signers: str) -> None:
+def _write_proposal(proposal: bytes, file: Path, out: Output, signers: str) -> None:
+    """Write a channel change proposal to `file`, and print the `peer` commands that sign and submit it."""
     file.write_bytes(proposal)
     quoted = shlex.quote(str(file))
     commands = [

@@ -37,13 +37,13 @@ def agree(who: str, words: str | None, inside: bool, no_wait: bool, profile: Pat
     members have agreed, and adds the newcomer to your part of the network.
     """
     with open_session(profile) as session:
-        members = _members(profile, session.ledger)
+        members = _membership_manager(profile, session.ledger)
         path = Path(who)
         question = members.receive_request(path.read_bytes()) if path.is_file() else members.question(who)
         if not members.has_agreed(question):
             _confirm_words(question, words)
         motion = members.agree(question, inside=inside)
-        _follow(members, motion, question.name, no_wait=no_wait, out=out)
+        _follow_motion(members, motion, question.name, no_wait=no_wait, out=out)
 
 
 @click.command()
@@ -53,7 +53,7 @@ def agree(who: str, words: str | None, inside: bool, no_wait: bool, profile: Pat
 def decline(who: str, profile: Path, out: Output) -> None:
     """Vote against admitting or dismissing WHO. You are not asked again."""
     with open_session(profile) as session:
-        members = _members(profile, session.ledger)
+        members = _membership_manager(profile, session.ledger)
         question = members.question(who)
         motion = members.refuse(question)
     out.text(
@@ -70,8 +70,8 @@ def decline(who: str, profile: Path, out: Output) -> None:
 def dismiss(who: str, no_wait: bool, profile: Path, out: Output) -> None:
     """Vote to dismiss WHO, a member's name or MSP ID. Its records stay, and can be verified as before."""
     with open_session(profile) as session:
-        members = _members(profile, session.ledger)
-        _follow(members, members.dismiss(session.msp_id_of(who)), who, no_wait=no_wait, out=out)
+        members = _membership_manager(profile, session.ledger)
+        _follow_motion(members, members.dismiss(session.msp_id_of(who)), who, no_wait=no_wait, out=out)
 
 
 @click.command(hidden=True)
@@ -85,7 +85,7 @@ def leave(yes: bool, profile: Path, out: Output) -> None:
 
     settings = ConnectionProfile.load(profile).participant
     with open_session(profile) as session:
-        members = _members(profile, session.ledger)
+        members = _membership_manager(profile, session.ledger)
         members.check_leaving()
         if not yes:
             click.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
@@ -108,12 +108,15 @@ def follow(no_wait: bool, profile: Path, out: Output) -> None:
     `agree` and `dismiss` do this for the member concerned, and `coordinator serve --sign` for all members.
     """
     with open_session(profile) as session:
-        following = _members(profile, session.ledger).keep_following(lambda line: click.echo(line, err=True), _PAUSE_S)
+        following = _membership_manager(profile, session.ledger).keep_following(
+            lambda line: click.echo(line, err=True), _PAUSE_S
+        )
         waits = next(each for each in following if no_wait or not each)
     out.text("" if waits else "Your part of the network is up to date.", {"waits": waits})
 
 
-def _members(profile: Path, ledger: object) -> Members:
+def _membership_manager(profile: Path, ledger: object) -> Members:
+    """Return the `Members` object that admits and dismisses organisations, with its progress printed to stderr."""
     from fabric_fl.network.membership.members import Members
 
     return Members(profile, ledger, notify=lambda line: click.echo(line, err=True))  # type: ignore[arg-type]
@@ -149,7 +152,7 @@ def _confirm_words(question: MembershipProposal, heard: str | None) -> None:
         )
 
 
-def _follow(members: Members, motion: Motion, name: str, *, no_wait: bool, out: Output) -> None:
+def _follow_motion(members: Members, motion: Motion, name: str, *, no_wait: bool, out: Output) -> None:
     """Advance a membership motion until it is complete, and print what it is waiting for."""
     from fabric_fl.network.membership.members import outcome_sentence
 

@@ -92,7 +92,7 @@ def serve(
     On this machine, you can read without logging in. Others log in with `fabric-fl login`, behind a proxy
     (--public-host) or at another address, which needs a TLS certificate.
     """
-    _require_extra()
+    _require_web_packages()
     from fabric_fl.cli.support.icon import remember_address
     from fabric_fl.cli.support.web_backend import ConnectedOrganisation
     from fabric_fl.ledger.mirror import Mirror
@@ -121,7 +121,7 @@ def serve(
         people = Authenticator(
             settings.msp_id, folder / "session.key", service.msps, UserStore(Workspace(loaded.folder))
         )
-        members = _members(profile, session, home or loaded.folder.parent)
+        members = _membership_manager(profile, session, home or loaded.folder.parent)
         organisation = ConnectedOrganisation(
             session,
             settings.chaincode,
@@ -131,7 +131,7 @@ def serve(
             members=members,
         )
         if sign and members is not None:
-            threading.Thread(target=_follow, args=(members,), name="members", daemon=True).start()
+            threading.Thread(target=_follow_membership_changes, args=(members,), name="members", daemon=True).start()
         workspace = Workspace(loaded.folder)
         participating = JobServices(workspace, settings)
         participating.tables.delete_broken()
@@ -233,13 +233,13 @@ def login(url: str | None, ca: Path | None, opens: bool, icon: bool, profile: Pa
     out.text(text, {"link": session.link, "token": session.token, "until": session.until})
 
 
-def _require_extra() -> None:
+def _require_web_packages() -> None:
     if any(find_spec(name) is None for name in _EXTRA):
         message = "the web interface needs packages that are not installed"
         raise FabricFLError(message, code="FL-COORDINATOR-EXTRA", remedy=f"Install it: {install_command('web')}")
 
 
-def _members(profile: Path, session: Session, home: Path) -> Members | None:
+def _membership_manager(profile: Path, session: Session, home: Path) -> Members | None:
     """Return the membership manager of the network in `home`, or None if no network was started there."""
     if not (home / "network.json").exists():
         return None
@@ -248,7 +248,7 @@ def _members(profile: Path, session: Session, home: Path) -> Members | None:
     return Members(profile, session.ledger, home, notify=logger.info)
 
 
-def _follow(members: Members) -> None:
+def _follow_membership_changes(members: Members) -> None:
     """Keep applying the consortium's admissions and dismissals to this organisation's part of the network."""
     for _ in members.keep_following(logger.info, _FOLLOW_S, continue_on_error=True):
         pass

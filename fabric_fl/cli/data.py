@@ -63,8 +63,8 @@ def with_reading(command: F) -> F:
         remember_arguments(click.get_current_context())
         marks = {"point": ".", "comma": ","}
         reading = ReadingOptions(
-            _pairs(column, "--column"),
-            _pairs(unit, "--unit"),
+            _parse_name_value_pairs(column, "--column"),
+            _parse_name_value_pairs(unit, "--unit"),
             absent,
             missing,
             decimal and marks.get(decimal, decimal),
@@ -111,7 +111,7 @@ def with_reading(command: F) -> F:
 
 
 def with_corrections(command: F) -> F:
-    """Add `--corrections` to a command, and store its value in the command's `reading` argument."""
+    """Add the option `--corrections` to a command, and store its value in the `ReadingOptions` that it receives."""
     from dataclasses import replace
     from functools import wraps
 
@@ -140,8 +140,8 @@ def with_answers(command: F) -> F:
 
 
 def answers_of(given: tuple[str, ...]) -> dict[str, str]:
-    """Return the answers that --answer gives, by question."""
-    return _pairs(given, "--answer")
+    """Parse the values of `--answer QUESTION=ANSWER` into a dict from question to answer."""
+    return _parse_name_value_pairs(given, "--answer")
 
 
 def with_yes_and_no(command: F) -> F:
@@ -154,6 +154,7 @@ def with_yes_and_no(command: F) -> F:
 
 
 def _with_optional_profile(command: F) -> F:
+    """Add an optional `--profile`, the organisation's folder, to a command."""
     return click.option(
         "--profile",
         envvar="FABRIC_FL_PROFILE",
@@ -173,13 +174,15 @@ def _schema_of(schema: Path | None, task: str | None, profile: Path | None) -> S
     return read_schema(schema) if schema is not None else _load_data_spec(task or "", profile).schema
 
 
-def _is_large(file: Path) -> bool:
+def _exceeds_memory_read_limit(file: Path) -> bool:
+    """Return whether a file is larger than the limit for reading a table into memory."""
     from fabric_fl.data.formats.delimited import MAX_BYTES
 
     return file.is_file() and file.stat().st_size > MAX_BYTES
 
 
-def _pairs(given: tuple[str, ...], option: str) -> dict[str, str]:
+def _parse_name_value_pairs(given: tuple[str, ...], option: str) -> dict[str, str]:
+    """Parse the NAME=VALUE arguments of a repeatable option into a dict."""
     from fabric_fl.data.options import merge_mappings, split_pair
 
     pairs: dict[str, str] = {}
@@ -198,7 +201,7 @@ def _levels(given: tuple[str, ...]) -> dict[str, dict[str, str]]:
     levels: dict[str, dict[str, str]] = {}
     for text in given:
         column, rest = split_pair(text, at_first=True)
-        for word, level in _pairs((rest,), "--level").items():
+        for word, level in _parse_name_value_pairs((rest,), "--level").items():
             levels.setdefault(column, {})[word] = level
     return levels
 
@@ -207,7 +210,7 @@ def words_by_column(given: tuple[str, ...], option: str) -> dict[str, list[str]]
     """Parse COLUMN=WORD arguments into a list of words for each column."""
     words: dict[str, list[str]] = {}
     for text in given:
-        for column, word in _pairs((text,), option).items():
+        for column, word in _parse_name_value_pairs((text,), option).items():
             words.setdefault(column, []).append(word)
     return words
 
@@ -261,7 +264,9 @@ def check(
 
     terms = _schema_of(schema, task, profile)
     reading = with_confirmed(reading, file, task, profile)
-    values = click.get_current_context().with_resource(TemporaryDirectory()) if _is_large(file) else None
+    values = (
+        click.get_current_context().with_resource(TemporaryDirectory()) if _exceeds_memory_read_limit(file) else None
+    )
     examined = examine(file, terms, reading, None if values is None else Path(values))
     shown = sys.stdout.isatty() and not out.is_json if show_values is None else show_values
     problems = [problem.describe(shown) for problem in examined.problems]
@@ -292,11 +297,13 @@ def check(
 
 
 def _first_missing_column(schema: Schema, problems: Sequence[Problem]) -> str | None:
+    """Return the name of the first schema column that `problems` report as absent from the file, or None."""
     texts = {problem.text for problem in problems}
     return next((column.name for column in schema.file_columns if f"no column for {column.name}" in texts), None)
 
 
 def _first_invalid_yes_no_column(schema: Schema, problems: Sequence[Problem]) -> str | None:
+    """Return the name of the first column in which `problems` report a cell that is neither yes nor no, or None."""
     return next(
         (
             column.name
@@ -361,7 +368,7 @@ def match(
     if table_preview.is_ready:
         choices.remember(table_preview.reading.without(guesses))
     if table_preview.is_ready and not guesses:
-        confirmed.save(file, terms.schema, _without_obvious(table_preview, reading))
+        confirmed.save(file, terms.schema, _without_identity_mappings(table_preview, reading))
     if not out.is_json:
         words = command_line("participant", "run", task, "--data", str(file), *options)
         if table_preview.is_ready and guesses:
@@ -374,8 +381,11 @@ def match(
         )
 
 
-def _without_obvious(seen: TablePreview, given: ReadingOptions) -> ReadingOptions:
-    """Return a match's options without headers that are their column's name, so that earlier approvals still hold."""
+def _without_identity_mappings(seen: TablePreview, given: ReadingOptions) -> ReadingOptions:
+    """Return a preview's reading options without automatic mappings of a header to the column of the same name.
+
+    They have no effect on reading, and leaving them out keeps earlier approvals valid.
+    """
     from dataclasses import replace
 
     from fabric_fl.data.mapping.preview import FITS
@@ -421,7 +431,7 @@ def pack(
 
     terms = _schema_of(schema, task, profile)
     reading = with_confirmed(reading, file, task, profile)
-    if _is_large(file):
+    if _exceeds_memory_read_limit(file):
         minutes = file.stat().st_size / _BYTES_PER_MINUTE
         click.echo(f"Reading {file.name} takes about {minutes:.0f} minutes, once.", err=True)
     table = pack_table(file, terms, folder, reading)
@@ -559,7 +569,7 @@ def show(task: str, profile: Path, out: Output) -> None:
             elif counts:
                 summary += f", mean {float(center):.4g}, deviation {float(scale):.3g}"
             if counts:
-                plot = _bars(counts[1:])
+                plot = _histogram_sparkline(counts[1:])
         elif counts:
             level_counts = zip((*["rare"] * column.joins_rare, *column.answers), counts[1:], strict=True)
             summary = ", ".join(
@@ -582,14 +592,15 @@ def _count_text(count: int, few: int) -> int | str:
     return count if count >= few else f"fewer than {few}"
 
 
-def _bars(cells: Sequence[int]) -> str:
-    """Draw counts as bars in one line, two cells a character."""
+def _histogram_sparkline(cells: Sequence[int]) -> str:
+    """Draw a histogram as one line of block characters, with two bins per character."""
     pairs = [cells[index] + cells[index + 1] for index in range(0, len(cells), 2)]
     highest = max(pairs) or 1
     return "".join(" ▁▂▃▄▅▆▇█"[-(-8 * pair // highest)] for pair in pairs)
 
 
 def _load_data_spec(task: str, profile: Path | None) -> DataSpec:
+    """Fetch a task from the ledger, and return its data specification: the schema and initial counts."""
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.tasks.taskgroup import Question
 
@@ -600,6 +611,7 @@ def _load_data_spec(task: str, profile: Path | None) -> DataSpec:
 
 
 def _data_spec_of(task: Task) -> DataSpec:
+    """Parse a task record's data specification; raise `SchemaError` if the task has no schema."""
     from fabric_fl.data import DataSpec, SchemaError
 
     if task.data is None:

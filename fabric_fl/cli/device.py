@@ -28,7 +28,7 @@ def add(name: str, url: str, file: Path, profile: Path, out: Output) -> None:
     """Register the machine NAME, and write the file with which it takes part."""
     from fabric_fl.devices.enrolment import add_device
 
-    add_device(_folder(profile), name, url, file)
+    add_device(_device_registry_folder(profile), name, url, file)
     out.text(
         f"Copy {file} to {name}, and delete it here. There, start: fl-device {file.name} DATA",
         {"name": name, "url": url, "file": str(file)},
@@ -42,7 +42,7 @@ def list_(profile: Path, out: Output) -> None:
     """List the machines, with their last contact, number of examples and share of the last round."""
     from fabric_fl.devices.registry import Register, ago
 
-    with Register(_folder(profile)) as register:
+    with Register(_device_registry_folder(profile)) as register:
         devices = register.devices()
     now = time.time()
     rows = [
@@ -68,12 +68,12 @@ def remove(name: str, profile: Path, out: Output) -> None:
     """Remove the machine NAME. Its next request is rejected."""
     from fabric_fl.devices.registry import Register
 
-    with Register(_folder(profile)) as register:
+    with Register(_device_registry_folder(profile)) as register:
         register.remove(name)
     out.text(f"{name} does not take part any more.", {"name": name})
 
 
-def _folder(profile: Path) -> Path:
+def _device_registry_folder(profile: Path) -> Path:
     from hlf.profile import ConnectionProfile
 
     return ConnectionProfile.load(profile).participant.devices

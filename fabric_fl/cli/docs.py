@@ -13,13 +13,13 @@ _PACKAGE = Path(__file__).parents[1]
 
 
 def pages() -> dict[str, Path]:
-    """Return the manual's pages by name. A wheel has them in the package, and a checkout beside it."""
+    """Return the Markdown file of each page of the manual, by name, from the installed package or a checkout."""
     folder = _PACKAGE / "docs" if (_PACKAGE / "docs").is_dir() else _PACKAGE.parent / "docs"
     return {file.stem: file for file in sorted(folder.rglob("*.md"))}
 
 
-def _page(_context: click.Context, _argument: click.Parameter, given: str | None) -> Path | None:
-    """Return the page with this name, also if it is written as a link, such as docs/data.md#units."""
+def _find_manual_page(_context: click.Context, _argument: click.Parameter, given: str | None) -> Path | None:
+    """Return the file of the manual's page with this name. A link such as docs/data.md#units is accepted too."""
     if given is None:
         return None
     known, name = pages(), Path(given.partition("#")[0]).stem.lower()
@@ -31,12 +31,12 @@ def _page(_context: click.Context, _argument: click.Parameter, given: str | None
 
 
 @click.command()
-@click.argument("page", required=False, callback=_page)
+@click.argument("page", required=False, callback=_find_manual_page)
 @with_output
 def docs(page: Path | None, out: Output) -> None:
     """Print a PAGE of the manual, or list the pages."""
     if page is None:
-        titles = {name: _title(file) for name, file in pages().items()}
+        titles = {name: _markdown_title(file) for name, file in pages().items()}
         out.table(("PAGE", "TITLE"), titles.items(), titles)
     elif out.is_json:
         out.value({"page": page.stem, "file": str(page), "text": page.read_text("utf-8")})
@@ -44,5 +44,5 @@ def docs(page: Path | None, out: Output) -> None:
         click.echo_via_pager(page.read_text("utf-8").rstrip())
 
 
-def _title(page: Path) -> str:
+def _markdown_title(page: Path) -> str:
     return next((line[2:] for line in page.read_text("utf-8").splitlines() if line.startswith("# ")), "")

@@ -30,18 +30,18 @@ if TYPE_CHECKING:
 def doctor(home: Path, profile: Path | None, out: Output) -> None:
     """Diagnose a network and suggest fixes; exit code 1 if there is a problem."""
     checks = []
-    for check in _checks(home, profile):
+    for check in _run_network_checks(home, profile):
         checks.append(check)
         if not out.is_json:
-            _print(check)
+            _print_check_result(check)
     if out.is_json:
         out.value([{"check": check.name, "findings": [vars(each) for each in check.findings]} for check in checks])
     if any(check.findings for check in checks):
         sys.exit(1)
 
 
-def _checks(home: Path, profile: Path | None) -> Iterator[Check]:
-    """Return the checks of the network that was named: by --home, else by the profile, else the default one."""
+def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
+    """Run the health checks on the network that `--home` names, or else the profile's or the default network."""
     from fabric_fl.network.directory import Home
     from fabric_fl.network.doctor import examine, examine_channel
 
@@ -52,7 +52,7 @@ def _checks(home: Path, profile: Path | None) -> Iterator[Check]:
     return examine(around.root) if around else examine_channel(profile)
 
 
-def _print(check: Check) -> None:
+def _print_check_result(check: Check) -> None:
     if not check.findings:
         click.echo(f"ok       {check.name}")
     for finding in check.findings:

@@ -137,7 +137,7 @@ def _draft_question(
     trial: bool,
     named: str | None,
 ) -> None:
-    """Write a question's schema and task file as the web interface does, and print the detectable difference."""
+    """Draft an analysis's schema and task file from a table, and print the smallest difference it could detect."""
     from fabric_fl.analyses.questions.builder import task_file, understand
     from fabric_fl.analyses.questions.form import QuestionForm
 
@@ -210,6 +210,7 @@ def _own_name(profile: Path) -> str:
 
 
 def _prompt_target(file: Path, options: ReadingOptions) -> str:
+    """Ask on the terminal which column of the file to predict; without a terminal, raise a usage error."""
     from fabric_fl.data.mapping.infer_schema import headers_of
 
     headers = headers_of(file, options)
@@ -259,6 +260,7 @@ def _task_yaml(target: str, trainers: tuple[str, ...], population: Population | 
 
 
 def _draft_summary(schema: SchemaDraft, written: dict[str, Path], task: str, folder: tuple[str, ...]) -> str:
+    """Return the message after `task draft`: the columns used and omitted, what to fill in, and the next command."""
     from fabric_fl.data.schemafile import UNANSWERED
 
     columns = ", ".join(column["name"] for column in schema.columns if column["name"] != schema.target)

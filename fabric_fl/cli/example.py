@@ -44,7 +44,7 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
     if trade == "machines":
         if plain:
             raise click.UsageError("machines are simulated without a network, where nothing is masked")
-        _machines(seeds or 1, home, out)
+        _run_machines_example(seeds or 1, home, out)
         return
     if seeds is not None:
         raise click.UsageError("--seeds is for machines; the other examples have real data")
@@ -56,10 +56,10 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
     if trade == "cross":
         if plain:
             raise click.UsageError("a linked analysis is always encrypted")
-        _linked(home, notify, out)
+        _run_linked_example(home, notify, out)
         return
     if trade == "scans":
-        _scans(home, notify, out, plain=plain)
+        _run_scans_example(home, notify, out, plain=plain)
         return
     from fabric_fl.cli.examples.run import started
     from fabric_fl.examples.datasets import EXAMPLES
@@ -72,7 +72,7 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
         running.training(plain=plain) as processes,
     ):
         if EXAMPLES[trade].model:
-            _study(running, processes, notify, out)
+            _print_study_example(running, processes, notify, out)
             return
         outcomes = running.outcomes(processes)
     value = {
@@ -99,8 +99,8 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
         notify(_MASKED_PAYMENT_NOTE)
 
 
-def _linked(home: Path | None, notify: Callable[[str], None], out: Output) -> None:
-    """Run the linked analysis, and compare its coefficients with those from the joined table."""
+def _run_linked_example(home: Path | None, notify: Callable[[str], None], out: Output) -> None:
+    """Run the linked analysis example, and compare its coefficients with those fitted to the joined table."""
     from fabric_fl.cli.examples.linked import run_linked
     from fabric_fl.cli.results import as_json, report_lines
 
@@ -119,7 +119,7 @@ def _linked(home: Path | None, notify: Callable[[str], None], out: Output) -> No
     )
 
 
-def _scans(home: Path | None, notify: Callable[[str], None], out: Output, *, plain: bool) -> None:
+def _run_scans_example(home: Path | None, notify: Callable[[str], None], out: Output, *, plain: bool) -> None:
     """Run the image example, and print the accuracy of each clinic's own model and of the common model."""
     from fabric_fl.cli.examples.scans import run_scans
 
@@ -139,7 +139,7 @@ def _scans(home: Path | None, notify: Callable[[str], None], out: Output, *, pla
     notify("`fabric-fl docs models` has the commands that follow.")
 
 
-def _machines(seeds: int, home: Path | None, out: Output) -> None:
+def _run_machines_example(seeds: int, home: Path | None, out: Output) -> None:
     """Print a machine's daily earnings under the common policy, each plant's own policy, and fixed schedules."""
     from fabric_fl.examples.machines import trial, write_files
 
@@ -168,7 +168,9 @@ def _machines(seeds: int, home: Path | None, out: Output) -> None:
     )
 
 
-def _study(running: RunningExample, processes: Processes, notify: Callable[[str], None], out: Output) -> None:
+def _print_study_example(
+    running: RunningExample, processes: Processes, notify: Callable[[str], None], out: Output
+) -> None:
     """Print the result of the federated analysis, and compare it with the analysis of the pooled records."""
     from fabric_fl.cli.results import as_json, report_lines
     from fabric_fl.examples.datasets import EXAMPLES

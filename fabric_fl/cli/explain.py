@@ -30,7 +30,7 @@ def explain(code: str | None, out: Output) -> None:
     wanted = "FL-" + (code or "").strip(" :").upper().replace("_", "-").removeprefix("FL-")
     if wanted in known:
         explained = explanation(wanted)
-        out.text(_text(explained), dataclasses.asdict(explained))
+        out.text(_format_explanation(explained), dataclasses.asdict(explained))
     elif listed := [each for each in known if each.startswith(wanted)]:
         out.text("\n".join(listed), listed)
     else:
@@ -39,7 +39,8 @@ def explain(code: str | None, out: Output) -> None:
         raise click.BadParameter(f"this version has no error {wanted}. {advice}", param_hint="CODE")
 
 
-def _text(found: Explanation) -> str:
+def _format_explanation(found: Explanation) -> str:
+    """Format an error code's meaning, cases and remedies as text for the terminal."""
     page = click.HelpFormatter(max_width=120)
     page.write_text(" ".join([f"{found.code}:", *found.meanings]) if found.meanings else found.code)
     if found.cases:

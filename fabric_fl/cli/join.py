@@ -70,7 +70,7 @@ def invite(
     from fabric_fl.network.membership.members import Members
 
     with new_file(target) as file, open_session(profile) as session:
-        model = b"" if task is None else _model(session, task)
+        model = b"" if task is None else _best_model_bytes(session, task)
         invitation = Members(profile, session.ledger).invite(guest, contact, days=days, model=model, page=page)
         file.write_bytes(invitation.to_bytes())
     text = (
@@ -80,7 +80,7 @@ def invite(
     out.text(text, {"file": str(target), "guest": guest, "ends": invitation.ends.isoformat()})
 
 
-def _model(session: Session, task: str) -> bytes:
+def _best_model_bytes(session: Session, task: str) -> bytes:
     """Return a task's best model as the bytes of a model file.
 
     Raises:
@@ -209,6 +209,7 @@ def _existing_request(target: Path, invitation: Invitation) -> Request | None:
 
 
 def _request_instructions(request: Request, invitation: Invitation, target: Path, *, sent: bool) -> str:
+    """Return the message that tells a newcomer where its join request goes, and which words to read to the members."""
     contact = f" ({invitation.contact})" if invitation.contact else ""
     first = f"{invitation.host} has your request{contact}." if sent else f"Send {target} to {invitation.host}{contact}."
     return (

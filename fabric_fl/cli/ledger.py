@@ -42,10 +42,12 @@ def list_(kind: str, where: tuple[str, ...], profile: Path, out: Output) -> None
 
     if kind not in KINDS:
         raise click.BadParameter(f"one of {', '.join(KINDS)}", param_hint="KIND")
-    fields = _fields(where)
+    fields = _parse_field_filters(where)
     with open_session(profile) as session:
         for record in session.ledger.records(KINDS[kind], fields):
-            out.line(f"{record.key}  {_json(record.to_json())}", {"key": record.key, "record": record.to_json()})
+            out.line(
+                f"{record.key}  {_to_json_line(record.to_json())}", {"key": record.key, "record": record.to_json()}
+            )
 
 
 @ledger.command()
@@ -64,7 +66,7 @@ def history(key: str, profile: Path, out: Output) -> None:
             who = creator(session.network, version.transaction)
             value = {"transaction": version.transaction, "timestamp_ms": version.timestamp_ms, "record": version.record}
             value["creator"] = dataclasses.asdict(who)
-            shown = _json(version.record) if version.record else "deleted"
+            shown = _to_json_line(version.record) if version.record else "deleted"
             signed = f"{who.msp_id} ({who.subject})"
             out.line(f"{version.transaction[:16]}  {_format_time(version.timestamp_ms)}  {signed}  {shown}", value)
 
@@ -79,13 +81,15 @@ def describe(profile: Path, out: Output) -> None:
 
 
 def _format_time(timestamp_ms: int) -> str:
+    """Format a Unix time in milliseconds as ISO 8601 in UTC, or as the plain number if it is out of range."""
     try:
         return datetime.fromtimestamp(timestamp_ms / 1000, UTC).isoformat(timespec="milliseconds")
     except (OverflowError, ValueError, OSError):  # Clients choose their timestamps, which can be out of range.
         return f"{timestamp_ms} ms"
 
 
-def _fields(where: tuple[str, ...]) -> dict[str, str | int]:
+def _parse_field_filters(where: tuple[str, ...]) -> dict[str, str | int]:
+    """Parse FIELD=VALUE arguments into a dict. Values that consist of digits become integers."""
     fields: dict[str, str | int] = {}
     for text in where:
         name, equals, value = text.partition("=")
@@ -95,5 +99,5 @@ def _fields(where: tuple[str, ...]) -> dict[str, str | int]:
     return fields
 
 
-def _json(record: Mapping[str, Any]) -> str:
+def _to_json_line(record: Mapping[str, Any]) -> str:
     return json.dumps(record, sort_keys=True, ensure_ascii=False)

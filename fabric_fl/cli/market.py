@@ -128,7 +128,7 @@ def list_(seller: str | None, buyer: str | None, status: str | None, profile: Pa
         seller, buyer = (name and session.msp_id_of(name) for name in (seller, buyer))
         given = {"seller": seller, "buyer": buyer, "status": status}
         offers = list(session.ledger.records(Offer, {name: value for name, value in given.items() if value}))
-    out.table(_COLUMNS, map(_row, offers), [offer.to_json() for offer in offers])
+    out.table(_COLUMNS, map(_offer_table_row, offers), [offer.to_json() for offer in offers])
 
 
 @market.command()
@@ -152,7 +152,7 @@ def volumes(profile: Path, out: Output) -> None:
     out.table(("WHAT", "CURRENCY OR PROVIDER", "TRADES", "TOKENS", "MONEY"), rows, sums)
 
 
-def _row(offer: Offer) -> tuple[object, ...]:
+def _offer_table_row(offer: Offer) -> tuple[object, ...]:
     from fabric_fl.ledger.money import in_major_units
 
     return (

@@ -202,7 +202,7 @@ def predict(
         names = [f"{schema.target}: {'predicted' if name == schema.target else name}" for name in predictions]
         indices = {number: index for index, number in enumerate(table.rows.tolist())}
         is_workbook = target.suffix.lower() == ".xlsx"
-        written = _rounded if is_workbook else partial(_format_number, mark=mark)
+        written = _round_to_4_significant_digits if is_workbook else partial(_format_number, mark=mark)
         records = (
             [*row, *(written(values[indices[number]]) for values in predictions.values())]
             for number, row in rows
@@ -223,9 +223,10 @@ def predict(
     out.text("\n".join(lines), value | {"notes": list(table.notes)})
 
 
-def _rounded(value: float) -> float:
+def _round_to_4_significant_digits(value: float) -> float:
     return float(f"{value:.4g}")
 
 
 def _format_number(value: float, mark: str) -> str:
+    """Format a number to four significant digits with the decimal mark `mark`; "" for NaN."""
     return "" if value != value else f"{value:.4g}".replace(".", mark)  # noqa: PLR0124 - not a number

@@ -42,6 +42,7 @@ class _Chaincode(click.ParamType[ExternalChaincode]):
     name = "NAME@ORG=ADDRESS"
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> ExternalChaincode:
+        """Parse an option value NAME@ORG=ADDRESS into an `ExternalChaincode`."""
         if isinstance(value, ExternalChaincode):
             return value
         name, at, rest = str(value).partition("@")
@@ -90,7 +91,7 @@ def up(
         raise click.UsageError("Use either --orgs or --consortium.")
     place = Home.at(home)
     last = load_requested(place) if place.record.exists() else None
-    wanted = _consortium(consortium, orgs, last)
+    wanted = _choose_consortium(consortium, orgs, last)
     if last is not None and not (consortium or orgs or engine or chaincodes or memory):
         memory, chaincodes = last.memory, last.chaincodes
     running = networks.up(
@@ -117,7 +118,7 @@ def up(
 
 
 def _fabric_advice(place: Home) -> str:
-    """Return advice on switching to Fabric, for an `up` that used devnet without being asked to."""
+    """Return advice on how to switch to Hyperledger Fabric, for when `network up` has fallen back to devnet."""
     from fabric_fl.network.engine import GET_FABRIC, missing_programs
 
     wipe = f"{place.command('network', 'down', '--wipe')}, which deletes this ledger"
@@ -162,7 +163,7 @@ def install(
         if out.is_json:
             out.value({"folder": None, "archives": []})
         return
-    usual = _consortium(None, None, None).fabric or Versions()
+    usual = _choose_consortium(None, None, None).fabric or Versions()
     versions = Versions(fabric_version or usual.version, ca_version or usual.ca)
     click.echo(f"Installing Hyperledger Fabric {versions.version} and Fabric CA {versions.ca}.", err=True)
     source = installation.OFFICIAL if source is None else source
@@ -221,7 +222,7 @@ def status(home: Path, out: Output) -> None:
     """Show processes, gateways and jobs that have ended too early; exit code 1 if a gateway does not endorse."""
     now = networks.status(home)
     if out.is_json:
-        out.value(_status_record(now))
+        out.value(_network_status_json(now))
     else:
         _print_status(now)
     if any(now.endorses.values()):
@@ -388,7 +389,8 @@ def import_(files: tuple[Path, ...], home: Path, out: Output) -> None:
         out.line("\n".join(lines), vars(received) | {"file": str(file), "fingerprint": fingerprint})
 
 
-def _consortium(path: Path | None, organisations: int | None, last: Plan | None) -> Consortium:
+def _choose_consortium(path: Path | None, organisations: int | None, last: Plan | None) -> Consortium:
+    """Return the consortium to start: from `--orgs`, else its YAML file, else the last start, else the default."""
     if organisations:
         return Consortium.default(organisations)
     if path or _CONSORTIUM.exists():
@@ -396,7 +398,7 @@ def _consortium(path: Path | None, organisations: int | None, last: Plan | None)
     return Consortium.default() if last is None else last.consortium
 
 
-def _status_record(now: networks.NetworkStatus) -> dict[str, object]:
+def _network_status_json(now: networks.NetworkStatus) -> dict[str, object]:
     return {
         "home": str(now.home),
         "engine": now.plan.engine,
@@ -419,6 +421,7 @@ def _status_record(now: networks.NetworkStatus) -> dict[str, object]:
 
 
 def _print_status(now: networks.NetworkStatus) -> None:
+    """Print tables of the network's processes and organisations, and the problems of jobs that ended early."""
     rows = [("PROCESS", "STATE", "PID", "UP", "LOG")]
     rows += [
         (

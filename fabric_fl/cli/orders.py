@@ -96,10 +96,10 @@ def list_(buyer: str | None, provider: str | None, status: str | None, profile: 
         buyer, provider = (name and session.msp_id_of(name) for name in (buyer, provider))
         given = {"buyer": buyer, "provider": provider, "status": status}
         listed = list(session.ledger.records(Order, {name: value for name, value in given.items() if value}))
-    out.table(_COLUMNS, map(_row, listed), [order.to_json() for order in listed])
+    out.table(_COLUMNS, map(_order_table_row, listed), [order.to_json() for order in listed])
 
 
-def _row(order: Order) -> tuple[object, ...]:
+def _order_table_row(order: Order) -> tuple[object, ...]:
     return (
         *(order.buyer, order.request_id, order.provider, order.service, order.quantity),
         *(order.amount, order.status, order.ended_by, order.job),

@@ -196,7 +196,7 @@ def run(
         lines.show((of, number), f"{of}, round {number}: {step}")
 
     with (
-        job_lock(settings.private, task, _say if wait else None),
+        job_lock(settings.private, task, _eprint if wait else None),
         _interruptible(task),
         ExitStack() as resources,
     ):
@@ -220,7 +220,7 @@ def run(
             )
             return resources.enter_context(me), permission
 
-        kind = _kind_of(task, profile, wait=wait)
+        kind = _wait_for_model_kind(task, profile, wait=wait)
         if own is None and devices is None and kind not in CROSSED:
             raise click.UsageError(_SOURCES)
         me, permission = join(kind or COUNTS)
@@ -229,7 +229,7 @@ def run(
             _ask_about_answers(me, task)
             _ask_about_corrections(me, task, settings.private)
         if kind is None:
-            kind = _kind_when_counted(me, task, accept, lines, permission)
+            kind = _count_and_await_task(me, task, accept, lines, permission)
             if kind is None:
                 out.text(_LEFT.format(me.msp_id), {"task": task, "left": True})
                 return
@@ -263,10 +263,11 @@ def run(
 
 @contextmanager
 def _interruptible(task: str) -> Iterator[None]:
+    """On Ctrl-C within the context, print that the same command resumes the task, and exit with status 130."""
     try:
         yield
     except KeyboardInterrupt:
-        _say(f"\nStopped. Nothing is lost: the same command continues {task}.")
+        _eprint(f"\nStopped. Nothing is lost: the same command continues {task}.")
         sys.exit(130)
 
 
@@ -283,24 +284,27 @@ def _print_conclusion(me: Participant, model: CommittedModel, own: SavedDataOpti
         report = part_of(model.task.model.kind, "results")(TrainingTask.from_spec(model.task), model.weights)
         click.echo("\n".join(("", *report_lines(report))))
     elif (best := best_model(me.ledger.scores(task))) is not None:
-        _say(str(best))
+        _eprint(str(best))
     if not model.number or own is None or own.holdout is None or own.is_log or not kind.holds_out:
         return
     if (known := me.comparison(task)) is not None:
         click.echo(known.sentence)
         return
     again = runnable(command_line("compare", task))
-    _say(f"Training the same model on your data only, to compare. Ctrl-C skips this; `{again}` does it later.")
+    _eprint(f"Training the same model on your data only, to compare. Ctrl-C skips this; `{again}` does it later.")
     try:
         click.echo(me.compare(task).sentence)
     except KeyboardInterrupt:
-        _say("Not compared.")
+        _eprint("Not compared.")
     except FabricFLError as error:  # the training itself has ended well
-        _say(f"Not compared: {error.message}")
+        _eprint(f"Not compared: {error.message}")
 
 
 def _benefit_sentence(me: Participant, task: str, lines: LiveLines) -> str:
-    """Compute a task's benefit with the other organisations, and return it as a sentence; "" if it is unknown."""
+    """Estimate with the other organisations whether the common model beats their own, and return it as a sentence.
+
+    Return "" if the estimate fails or is interrupted.
+    """
     try:
         return me.benefit(task)
     except KeyboardInterrupt:
@@ -310,15 +314,15 @@ def _benefit_sentence(me: Participant, task: str, lines: LiveLines) -> str:
     return ""
 
 
-def _kind_of(task: str, profile: Path, *, wait: bool) -> str | None:
-    """Return the kind of the task's model, or None if only the task for its initial counts exists."""
+def _wait_for_model_kind(task: str, profile: Path, *, wait: bool) -> str | None:
+    """Look up a task, waiting for it if `wait`, and return its kind of model; None during its initial counts."""
     from fabric_fl.jobs.retry import LedgerOutage
     from fabric_fl.ledger.client import LONGEST_ID
     from fabric_fl.tasks.taskgroup import Question
 
     is_reported = False
     with open_session(profile) as session:
-        outage = LedgerOutage(session.ledger, _say)
+        outage = LedgerOutage(session.ledger, _eprint)
 
         def find_record() -> Task | None:
             question = Question(session.ledger, task)
@@ -329,7 +333,9 @@ def _kind_of(task: str, profile: Path, *, wait: bool) -> str | None:
                 remedy = f"{_hint(task, session.ledger)}{_NO_TASK}"
                 raise FabricFLError(f"there is no task {task}", code="FL-TASK-UNKNOWN", remedy=remedy)
             if not is_reported:
-                _say(f"{task} does not exist yet. Waiting until it is created. {_hint(task, session.ledger)}".rstrip())
+                _eprint(
+                    f"{task} does not exist yet. Waiting until it is created. {_hint(task, session.ledger)}".rstrip()
+                )
                 is_reported = True
             time.sleep(_POLL_S)
     return _usable_kind(record) if record.id == task else None
@@ -353,13 +359,13 @@ def _take_part(
     if me.msp_id in record.trainers:
         readers = "; ".join(who_reads(record, me.msp_id, MaskedTasks(me.ledger) if record.masking else None))
         lines.say(f"{task}: {readers}. {trust_notice(record)}")
-    decision = permission.require(record, partial(_load, me, record))
+    decision = permission.require(record, partial(_preload_table, me, record))
     approval = None if decision is None else decision.asked.digest
     return me.run(task, accept=accept, without_noise=without_noise, approval=approval)
 
 
-def _load(me: Participant, task: Task) -> None:
-    """Read the organisation's table, which its trainer then keeps. Arrays were read when the trainer was made."""
+def _preload_table(me: Participant, task: Task) -> None:
+    """Read the organisation's table with the task's schema now; its trainer caches the records for later rounds."""
     from fabric_fl.data import DataSpec
 
     if me.table is not None and task.data is not None:
@@ -397,7 +403,10 @@ def _ask_about_corrections(me: Participant, task: str, private: Path) -> None:
 
 
 def _ask_about_spending(me: Participant, task: str) -> None:
-    """On a terminal, ask how much of a privacy budget is spent if only the ledger, perhaps restored, records it."""
+    """On a terminal, ask the user how much of each privacy budget is spent, if there is no local record of it.
+
+    The ledger's figure may be too low after a restore from a backup.
+    """
     from fabric_fl.ledger.budgets import spent_of
 
     record = me.ledger.find_task(task)
@@ -420,10 +429,13 @@ def _hint(task: str, ledger: FLLedger) -> str:
     return f"Did you mean {similar[0]}? " if similar else ""
 
 
-def _kind_when_counted(
+def _count_and_await_task(
     me: Participant, task: str, accept: tuple[str, ...], lines: LiveLines, permission: ApprovalCheck
 ) -> str | None:
-    """Take part in the initial counts, wait for the task, and return its model's kind; None after leaving."""
+    """Take part in the initial counts, wait for the task itself, and return its kind of model.
+
+    Return None if the organisation leaves before the task is created.
+    """
     from fabric_fl.tasks.taskgroup import Question
 
     counting = Question(me.ledger, task).counts
@@ -433,12 +445,13 @@ def _kind_when_counted(
 
 
 def _usable_kind(record: Task) -> str:
-    """Return the kind of a task's model, unless it comes from a package that is not installed here."""
+    """Return the kind of a task's model; raise an error if the package that provides it is not installed."""
     from fabric_fl.learning.registry import require_kind
 
     require_kind(record.model.kind, record.model.architecture)
     return record.model.kind
 
 
-def _say(text: str) -> None:
+def _eprint(text: str) -> None:
+    """Print a line of text to stderr."""
     click.echo(text, err=True)

@@ -219,14 +219,14 @@ def todo(profile: Path, out: Output) -> None:
     with open_session(profile) as session:
         pending = session.ledger.todo()
     rows = [
-        (action.task, action.round, action.function, action.kind, action.when, _listed(action.about))
+        (action.task, action.round, action.function, action.kind, action.when, _format_key_value_pairs(action.about))
         for action in pending
     ]
     records = [{**vars(action), "about": dict(action.about)} for action in pending]
     out.table(("TASK", "ROUND", "FUNCTION", "VOTE", "WHEN", "ABOUT"), rows, records)
 
 
-def _listed(about: Mapping[str, Any]) -> str:
+def _format_key_value_pairs(about: Mapping[str, Any]) -> str:
     texts = {name: ",".join(value) if isinstance(value, list) else value for name, value in about.items()}
     return " ".join(f"{name}={text}" for name, text in texts.items())
 

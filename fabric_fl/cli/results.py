@@ -91,7 +91,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
 
 
 def as_json(report: Report) -> dict[str, Any]:
-    """Return a report as a dict for JSON output."""
+    """Return an analysis's report (title, results, facts and notes) as a dict for JSON output."""
     from fabric_fl.data.participant_flow import Flow
 
     return {
@@ -121,12 +121,15 @@ def table(header: Sequence[str], lines: Sequence[Sequence[str]]) -> Iterator[str
     A note that follows a "-" cell does not widen its column.
     """
     rows = [tuple(header), *lines]
-    widths = [max(len(row[place]) for row in rows if not _is_sentence(row, place)) for place in range(len(header))]
+    widths = [
+        max(len(row[place]) for row in rows if not _is_note_after_dash(row, place)) for place in range(len(header))
+    ]
     words = [place == 0 or any(" to " in row[place] for row in lines) for place in range(len(header))]
     for row in rows:
         cells = zip(row, widths, words, strict=True)
         yield "  ".join(cell.ljust(width) if left else cell.rjust(width) for cell, width, left in cells).rstrip()
 
 
-def _is_sentence(row: Sequence[str], place: int) -> bool:
+def _is_note_after_dash(row: Sequence[str], place: int) -> bool:
+    """Return whether a table cell follows a "-" cell, and so holds a note that must not widen its column."""
     return place > 0 and row[place - 1] == "-"

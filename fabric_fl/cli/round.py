@@ -37,7 +37,7 @@ def list_(task: str, profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         rounds, record = progress(session.ledger, task), session.ledger.task(task)
-    out.table(_COLUMNS, map(_row, rounds), [with_decimals(round_.to_json()) for round_ in rounds])
+    out.table(_COLUMNS, map(_round_table_row, rounds), [with_decimals(round_.to_json()) for round_ in rounds])
     if out.is_json:
         return
     for round_ in rounds:
@@ -75,10 +75,13 @@ def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> No
             if out.is_json:
                 out.line("", with_decimals(progress.to_json()))
             else:
-                lines.show(progress.round, named(_short(progress) if lines.is_live else _sentence(progress), names))
+                lines.show(
+                    progress.round,
+                    named(_short_status_line(progress) if lines.is_live else _full_status_line(progress), names),
+                )
 
 
-def _row(progress: RoundProgress) -> tuple[object, ...]:
+def _round_table_row(progress: RoundProgress) -> tuple[object, ...]:
     quorum = f"{progress.agreeing}/{progress.q}"
     return (
         *(
@@ -89,11 +92,11 @@ def _row(progress: RoundProgress) -> tuple[object, ...]:
             len(progress.submitted),
             len(progress.revealed),
         ),
-        *(quorum, progress.model[:12], _metrics(progress)),
+        *(quorum, progress.model[:12], _format_round_metrics(progress)),
     )
 
 
-def _short(progress: RoundProgress) -> str:
+def _short_status_line(progress: RoundProgress) -> str:
     """Return a round's status in one short line, for a terminal."""
     from fl_chaincode.records import ABORTED, COMMITTED, OPEN, SEALED, WAITING
 
@@ -116,11 +119,12 @@ def _short(progress: RoundProgress) -> str:
     return f"round {progress.round}: {state}, {progress.agreeing} of {progress.q} equal results so far"
 
 
-def _sentence(progress: RoundProgress) -> str:
+def _full_status_line(progress: RoundProgress) -> str:
+    """Return a round's status, details, metrics and refused updates in one line, for output that is not a terminal."""
     parts = [
         f"round {progress.round} for model {progress.j}: {progress.status}",
         *_details(progress),
-        _metrics(progress),
+        _format_round_metrics(progress),
         progress.refused,
     ]
     return joined("; ", filter(None, parts))
@@ -146,14 +150,14 @@ def _details(progress: RoundProgress) -> Iterator[str]:
         yield f"{progress.agreeing} validators agree, quorum {progress.q}"
 
 
-def _metrics(progress: RoundProgress) -> str:
+def _format_round_metrics(progress: RoundProgress) -> str:
     listed = " ".join(f"{name} {metric_text(name, value)}" for name, value in metric_values(progress.metrics).items())
     examples = examples_in(progress.metrics)
     return listed if examples is None else f"{listed} on {examples} examples"
 
 
 def rounding_note(task: Task, names: Iterable[str]) -> str:
-    """Return a note on how a masked task rounds these metrics, or "" if they are exact."""
+    """Return a note on how a task with secure aggregation rounds the named metrics, or "" if they are exact."""
     exact = (*ERROR_METRICS, NUM_EXAMPLES, None if task.stop is None else task.stop.metric)
     shares = sorted(name for name in names if name not in exact)
     if task.masking is None or task.masking.v is None or not shares:
@@ -165,7 +169,7 @@ def rounding_note(task: Task, names: Iterable[str]) -> str:
 
 
 def metric_text(name: str, value: float) -> str:
-    """Format a metric, given as a float and not in millionths. A capped value is shown as a lower bound."""
+    """Format a metric's float value for display. A value at the ledger's cap is shown as a lower bound."""
     from fabric_fl.reporting import history
 
     if name == NUM_EXAMPLES:

@@ -73,7 +73,7 @@ def scores(
             show_values(session, task, shapley, holdout, out)
             return
         if explain is not None:
-            _explain(session.ledger, task, session.msp_id_of(explain), out)
+            _explain_payment(session.ledger, task, session.msp_id_of(explain), out)
             return
         record, board = session.ledger.task(task), session.ledger.scores(task)
         settlements = [scored.settlement for scored in board.rounds if scored.settlement]
@@ -101,6 +101,7 @@ def scores(
 
 
 def _scores_of(round_scores: Sequence[Mapping[str, RoundScore]], msp_id: str) -> list[int]:
+    """Return one organisation's score in each round in which it was scored."""
     return [mark for settled in round_scores if msp_id in settled and (mark := settled[msp_id].mark) is not None]
 
 
@@ -112,7 +113,7 @@ def _scores_json(
     refused: Sequence[Refusal],
     findings: ScoreFindings,
 ) -> dict[str, Any]:
-    """Return the JSON output: the ledger's scores and grades, with payments, refusals and findings."""
+    """Return the JSON output of `fabric-fl scores`: each organisation's scores, contribution, payments and refusals."""
     from fabric_fl.reporting.payments import split_payments
 
     participants = {}
@@ -145,6 +146,7 @@ def _scores_json(
 def _show_totals(
     task: Task, board: ScoreBoard, round_scores: Sequence[Mapping[str, RoundScore]], contributed: Contributions
 ) -> None:
+    """Print a table of each organisation's numbers of updates, contribution, score and payment over the whole task."""
     from fabric_fl.reporting.pay_sentences import POINTS, masked, points
     from fabric_fl.reporting.payments import is_checking_uneven, split_payments
 
@@ -180,7 +182,7 @@ def _show_refusals(refused: Sequence[Refusal]) -> None:
 
 
 def _show_curves(contributed: Contributions) -> None:
-    """Draw each contribution over the rounds, all on the same scale."""
+    """Print a sparkline of each organisation's contribution over the rounds, all on the same scale."""
     curves, numbers = contributed.curves(), list(contributed.rounds)
     if not curves or len(numbers) < 2:
         return
@@ -193,12 +195,14 @@ def _show_curves(contributed: Contributions) -> None:
 
 
 def _bar(contribution: float) -> str:
+    """Return the block character whose height shows a contribution from 0 to 2."""
     return _BARS[min(len(_BARS) - 1, round(4 * contribution))]
 
 
 def _show_rounds(
     task: Task, settlements: Sequence[Settlement], round_scores: Sequence[Mapping[str, RoundScore]]
 ) -> None:
+    """Print a table of each round's loss, and of every trainer's score and payment in it."""
     from fabric_fl.reporting.pay_sentences import loss_text, points
 
     def earned(settlement: Settlement, settled: Mapping[str, RoundScore], msp_id: str) -> str:
@@ -215,7 +219,7 @@ def _show_rounds(
 
 
 def _scorer_metrics(ledger: FLLedger, task: str, settlement: Settlement) -> dict[str, dict[str, int]]:
-    """Return what each scorer measured of the newest settled model, as on the ledger."""
+    """Return the metrics that each scoring validator published on the ledger for a settled round, by MSP ID."""
     return {
         attestation.organisation: dict(opening.metrics)
         for attestation, opening in ledger.attestations(task, settlement.round)
@@ -224,6 +228,7 @@ def _scorer_metrics(ledger: FLLedger, task: str, settlement: Settlement) -> dict
 
 
 def _show_metrics(task: Task, j: int, measured: Mapping[str, Mapping[str, int]]) -> None:
+    """Print a table of the metrics of model number `j` on each validator's held-out records."""
     from fabric_fl.cli.round import metric_text, rounding_note
 
     values = {msp_id: decode_metrics(metrics) for msp_id, metrics in measured.items()}
@@ -239,7 +244,8 @@ def _show_metrics(task: Task, j: int, measured: Mapping[str, Mapping[str, int]])
         click.echo(note)
 
 
-def _explain(ledger: FLLedger, task_id: str, msp_id: str, out: Output) -> None:
+def _explain_payment(ledger: FLLedger, task_id: str, msp_id: str, out: Output) -> None:
+    """Print how one organisation's payment in a task was calculated, round by round."""
     from fabric_fl.reporting.pay import pay_rounds
     from fabric_fl.reporting.pay_sentences import explain
 

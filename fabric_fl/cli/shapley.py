@@ -21,7 +21,7 @@ NEWEST = 0
 
 
 def show_values(session: Session, task_id: str, number: int, holdout: Path, out: Output) -> None:
-    """Print the Shapley values of a round, measured on a file of examples.
+    """Compute and print the Shapley value of each update in a round, evaluated on a file of held-out examples.
 
     Raises:
         FabricFLError: The round is not committed or has too many updates, or blobs or examples cannot be read.
@@ -37,7 +37,7 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
     from fabric_fl.scoring.shapley import require_few_players
 
     ledger = session.ledger
-    task, round_ = ledger.task(task_id), _committed(session, task_id, number)
+    task, round_ = ledger.task(task_id), _require_committed_round(session, task_id, number)
     models = CommittedModels(ledger, session.reader, task, patience=0)
     included = models.record(round_.j).included
     weights = Weights(ledger, task_id)
@@ -79,7 +79,8 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
     click.echo("which updates could have come in. These values do not affect payments.")
 
 
-def _committed(session: Session, task_id: str, number: int) -> Round:
+def _require_committed_round(session: Session, task_id: str, number: int) -> Round:
+    """Return a task's round by number, or its newest committed one; raise an error if it is not committed."""
     from fl_chaincode.records import COMMITTED
 
     if number == NEWEST:

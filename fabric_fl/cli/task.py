@@ -83,7 +83,7 @@ def create(file: Path, wait: bool, plain: bool, accept: tuple[str, ...], profile
     from fabric_fl.tasks.create import checked_draft
     from fabric_fl.tasks.taskgroup import Question
 
-    draft = _read(file, profile, plain)
+    draft = _read_task_draft(file, profile, plain)
     with open_session(profile) as session:
         draft, notes = checked_draft(session.ledger, session.msp_id, draft, accept=accept)
         _print_notes(notes)
@@ -109,15 +109,17 @@ def create(file: Path, wait: bool, plain: bool, accept: tuple[str, ...], profile
         created = create_task(session.ledger, session.store, session.msp_id, ready, lambda note: _print_notes([note]))
         noise = privacy_sentences(session.ledger, created)
         read = who_reads(created, known=MaskedTasks(session.ledger) if created.masking else None)
-    _print_created(created, out, noise, read)
+    _print_created_task(created, out, noise, read)
 
 
 def _print_notes(notes: Iterable[str]) -> None:
+    """Print each note to stderr, with the prefix "note:"."""
     for note in notes:
         click.echo(f"note: {note}", err=True)
 
 
-def _print_created(created: Task, out: Output, noise: str = "", read: Iterable[str] = ()) -> None:
+def _print_created_task(created: Task, out: Output, noise: str = "", read: Iterable[str] = ()) -> None:
+    """Print a new task's trainers, who can read their updates, and the notices on trust and privacy."""
     from fabric_fl.reporting.validators import trust_notice
     from fabric_fl.reporting.visibility import who_reads
 
@@ -167,7 +169,7 @@ def next_(
         )
         noise = privacy_sentences(session.ledger, done.record)
     _print_notes(f"{sentence} {runnable(command)}".rstrip() for sentence, command in done.notices)
-    _print_created(done.record, out, noise)
+    _print_created_task(done.record, out, noise)
 
 
 @task.command()
@@ -190,7 +192,7 @@ def replace(file: Path, plain: bool, accept: tuple[str, ...], profile: Path, out
     def waits(old: str) -> None:
         click.echo(f"{old} ends with its round; its reward budget pays for the new task, which waits for it.", err=True)
 
-    draft = _read(file, profile, plain)
+    draft = _read_task_draft(file, profile, plain)
     with open_session(profile) as session:
         draft = resolve(session.ledger, draft, newest_of(session.ledger, draft.spec["id"]))
         ready = count_for_replacement(session.ledger, session.store, session.reader, draft)
@@ -294,7 +296,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
         **waits,
         **{f"head.{name}": value for name, value in head.items() if name not in ("schema", "task")},
     }
-    rows = [(label(name), value if name in waits else _short(value)) for name, value in shown.items()]
+    rows = [(label(name), value if name in waits else _abbreviate_value(value)) for name, value in shown.items()]
     value = with_decimals({"task": spec, "head": head}) | ({"revoked": revoked} if revoked else {})
     value |= {"stopped_without": list(stop.organisations)} if stop else {}
     if every or out.is_json:
@@ -392,8 +394,11 @@ def elect(task: str, organisations: tuple[str, ...], q: int, profile: Path, out:
     out.text(done.message, done.record.to_json())
 
 
-def _read(file: Path, profile: Path, plain: bool) -> TaskDraft:
-    """Read a task file and print its notes; with `plain`, leave out its masks. Only `model: {from: …}` connects."""
+def _read_task_draft(file: Path, profile: Path, plain: bool) -> TaskDraft:
+    """Read a task file and print its notes; with `plain`, turn off secure aggregation.
+
+    The ledger is contacted only if the file starts from an earlier task's model, with `model: {from: …}`.
+    """
     from fabric_fl.coordinator import read_task_file
     from fabric_fl.tasks.warm_start import fetch_model
 
@@ -462,8 +467,9 @@ def _summary_lines(
     yield f"All fields: {runnable(command_line('task', 'show', task.id, '--all'))}"
 
 
-def _short(value: object) -> object:
+def _abbreviate_value(value: object) -> object:
+    """Shorten a task's field for display: flatten a dict to one line, and cut a text to at most 64 characters."""
     if isinstance(value, dict):
-        return ", ".join(f"{name} {_short(inner)}" for name, inner in value.items())
+        return ", ".join(f"{name} {_abbreviate_value(inner)}" for name, inner in value.items())
     text = str(value)
     return f"{text[:61]}…" if isinstance(value, str) and len(text) > 64 else value

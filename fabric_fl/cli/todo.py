@@ -32,7 +32,7 @@ def todo(profile: Path, out: Output) -> None:
         QUERIED_PROFILE, None
     )  # Do not repeat the first step as a last line.
     value = [asdict(step) | {"who": list(step.who)} for step in steps]
-    out.text("\n".join(_lines(steps, names, me)) or "There is nothing to do.", value)
+    out.text("\n".join(_format_steps(steps, names, me)) or "There is nothing to do.", value)
 
 
 def last_line(profile: Path) -> None:
@@ -45,7 +45,8 @@ def last_line(profile: Path) -> None:
         return
     if steps and steps[0].must:
         click.echo(
-            f"Next{_addressee(steps[0], names, me)}: {_named(steps[0].what, names)}. {steps[0].command}", err=True
+            f"Next{_addressee(steps[0], names, me)}: {_with_names(steps[0].what, names)}. {steps[0].command}",
+            err=True,
         )
 
 
@@ -71,7 +72,7 @@ def _steps(profile: Path) -> tuple[tuple[Step, ...], dict[str, str], str]:
 
 
 def _complete_other_step(step: Step) -> Step:
-    """Add `--profile FOLDER` to another organisation's command, so that it is not run as this one by mistake."""
+    """Add `--profile FOLDER` to another organisation's command, so that this one does not run it by mistake."""
     from dataclasses import replace
 
     return replace(step, command=f"{step.command} --profile FOLDER") if step.command.startswith("fabric-fl ") else step
@@ -94,20 +95,27 @@ def _complete_own_step(step: Step, private: Path, profile: Path) -> Step:
     return replace(step, command=command)
 
 
-def _lines(steps: Sequence[Step], names: dict[str, str], me: str) -> list[str]:
+def _format_steps(steps: Sequence[Step], names: dict[str, str], me: str) -> list[str]:
+    """Format each next step as three lines: what to do and who does it, why, and the command."""
     lines = []
     for step in steps:
         begins = f"Next{_addressee(step, names, me)}" if step.must else "You may"
-        lines += [f"{begins}: {_named(step.what, names)}.", f"  {_named(step.why, names)}", f"  {step.command}"]
+        lines += [
+            f"{begins}: {_with_names(step.what, names)}.",
+            f"  {_with_names(step.why, names)}",
+            f"  {step.command}",
+        ]
     return lines
 
 
 def _addressee(step: Step, names: dict[str, str], me: str) -> str:
+    """Return ", for NAME" if a step is for other organisations, and "" if it is for this one."""
     others = [msp_id for msp_id in step.who if msp_id != me]
-    return "" if me in step.who else f", for {_named(' and '.join(others), names)}"
+    return "" if me in step.who else f", for {_with_names(' and '.join(others), names)}"
 
 
-def _named(text: str, names: dict[str, str]) -> str:
+def _with_names(text: str, names: dict[str, str]) -> str:
+    """Replace the MSP IDs in a text with the organisations' registered names."""
     from fabric_fl.ledger.display_names import named
 
     return named(text, names)

@@ -1,4 +1,4 @@
-"""Run `fabric-fl example cross`: one regression over columns that three organisations have of the same people."""
+"""Run `fabric-fl example cross`: a regression over three organisations' different columns about the same people."""
 
 from __future__ import annotations
 

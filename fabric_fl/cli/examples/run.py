@@ -1,4 +1,4 @@
-"""Run an example: files, network, counting, training by one process for each organisation, comparison."""
+"""Run an example: write its files, start a network, train with a process per organisation, and compare the models."""
 
 from __future__ import annotations
 
@@ -77,6 +77,7 @@ class Outcome:
 
     @property
     def verdict(self) -> str:
+        """Return how the common model's error compares with that of the own model, such as "12% better"."""
         change = 1 - self.common / self.alone
         if abs(change) < _NEGLIGIBLE_CHANGE:
             return "no difference"
@@ -119,7 +120,10 @@ class RunningExample:
         return f"typical error in {self._target.unit}" if self._target.unit else "typical error"
 
     def error(self, data: str, loss: float) -> float:
-        """Convert a loss to the error in `measure`. `data` is the task's data specification, with the scaling."""
+        """Convert a loss to the reported error: the root mean squared error in the target's unit, or the log loss.
+
+        `data` is the task's data specification, which has the target's scaling.
+        """
         if not isinstance(self._target, Number):
             return loss
         return float(loss**0.5 * float(DataSpec.from_text(data).scaling[self._target.name][1]))
@@ -142,10 +146,10 @@ class RunningExample:
             sponsor = sessions[0]
             for session in sessions[: len(sessions) // 2 + 1]:  # a majority issues the budget
                 session.ledger.issue("budget", sponsor.msp_id, BUDGET)
-            draft = self._draft([session.msp_id for session in sessions], kind, plain=plain)
+            draft = self._write_and_read_task_file([session.msp_id for session in sessions], kind, plain=plain)
             count_data(sponsor.ledger, sponsor.store, sponsor.reader, draft)
             self._notify("each organisation counts its records, then all train together")
-            processes = resources.enter_context(self._processes())
+            processes = resources.enter_context(self._participant_processes())
             while (ready := count_data(sponsor.ledger, sponsor.store, sponsor.reader, draft)) is None:
                 require_running(processes)
                 time.sleep(_POLL_S)
@@ -153,17 +157,23 @@ class RunningExample:
             yield processes
 
     def outcomes(self, processes: Processes) -> list[Outcome]:
-        """Wait until all processes have ended, and return each organisation's `Outcome`.
+        """Wait for the training processes, and return each organisation's errors (own and common model) and payment.
 
         Raises:
             ExampleError: A process failed.
         """
         return self.compared(
-            {profile: _result(profile, process)["metrics"]["loss"] for profile, process in processes.items()}
+            {
+                profile: _wait_for_json_output(profile, process)["metrics"]["loss"]
+                for profile, process in processes.items()
+            }
         )
 
     def compared(self, losses: Mapping[Path, float]) -> list[Outcome]:
-        """Train each organisation's own model, and compare it with `losses`, the common model's loss by folder."""
+        """Train each organisation's own model, and return its error beside the common model's, with its payment.
+
+        `losses` has the common model's held-out loss for each organisation's folder.
+        """
         with open_session(next(iter(self._files))) as session:
             task = session.ledger.task(self.task)
             initial = CommittedModels(session.ledger, session.reader, task).read(0)
@@ -187,23 +197,25 @@ class RunningExample:
             ExampleError: A process failed.
         """
         for profile, process in processes.items():
-            _result(profile, process)
+            _wait_for_json_output(profile, process)
         with open_session(next(iter(self._files))) as session:
             task = session.ledger.task(self.task)
             model = CommittedModels(session.ledger, session.reader, task).read(session.ledger.latest_model(self.task).j)
         report: Report = part_of(task.model.kind, "results")(TrainingTask.from_spec(task), model)
         return report
 
-    def _draft(self, members: list[str], kind: str, *, plain: bool) -> TaskDraft:
+    def _write_and_read_task_file(self, members: list[str], kind: str, *, plain: bool) -> TaskDraft:
+        """Write the example's task file and return it as a parsed draft; with `plain`, without masking."""
         file = self._home / "task.yaml"
-        file.write_text(yaml.safe_dump(_specification(self.task, self._example, members, kind), sort_keys=False))
+        file.write_text(yaml.safe_dump(_example_task_fields(self.task, self._example, members, kind), sort_keys=False))
         draft = read_task_file(file)
         if plain:
             del draft.spec["masking"]
         return draft
 
     @contextmanager
-    def _processes(self) -> Iterator[Processes]:
+    def _participant_processes(self) -> Iterator[Processes]:
+        """Run `participant run` for each organisation, as a context manager that yields the subprocesses."""
         commands = {}
         for profile, (_, file) in self._files.items():
             command = [sys.executable, "-c", "from fabric_fl.cli import main; main()", "participant", "run", self.task]
@@ -224,7 +236,7 @@ def running_processes(commands: Mapping[Path, Sequence[str]], **variables: str) 
     processes: Processes = {}
     try:
         for profile, command in commands.items():
-            with _log(profile).open("w") as log:
+            with _process_log_path(profile).open("w") as log:
                 processes[profile] = subprocess.Popen(
                     command,
                     env=os.environ | {"FABRIC_FL_PROFILE": str(profile)} | variables,
@@ -244,7 +256,7 @@ def running_processes(commands: Mapping[Path, Sequence[str]], **variables: str) 
 def started(
     trade: str, home: Path, tell: Notify, engine: str | None = "devnet", model: Mapping[str, Any] | None = None
 ) -> Iterator[RunningExample]:
-    """Write each organisation's file, and run a network for them until the context exits.
+    """Write an example's data files and start its network, as a context manager that yields a `RunningExample`.
 
     Args:
         trade: Name of the example, a key of `EXAMPLES`.
@@ -310,20 +322,22 @@ def require_running(processes: Processes) -> None:
     """
     for profile, process in processes.items():
         if process.poll():
-            _result(profile, process)
+            _wait_for_json_output(profile, process)
 
 
 def _local_model_loss(file: Path, task: TrainingTask, name: str, member: str, initial: ModelBlob) -> float:
+    """Train a model on one organisation's file only, and return its loss on the held-out records."""
     with closing(local_trainer(task.kind, file, HOLDOUT)) as trainer:
         return trainer.evaluate(task, train_local_model(trainer, task, name, member, initial, times=1))["loss"]
 
 
 def training_of(example: Example) -> dict[str, Any]:
-    """Return the field `training` of an example's task."""
+    """Return the `training` settings (optimizer, learning rate, epochs, batch size) for an example's task file."""
     return {"optimizer": "sgd", "learning_rate": example.learning_rate, "epochs": _EPOCHS, "batch_size": _BATCH}
 
 
-def _specification(trade: str, example: Example, members: list[str], kind: str) -> dict[str, Any]:
+def _example_task_fields(trade: str, example: Example, members: list[str], kind: str) -> dict[str, Any]:
+    """Return the content of an example's task file, for an analysis or for masked training of a neural network."""
     if example.model:
         return {"schema": 1, "id": trade, "trainers": members, "data": SCHEMA, "model": dict(example.model)}
     return {
@@ -357,15 +371,16 @@ def wait_for_output(profile: Path, process: subprocess.Popen[str]) -> str:
     """
     output, _ = process.communicate(timeout=_TIMEOUT_S)
     if process.returncode:
-        log_tail = _log(profile).read_text(errors="replace").strip()[-500:]
+        log_tail = _process_log_path(profile).read_text(errors="replace").strip()[-500:]
         raise ExampleError(f"the process of {profile.name} ended with {process.returncode}: {log_tail}")
     return output
 
 
-def _result(profile: Path, process: subprocess.Popen[str]) -> dict[str, Any]:
+def _wait_for_json_output(profile: Path, process: subprocess.Popen[str]) -> dict[str, Any]:
+    """Wait for an organisation's process to end, and parse its output as JSON."""
     result: dict[str, Any] = json.loads(wait_for_output(profile, process))
     return result
 
 
-def _log(profile: Path) -> Path:
+def _process_log_path(profile: Path) -> Path:
     return profile.parent.parent / f"{profile.name}.log"

@@ -65,6 +65,7 @@ def run_scans(home: Path, notify: Notify, *, plain: bool) -> list[dict[str, Any]
 
 
 def _train_common_model(folder: Path, files: dict[str, Path], notify: Notify, *, plain: bool) -> Any:
+    """Create the image task, run each clinic's script in a subprocess, and return the final PyTorch module."""
     profiles = {folder / f"org{number}": file for number, file in enumerate(files.values(), 1)}
     for profile, name in zip(profiles, files, strict=True):
         with open_session(profile) as session:
@@ -79,7 +80,7 @@ def _train_common_model(folder: Path, files: dict[str, Path], notify: Notify, *,
         commands = {profile: [sys.executable, script, str(profile), str(file)] for profile, file in profiles.items()}
         # threads of several processes would wait for each other on the same cores
         with running_processes(commands, OMP_NUM_THREADS="1") as processes:
-            _wait(processes)
+            _wait_for_processes(processes)
         from fabric_fl.learning.torch.model import module_of
 
         models = CommittedModels(session.ledger, session.reader, task)
@@ -88,6 +89,7 @@ def _train_common_model(folder: Path, files: dict[str, Path], notify: Notify, *,
 
 @contextmanager
 def _importing_from(folder: Path) -> Iterator[None]:
+    """Put `folder` first on `sys.path` for the duration of the context."""
     sys.path.insert(0, str(folder))
     try:
         yield
@@ -95,12 +97,13 @@ def _importing_from(folder: Path) -> Iterator[None]:
         sys.path.remove(str(folder))
 
 
-def _wait(processes: Processes) -> None:
+def _wait_for_processes(processes: Processes) -> None:
     for profile, process in processes.items():
         wait_for_output(profile, process)
 
 
 def _train_local_model(file: Path) -> Any:
+    """Train a PyTorch network on one clinic's scans only, as a baseline for the common model."""
     import torch
 
     from fabric_fl.examples.take_part import dataset, train

@@ -12,7 +12,9 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def with_accept(checks: dict[str, str]) -> Callable[[F], F]:
-    """Give a command both options, and pass it the names of the waived checks as `accept`.
+    """Return a decorator that adds `--accept` and `--accept-only`, with which a user waives a command's checks.
+
+    The command gets the names of the waived checks as `accept`.
 
     Args:
         checks: What is accepted with each of the command's checks, by its name.

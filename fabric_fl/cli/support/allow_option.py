@@ -14,7 +14,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def with_allow(command: F) -> F:
-    """Add `--allow` to a command. The permission lasts while the command runs."""
+    """Add `--allow NAME` to a command, which permits importing that model-building function while it runs."""
 
     @wraps(command)
     def permitted(allow: tuple[str, ...], **others: Any) -> Any:

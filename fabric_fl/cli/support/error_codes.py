@@ -61,20 +61,21 @@ class Explanation:
 
 def codes() -> list[str]:
     """Return all error codes, in alphabetical order."""
-    return sorted({match[1] for text in _sources() for match in re.finditer(f'"({_CODE.pattern})"', text)})
+    return sorted({match[1] for text in _read_package_sources() for match in re.finditer(f'"({_CODE.pattern})"', text)})
 
 
 def explanations() -> dict[str, Explanation]:
     """Return the explanation of every error code, in alphabetical order."""
-    return _Reader(_sources()).explain(codes())
+    return _Reader(_read_package_sources()).explain(codes())
 
 
 def explanation(code: str) -> Explanation:
-    """Return the explanation of one of `codes()`. It parses only the files that matter, and so is faster."""
-    return _Reader(_sources()).explain([code])[code]
+    """Return the meaning, messages and remedies of one error code, parsing only the source files that matter."""
+    return _Reader(_read_package_sources()).explain([code])[code]
 
 
-def _sources() -> list[str]:
+def _read_package_sources() -> list[str]:
+    """Return the text of every Python file in the packages that define error codes."""
     specs = filter(None, map(find_spec, _PACKAGES))
     folders = [Path(folder) for spec in specs for folder in spec.submodule_search_locations or ()]
     return [file.read_text("utf-8") for folder in folders for file in sorted(folder.rglob("*.py"))]
@@ -101,34 +102,34 @@ class _Module:
                 self._assigned[name].append(value)
 
     def text(self, node: ast.expr | None) -> str:
-        """Return the text of an expression, with a gap for each part that is computed; empty without one."""
+        """Statically evaluate a string expression's AST, with a placeholder for each part computed at run time."""
         match node:
             case ast.Constant(str(text)):
                 return text
             case ast.JoinedStr(parts):
                 return "".join(map(self.text, parts))
-            case ast.FormattedValue(value) if _name(value).isupper():
+            case ast.FormattedValue(value) if _identifier_of(value).isupper():
                 return self.text(value)
             case ast.IfExp(body=value):
                 return self.text(value)
             case ast.BinOp(left, ast.Add(), right):
                 return self.text(left) + self.text(right)
-            case ast.Name() if (assigned := self._value(node)) is not None:
+            case ast.Name() if (assigned := self._assigned_value(node)) is not None:
                 return self.text(assigned)
         return "" if node is None else GAP
 
     def sentence(self, node: ast.expr | None) -> str:
-        """Return a text on one line; empty if too little of it is known to be of use."""
+        """Return a string expression's text on one line; "" if too few of its words are known statically."""
         text = re.sub(f"{GAP}+", GAP, " ".join(self.text(node).split()))
         return text if len(re.findall(r"[^\W\d]{2,}", text)) >= (_FEWEST_WORDS if GAP in text else 1) else ""
 
     def code(self, node: ast.expr | None) -> str:
-        """Return the error code that an expression is; empty if it is none."""
+        """Return the error code, such as FL-DATA-FILE, to which an AST expression evaluates; otherwise ""."""
         text = self.text(node)
         return text if _CODE.fullmatch(text) else ""
 
     def default(self, function: str, parameter: str) -> ast.expr | None:
-        """Return the default of a parameter, if this file defines the function."""
+        """Return the AST of a function parameter's default value, if this source file defines the function."""
         for arguments in (each.args for each in self._functions if each.name == function):
             for argument, default in zip(reversed(arguments.args), reversed(arguments.defaults), strict=False):
                 if argument.arg == parameter:
@@ -136,9 +137,9 @@ class _Module:
         return None
 
     def passed(self, message: ast.expr | None, remedy: ast.expr | None) -> Iterator[list[ast.expr | None]]:
-        """Yield the message and the remedy; if the message is a parameter, as each call of its function gives them."""
+        """Yield an error's message and remedy expressions, then their values at each call if they are parameters."""
         yield [message, remedy]
-        if not isinstance(message, ast.Name) or (function := self._around(message)) is None:
+        if not isinstance(message, ast.Name) or (function := self._enclosing_function(message)) is None:
             return
         parameters = [each.arg for each in function.args.args]
         for call in self.nodes if message.id in parameters else ():
@@ -146,17 +147,18 @@ class _Module:
                 given = dict(zip(parameters, call.args, strict=False)) | {str(k.arg): k.value for k in call.keywords}
                 yield [given.get(each.id, each) if isinstance(each, ast.Name) else each for each in (message, remedy)]
 
-    def _around(self, name: ast.Name) -> ast.FunctionDef | ast.AsyncFunctionDef | None:
+    def _enclosing_function(self, name: ast.Name) -> ast.FunctionDef | ast.AsyncFunctionDef | None:
+        """Return the innermost function definition that contains an AST name node, or None."""
         around = [each for each in self._functions if each.lineno <= name.lineno <= (each.end_lineno or 0)]
         return max(around, key=lambda each: each.lineno, default=None)
 
-    def _value(self, name: ast.Name) -> ast.expr | None:
-        """Return the last value that a constant or a local variable was given before, or a parameter's default."""
-        function = None if name.id.isupper() else self._around(name)
+    def _assigned_value(self, name: ast.Name) -> ast.expr | None:
+        """Return the expression last assigned to a name before its use, or else its parameter's constant default."""
+        function = None if name.id.isupper() else self._enclosing_function(name)
         first = function.lineno if function else 0
         earlier = [each for each in self._assigned.get(name.id, ()) if first <= (each.end_lineno or 0) < name.lineno]
         default = self.default(function.name, name.id) if function else None
-        is_constant = isinstance(default, ast.Constant) or (default is not None and _name(default).isupper())
+        is_constant = isinstance(default, ast.Constant) or (default is not None and _identifier_of(default).isupper())
         return max(earlier, key=lambda each: each.lineno, default=default if is_constant else None)
 
 
@@ -169,58 +171,63 @@ class _Reader:
         self._classes: dict[str, _Class] = {}
         self._with_code: list[_Class] = []
         self._found: dict[str, Explanation] = {}
-        for module in self._parsed(r'\n    code(: str)? = "FL-|\nclass \w+\(\w*Error\b'):
+        for module in self._modules_matching(r'\n    code(: str)? = "FL-|\nclass \w+\(\w*Error\b'):
             for node in module.nodes:
                 if isinstance(node, ast.ClassDef):
                     own = dict(pair for line in node.body for pair in _assignments(line))
                     summary = " ".join((ast.get_docstring(node) or "").partition("\n\n")[0].split())
                     code, remedy = module.code(own.get("code")), module.sentence(own.get("remedy"))
-                    defined = _Class(node.name, tuple(map(_name, node.bases)), summary, code, remedy)
+                    defined = _Class(node.name, tuple(map(_identifier_of, node.bases)), summary, code, remedy)
                     self._classes.setdefault(node.name, defined)  # Packages share a few names; the SDK comes first.
                     if code:
                         self._with_code.append(defined)
 
     def explain(self, wanted: list[str]) -> dict[str, Explanation]:
-        """Return the explanations of these codes."""
+        """Scan the source files, and return the meanings, messages and remedies of the error codes in `wanted`."""
         self._found = {code: Explanation(code) for code in wanted}
-        owners = [name for name in self._classes if self._inherited(name, "code") in self._found]
+        owners = [name for name in self._classes if self._inherited_attribute(name, "code") in self._found]
         for defined in self._with_code:
             if (found := self._found.get(defined.code)) is not None:
-                _add(found.exceptions, defined.name)
-                _add(found.meanings, defined.summary)
-                _add(found.remedies, defined.remedy or self._inherited(defined.name, "remedy"))
-        for module in self._parsed("|".join([*(f'"{code}"' for code in wanted), *(rf"{name}\(" for name in owners)])):
-            self._read(module)
+                _append_if_new(found.exceptions, defined.name)
+                _append_if_new(found.meanings, defined.summary)
+                _append_if_new(found.remedies, defined.remedy or self._inherited_attribute(defined.name, "remedy"))
+        for module in self._modules_matching(
+            "|".join([*(f'"{code}"' for code in wanted), *(rf"{name}\(" for name in owners)])
+        ):
+            self._collect_from_module(module)
         for found in self._found.values():
             if not found.remedies and not (found.cases and all(case.remedy for case in found.cases)):
                 for name in found.exceptions:
-                    _add(found.remedies, self._inherited(name, "remedy"))
+                    _append_if_new(found.remedies, self._inherited_attribute(name, "remedy"))
                 found.remedies = found.remedies or [FabricFLError.remedy]
         return self._found
 
-    def _parsed(self, pattern: str) -> Iterator[_Module]:
+    def _modules_matching(self, pattern: str) -> Iterator[_Module]:
+        """Yield each source file whose text matches a regex, parsed once and then cached."""
         for source in filter(re.compile(pattern).search, self._sources):
             if source not in self._modules:
                 self._modules[source] = _Module(source)
             yield self._modules[source]
 
-    def _inherited(self, name: str, attribute: str) -> str:
+    def _inherited_attribute(self, name: str, attribute: str) -> str:
+        """Return an exception class's `code` or `remedy` as in the source, looking through its bases; "" if none."""
         known = self._classes.get(name)
         if known is None:
             return ""
-        inherited = (self._inherited(base, attribute) for base in known.bases if base != name)
+        inherited = (self._inherited_attribute(base, attribute) for base in known.bases if base != name)
         return str(getattr(known, attribute)) or next(filter(None, inherited), "")
 
-    def _read(self, module: _Module) -> None:
+    def _collect_from_module(self, module: _Module) -> None:
+        """Collect error codes with their messages and remedies from a module's constants, calls, tuples and dicts."""
         for node in module.nodes:
             match node:
                 case ast.Module(lines):
                     self._read_constants(module, lines)
                 case ast.Call(function):
-                    self._read_call(module, node, _name(function))
+                    self._read_call(module, node, _identifier_of(function))
                 case ast.ClassDef(name):
                     for call in ast.walk(node):
-                        if isinstance(call, ast.Call) and _name(call.func) == "__init__":
+                        if isinstance(call, ast.Call) and _identifier_of(call.func) == "__init__":
                             self._read_call(module, call, name)
                 case ast.Tuple([code, remedy, *rest]) if module.text(remedy).endswith("."):
                     message = module.sentence(rest[0] if rest else None)
@@ -233,50 +240,55 @@ class _Reader:
                         self._add_case(key, *(("", text) if text.endswith(".") else (text, "")))
 
     def _read_constants(self, module: _Module, lines: list[ast.stmt]) -> None:
+        """Collect an error code's meaning and remedy from the docstring below the constant that defines it."""
         for pair in pairwise(lines):
             match pair:
                 case ast.Assign(value=ast.Constant(str(code))), ast.Expr(docstring) if code in self._found:
                     meaning, _, remedy = module.text(docstring).partition("\n\n")
-                    _add(self._found[code].meanings, " ".join(meaning.split()))
-                    _add(self._found[code].remedies, " ".join(remedy.split()))
+                    _append_if_new(self._found[code].meanings, " ".join(meaning.split()))
+                    _append_if_new(self._found[code].remedies, " ".join(remedy.split()))
 
     def _read_call(self, module: _Module, call: ast.Call, name: str) -> None:
+        """Collect the error code, message and remedy from a call in the source that constructs an error."""
         named = {keyword.arg: keyword.value for keyword in call.keywords}
         at = next((index for index, argument in enumerate(call.args) if module.code(argument)), None)
         if at is not None:
             code, texts = module.code(call.args[at]), call.args[at + 1 :] or call.args[:at][-1:]
         else:
-            code = module.code(named["code"]) if "code" in named else self._inherited(name, "code")
+            code = module.code(named["code"]) if "code" in named else self._inherited_attribute(name, "code")
             texts = call.args[:1]
         if code not in self._found:
             return
-        if self._inherited(name, "code"):
-            _add(self._found[code].exceptions, name)
+        if self._inherited_attribute(name, "code"):
+            _append_if_new(self._found[code].exceptions, name)
         message, remedy = [*texts, None, None][:2]
         remedy = named.get("remedy", remedy or module.default(name, "remedy"))
         for texts_of_case in module.passed(message, remedy):
             self._add_case(code, *map(module.sentence, texts_of_case))
 
     def _add_case(self, code: str, message: str, remedy: str) -> None:
+        """Add a message and its remedy to an error code's explanation; without a message, add only the remedy."""
         if (found := self._found.get(code)) is None:
             return
         if not message:
-            _add(found.remedies, remedy)
+            _append_if_new(found.remedies, remedy)
         elif Case(message, remedy) not in found.cases:
             found.cases.append(Case(message, remedy))
 
 
 def _assignments(node: ast.AST) -> Iterable[tuple[str, ast.expr]]:
+    """Return `[(name, value)]` if an AST node assigns to one plain name; otherwise an empty list."""
     match node:
         case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), value=ast.expr() as value):
             return [(name, value)]
     return []
 
 
-def _name(node: ast.expr) -> str:
+def _identifier_of(node: ast.expr) -> str:
+    """Return the identifier of an AST name or attribute node; "" for any other node."""
     return node.id if isinstance(node, ast.Name) else node.attr if isinstance(node, ast.Attribute) else ""
 
 
-def _add(texts: list[str], text: str) -> None:
+def _append_if_new(texts: list[str], text: str) -> None:
     if text and text not in texts:
         texts.append(text)

@@ -39,11 +39,12 @@ def require_files(*paths: Path | None) -> None:
             path.open("rb").close()
         except OSError as error:
             raise FabricFLError(
-                f"{path} cannot be read: {error.strerror}", code="FL-DATA-FILE", remedy=_remedy(path)
+                f"{path} cannot be read: {error.strerror}", code="FL-DATA-FILE", remedy=_unreadable_file_advice(path)
             ) from error
 
 
-def _remedy(path: Path) -> str:
+def _unreadable_file_advice(path: Path) -> str:
+    """Return advice for an input file that cannot be opened, such as a similar name in the same folder."""
     try:
         names = [entry.name for entry in path.parent.iterdir() if entry.is_file() or (entry / "x.npy").exists()]
     except OSError:
@@ -93,7 +94,7 @@ def new_file(path: Path) -> Iterator[Path]:
     target = Path(os.path.realpath(path))  # Write to a symbolic link's target, and keep the link.
     temporary = target.with_name(f".{secrets.token_hex(8)}-{target.name}")  # Keras reads the format from the extension.
     try:
-        _check_plain(target)
+        _reject_non_regular_file(target)
         temporary.touch(exist_ok=False)
         yield temporary
         sync(temporary)
@@ -110,6 +111,6 @@ def new_file(path: Path) -> Iterator[Path]:
             temporary.unlink()
 
 
-def _check_plain(target: Path) -> None:
+def _reject_non_regular_file(target: Path) -> None:
     if target.exists() and not target.is_file():
         raise OSError("it is not a plain file")

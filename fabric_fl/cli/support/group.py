@@ -34,16 +34,19 @@ class Group(click.Group):
         self.aliases[alias] = name
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        return next(filter(None, map(self._named, _spellings(cmd_name))), None)
+        """Return the subcommand with this name, in its singular or plural form; None if there is none."""
+        return next(filter(None, map(self._named, _singular_and_plural(cmd_name))), None)
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
+        """Find the subcommand to run. For an unknown name, fail with a suggestion of similar commands."""
         typed = args[0]
         if not ctx.resilient_parsing and not typed.startswith("-") and self.get_command(ctx, typed) is None:
-            similar = " or ".join(f"`{ctx.command_path} {words}`" for words in self._similar(ctx, typed))
+            similar = " or ".join(f"`{ctx.command_path} {words}`" for words in self._suggest_commands(ctx, typed))
             ctx.fail(f"No such command {typed!r}." + (f" Did you mean {similar}?" if similar else ""))
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the help's list of subcommands with their full summaries, grouped under headings."""
         summaries = self._summaries()
         widest = max(map(len, summaries))
         placed = {name for names in self.headings.values() for name in names}
@@ -54,16 +57,17 @@ class Group(click.Group):
                     formatter.write_dl([(name.ljust(widest), summaries[name]) for name in names])
 
     def _named(self, name: str) -> click.Command | None:
+        """Return the subcommand with exactly this name, or None."""
         return self.commands.get(name)
 
     def _summaries(self) -> dict[str, str]:
-        """Return the first sentence of each command that the help shows."""
+        """Return the first sentence of each visible subcommand's help, by name."""
         helps = {name: command.help or "" for name, command in self.commands.items() if not command.hidden}
         paragraphs = {name: inspect.cleandoc(text).partition("\n\n")[0] for name, text in helps.items()}
         return {name: _SENTENCE_END.split(" ".join(text.split()))[0] for name, text in paragraphs.items()}
 
-    def _similar(self, ctx: click.Context, typed: str) -> list[str]:
-        """Return the commands of this name one level down, or else the one that is spelt most like it."""
+    def _suggest_commands(self, ctx: click.Context, typed: str) -> list[str]:
+        """Return suggestions for an unknown command: nested subcommands of that name, or the closest spelling."""
         names = self.list_commands(ctx)
         below = [
             f"{name} {inner.name}"
@@ -74,6 +78,7 @@ class Group(click.Group):
         return below or [self.aliases.get(name, name) for name in close]
 
 
-def _spellings(name: str) -> Iterator[str]:
+def _singular_and_plural(name: str) -> Iterator[str]:
+    """Yield a command's name, and then the name with its final "s" added or removed."""
     yield name
     yield name.removesuffix("s") if name.endswith("s") else f"{name}s"

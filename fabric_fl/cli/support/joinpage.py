@@ -42,11 +42,11 @@ class FolderJoining:
             request = Request.from_text(self._request_file.read_bytes())
             if request.invitation == self.invitation.digest:
                 self._request = request
-                self._start(self._finish)
+                self._run_in_background(self._await_admission_and_start)
 
     @property
     def state(self) -> str:
-        """The current step: "new", "invited", "preparing", "asked" or "member"."""
+        """The newcomer's current step in joining a network: "new", "invited", "preparing", "asked" or "member"."""
         if self._profile is not None:
             return "member"
         if self._request is not None:
@@ -62,12 +62,12 @@ class FolderJoining:
 
     @property
     def words(self) -> Sequence[str]:
-        """The six words that the newcomer reads to the members."""
+        """The six verification words of the join request, which the newcomer reads aloud to the voting members."""
         return self._request.words if self._request else ()
 
     @property
     def next(self) -> str:
-        """The command that serves the member's own pages."""
+        """The command with which the organisation starts its web interface once it has joined."""
         profile = shlex.quote(shown(self._profile)) if self._profile else "FOLDER"
         return f"fabric-fl coordinator serve --sign --profile {profile}"
 
@@ -81,13 +81,13 @@ class FolderJoining:
     def tried(self, table: Path) -> str:
         """Validate the invitation's model on a table, and return the result as text."""
         validation, notes = run_in_subprocess(
-            try_model, self._invited(), table, seconds=seconds_for(table.stat().st_size)
+            try_model, self._require_invitation(), table, seconds=seconds_for(table.stat().st_size)
         )
         return " ".join([validation.sentence, *notes, "Nothing has been sent."])
 
     def ask(self, name: str, contact: str, host: str, blobs: str) -> None:
         """In a thread, prepare the newcomer's part of the network, send the request, and wait for the vote."""
-        self._invited()
+        self._require_invitation()
         if self._preparing or self._request is not None:
             return
         self.problem, self._preparing = "", True
@@ -97,15 +97,15 @@ class FolderJoining:
             write_atomically(self._request_file, request.text)
             self.sent = self._newcomer().send(request)
             self._request = request
-            self._finish()
+            self._await_admission_and_start()
 
-        self._start(prepare)
+        self._run_in_background(prepare)
 
     def request(self) -> bytes:
         """Return the content of request.fl, for the member that sent the invitation."""
         return self._request_file.read_bytes()
 
-    def _invited(self) -> Invitation:
+    def _require_invitation(self) -> Invitation:
         if self.invitation is None:
             raise FabricFLError(
                 "there is no invitation yet", code="FL-JOIN-INVITATION", remedy="Choose the file invitation.fl first."
@@ -113,15 +113,19 @@ class FolderJoining:
         return self.invitation
 
     def _newcomer(self) -> Newcomer:
-        return Newcomer(self._invited(), self._home, notify=logger.info)
+        """Return the `Newcomer` that carries out the steps of joining for the saved invitation."""
+        return Newcomer(self._require_invitation(), self._home, notify=logger.info)
 
-    def _finish(self) -> None:
+    def _await_admission_and_start(self) -> None:
+        """Wait until the members have admitted the organisation, and start its part of the network."""
         assert self._request is not None
         newcomer = self._newcomer()
         newcomer.wait(self._request)
         self._profile = newcomer.begin(self._request)
 
-    def _start(self, step: Callable[[], None]) -> None:
+    def _run_in_background(self, step: Callable[[], None]) -> None:
+        """Run a step of joining in a daemon thread, and store any error's message in `problem`."""
+
         def run() -> None:
             try:
                 step()

@@ -21,7 +21,7 @@ from fabric_fl.errors import FabricFLError
 
 @contextmanager
 def handle_errors(status: int = 1) -> Iterator[None]:
-    """Turn an error of the SDK into its lines on stderr and the exit code `status`."""
+    """Catch a `FabricFLError` in the context, print its code, message and remedy to stderr, and exit with `status`."""
     try:
         yield
     except FabricFLError as error:
@@ -46,9 +46,11 @@ class LazyGroup(Group):
         self.aliases = dict(aliases)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
+        """Return the names of the subcommands, without importing them."""
         return list(self._lazy)
 
     def _named(self, name: str) -> click.Command | None:
+        """Import and return the subcommand with this name or alias; None if there is none."""
         name = self.aliases.get(name, name)
         if name not in self._lazy:
             return None
@@ -57,8 +59,10 @@ class LazyGroup(Group):
         return command
 
     def _summaries(self) -> dict[str, str]:
+        """Return each subcommand's line of help by name, without importing the commands."""
         return {name: line for name, (_, line) in self._lazy.items()}
 
     def invoke(self, ctx: click.Context) -> Any:
+        """Run the subcommand, and turn a `FabricFLError` into a message on stderr and exit code 1."""
         with handle_errors():
             return super().invoke(ctx)

@@ -14,6 +14,7 @@ class JSONFormatter(logging.Formatter):
     """Write each record as a JSON object on one line, with the task and round that it is about."""
 
     def format(self, record: logging.LogRecord) -> str:
+        """Return a log record as one line of JSON, with its time, level, logger, message and any exception."""
         value: dict[str, Any] = {
             "time": self.formatTime(record, "%Y-%m-%dT%H:%M:%S%z"),
             "level": record.levelname.lower(),

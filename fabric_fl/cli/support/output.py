@@ -50,10 +50,11 @@ class Output:
             click.echo(text)
 
     def value(self, value: Any) -> None:
+        """Print a value to stdout as indented JSON."""
         click.echo(json.dumps(value, indent=2, sort_keys=True, ensure_ascii=False))
 
     def line(self, text: str, value: Any) -> None:
-        """Print one of several lines as it comes: `text`, or `value` as JSON on one line."""
+        """Print one item of a stream of results: `text`, or in JSON mode `value` on a single line."""
         click.echo(json.dumps(value, sort_keys=True, ensure_ascii=False) if self.is_json else text)
 
 
@@ -65,13 +66,13 @@ def aligned(rows: Sequence[Sequence[object]], width: int | None = None) -> list[
         width: The maximum length of a line. By default, the terminal's width, or no limit without a terminal. Longer
             cells wrap within their column.
     """
-    cells = [[_cell(value) for value in row] for row in rows]
+    cells = [[_format_cell(value) for value in row] for row in rows]
     widths = [max(len(row[index]) for row in cells) for index in range(len(cells[0]))]
     if width is None:
         width = shutil.get_terminal_size().columns if sys.stdout.isatty() else 0
     if width:
         _narrow(widths, width - _GAP * (len(widths) - 1))
-    return [line for row in cells for line in _lines(row, widths)]
+    return [line for row in cells for line in _wrap_row(row, widths)]
 
 
 def _narrow(widths: list[int], room: int) -> None:
@@ -86,7 +87,8 @@ def _narrow(widths: list[int], room: int) -> None:
                 widths[index] = width - max(1, less)
 
 
-def _lines(row: Sequence[str], widths: Sequence[int]) -> list[str]:
+def _wrap_row(row: Sequence[str], widths: Sequence[int]) -> list[str]:
+    """Format one table row as lines of aligned text, wrapping each cell to its column's width."""
     columns = [
         [cell] if len(cell) <= size else textwrap.wrap(_COMMA.sub(", ", cell), size, break_on_hyphens=False)
         for cell, size in zip(row, widths, strict=True)
@@ -97,7 +99,8 @@ def _lines(row: Sequence[str], widths: Sequence[int]) -> list[str]:
     ]
 
 
-def _cell(value: object) -> str:
+def _format_cell(value: object) -> str:
+    """Format a value for a table cell: "-" if it is empty, and a list joined with commas."""
     if value in (None, "", {}):
         return "-"
     if isinstance(value, (list, tuple)):
@@ -106,7 +109,7 @@ def _cell(value: object) -> str:
 
 
 def label(field: str) -> str:
-    """Return what a table calls a field of a ledger record, such as `head.j`. JSON keeps the ledger's names."""
+    """Return the display label for a field of a ledger record, such as `head.j`. JSON keeps the ledger's names."""
     return ".".join(_LABELS.get(part, part) for part in field.split("."))
 
 
@@ -157,15 +160,18 @@ def with_decimals(value: Any) -> Any:
         return value
     parts = {name: with_decimals(part) for name, part in value.items()}
     return parts | {
-        f"{name}_decimal": _decimal(part) for name, part in value.items() if name in _MILLIONTHS and part is not None
+        f"{name}_decimal": _from_millionths(part)
+        for name, part in value.items()
+        if name in _MILLIONTHS and part is not None
     }
 
 
-def _decimal(part: Any) -> Any:
+def _from_millionths(part: Any) -> Any:
+    """Convert an integer in millionths to a float; for a dict, convert each of its values."""
     if not isinstance(part, dict):
         return part / 1e6
     if all(isinstance(number, int) for number in part.values()):
         from fabric_fl.aggregation.millionths import decode_metrics
 
         return decode_metrics(part)
-    return {name: _decimal(number) for name, number in part.items()}
+    return {name: _from_millionths(number) for name, number in part.items()}

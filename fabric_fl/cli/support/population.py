@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 def chosen_population(
     name: str | None, file: Path, schema: str, reading: ReadingOptions, profile: Path | None, *, is_question: bool
 ) -> Population | None:
-    """Return the population for a draft's plan; None unless the analyst names or confirms one.
+    """Return the patient population for a drafted task's plan; None unless the analyst names or confirms one.
 
     Args:
         name: The value of `--population`: the name or ID of an earlier population, or a new name.
@@ -31,31 +31,33 @@ def chosen_population(
         profile: The organisation's folder. Without it, no earlier questions are known.
         is_question: Whether the draft is an analysis. Only then is the analyst asked to name the first population.
     """
-    known, proposal = ((), None) if profile is None else _earlier(file, schema, reading, profile)
+    known, proposal = ((), None) if profile is None else _earlier_populations(file, schema, reading, profile)
     proposed = None if proposal is None else proposal.population
     if proposal is not None and proposal.reason:
-        _say(f"{proposal.question.text} {proposal.reason}")
+        _print_to_stderr(f"{proposal.question.text} {proposal.reason}")
     if name is None and sys.stdin.isatty() and (known or is_question):
         if known:
-            _say(f"Earlier questions were about: {'; '.join(each.name for each in known)}.")
+            _print_to_stderr(f"Earlier questions were about: {'; '.join(each.name for each in known)}.")
         also = " If some are in an earlier question, give its name" if known else " Give a name such as Heart failure"
         default = None if proposed is None else proposed.name
         name = click.prompt(f"Who are these patients?{also}", default=default, err=True)
     if name is not None and name.strip():
-        population = _named(name, known)
+        population = _find_or_create_population(name, known)
         if known and population not in known:
-            _say(f"“{population.name}” is new. Each organisation will check that these are other patients.")
+            _print_to_stderr(f"“{population.name}” is new. Each organisation will check that these are other patients.")
         return population
     if known or (is_question and profile is not None):
         names = f" Earlier questions were about: {'; '.join(each.name for each in known)}." if known else ""
-        _say(f"The plan names no patients, so it is compared with all similar analyses. Use --population NAME.{names}")
+        _print_to_stderr(
+            f"The plan names no patients, so it is compared with all similar analyses. Use --population NAME.{names}"
+        )
     return None
 
 
-def _earlier(
+def _earlier_populations(
     file: Path, schema: str, reading: ReadingOptions, profile: Path
 ) -> tuple[Sequence[Population], Proposal | None]:
-    """Return the populations of earlier questions, and the proposal if there are any and the table can be read."""
+    """Return the patient populations of earlier analyses, and a proposal which one this table is about, if any."""
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.data import SchemaError
     from fabric_fl.data.schemafile import schema_of
@@ -75,7 +77,8 @@ def _earlier(
     return known, None
 
 
-def _named(name: str, known: Sequence[Population]) -> Population:
+def _find_or_create_population(name: str, known: Sequence[Population]) -> Population:
+    """Return the known patient population with this name or ID, or else a new one."""
     from fabric_fl.data.population import Population
 
     new = Population.named(name)
@@ -83,5 +86,5 @@ def _named(name: str, known: Sequence[Population]) -> Population:
     return next(same, new)
 
 
-def _say(text: str) -> None:
+def _print_to_stderr(text: str) -> None:
     click.echo(text, err=True)

@@ -19,12 +19,12 @@ _COMMAND = re.compile(r"`(fabric-fl [^`]+)`")
 
 
 def remember_arguments(context: click.Context) -> None:
-    """Save the current command's arguments in the root context, for `runnable`."""
+    """Save the current command's arguments in click's root context, to fill them into suggested commands later."""
     context.find_root().meta[_ARGUMENTS] = context.params
 
 
 def remember(context: click.Context, parameter: click.Parameter, value: Path | None) -> Path | None:
-    """Save a folder that was named on the command line, for `runnable`. The callback of --profile and --home."""
+    """Save an explicit `--profile` or `--home` value, to add it to suggested commands. This is a click callback."""
     remember_arguments(context)  # click adds the remaining arguments to the same dict later.
     if parameter.name and context.get_parameter_source(parameter.name) == ParameterSource.COMMANDLINE:
         context.find_root().meta.setdefault(_GIVEN, {})[parameter.name] = str(value)
@@ -66,6 +66,7 @@ def is_named_by_profile() -> bool:
 
 
 def _home_of_profile(context: click.Context, parameter: click.Parameter, home: Path) -> Path | None:
+    """Return the network's folder: the one that contains the `--profile` folder if given, or else `--home`."""
     if (profile := context.meta.get(_MEMBER)) is None:
         return remember(context, parameter, home)
     from fabric_fl.network.directory import Home, shown
@@ -114,5 +115,5 @@ def _filled_in(command: str, arguments: Mapping[str, Any]) -> str:
 
 
 def with_runnable(text: str) -> str:
-    """Apply `runnable` to each `fabric-fl` command between backquotes in a text."""
+    """Fill the current folders, task and file into each `fabric-fl` command between backquotes in a text."""
     return _COMMAND.sub(lambda match: f"`{runnable(match[1])}`", text)

@@ -15,7 +15,7 @@ _STATUS = {DIFFERS: 1, NOT_RECOMPUTED: 3}  # click exits with 2 after a usage er
 
 
 def status(replay: TaskReplay) -> int:
-    """Return the exit status: 0 if all committed results are reproduced, 1 if one differs, 3 if undecided.
+    """Return an audit's exit status: 0 if all committed results are reproduced, 1 if one differs, 3 if undecided.
 
     Rounds past the task's horizon are ignored, provided that other rounds were recomputed.
     """
@@ -29,8 +29,8 @@ def status(replay: TaskReplay) -> int:
 
 
 def rows(replay: TaskReplay) -> Iterator[tuple[object, ...]]:
-    """Yield a line for each round, and one for each attestation that differs from what was committed."""
-    for replayed in _rounds(replay):
+    """Yield an audit's table rows: one per round, one per attestation that differs, and one per general finding."""
+    for replayed in _all_rounds_in_order(replay):
         digests = (
             (replayed.committed[:16], (replayed.recomputed or "")[:16])
             if isinstance(replayed, RoundReplay)
@@ -61,7 +61,7 @@ def replay_json(replay: TaskReplay) -> dict[str, Any]:
 
 
 def sentences(replay: TaskReplay) -> Iterator[str]:
-    """Yield notes on the first difference, on rounds that were not recomputed, and on a task without commits."""
+    """Yield an audit's notes: the first difference found, rounds not recomputed, and a task without commits."""
     differs = first_difference(replay)
     if differs:
         yield differs
@@ -99,8 +99,8 @@ def verdict(replay: TaskReplay) -> str:
 
 
 def first_difference(replay: TaskReplay) -> str | None:
-    """Describe the first round that differs and who caused it, or else a difference in the task's account."""
-    for replayed in _rounds(replay):
+    """Describe the first audited round that differs from the ledger, and who caused it, or else a task-wide finding."""
+    for replayed in _all_rounds_in_order(replay):
         findings = [finding for finding in replayed.findings if finding.what != "blob"]
         if findings or (isinstance(replayed, RoundReplay) and replayed.outcome == DIFFERS):
             named = dict.fromkeys(finding.organisation for finding in findings if finding.organisation)
@@ -110,15 +110,16 @@ def first_difference(replay: TaskReplay) -> str | None:
 
 
 def _lost_rounds(replay: TaskReplay) -> list[int]:
-    """Return the numbers of the rounds within the task's horizon that lack a blob."""
+    """Return the numbers of the rounds that lack a model or update file, although it should still be retained."""
     lacking = [round_ for round_ in replay.rounds if any(finding.what == "blob" for finding in round_.findings)]
     return [round_.number for round_ in lacking if not round_.past]
 
 
 def _expired_rounds(replay: TaskReplay) -> list[int]:
-    """Return the rounds past the task's horizon whose blobs are gone."""
+    """Return the numbers of the rounds whose files were deleted because the task's retention horizon has passed."""
     return [round_.number for round_ in replay.rounds if round_.past]
 
 
-def _rounds(replay: TaskReplay) -> list[RoundReplay | UncommittedRound]:
+def _all_rounds_in_order(replay: TaskReplay) -> list[RoundReplay | UncommittedRound]:
+    """Return an audit's committed and uncommitted rounds together, sorted by number."""
     return sorted((*replay.rounds, *replay.uncommitted), key=lambda round_: round_.number)

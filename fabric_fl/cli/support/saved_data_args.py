@@ -54,10 +54,10 @@ class SavedDataOptions:
             write_atomically(file, json.dumps(record, ensure_ascii=False), mode=PRIVATE)
 
     def options(self) -> list[str]:
-        """Return the options with which `participant run` and others read the same records again."""
-        words = ["--log" if self.is_log else "--data", _shown(self.data)]
+        """Return the saved data settings as command-line arguments: `--data` or `--log`, `--holdout` and others."""
+        words = ["--log" if self.is_log else "--data", _display_path(self.data)]
         if self.holdout is not None:
-            words += ["--holdout", _shown(self.holdout) if isinstance(self.holdout, Path) else str(self.holdout)]
+            words += ["--holdout", _display_path(self.holdout) if isinstance(self.holdout, Path) else str(self.holdout)]
         return words + self.reading.arguments()
 
     @classmethod
@@ -79,7 +79,7 @@ class SavedDataOptions:
 
 
 def reading_in(file: Path) -> ReadingOptions:
-    """Return the reading options in a JSON file.
+    """Load `ReadingOptions`, which say how to read a table's columns and values, from a JSON file.
 
     Raises:
         FabricFLError: It cannot be read, or holds something else.
@@ -96,7 +96,7 @@ def reading_in(file: Path) -> ReadingOptions:
 def with_confirmed(
     reading: ReadingOptions, table: Path | None, task: str | None, profile: Path | None
 ) -> ReadingOptions:
-    """Return a command's reading options together with those that `data match` has stored for such a table."""
+    """Complete a command's options for reading a table with the column mapping that `data match` saved for the task."""
     from fabric_fl.workspace.confirmed_matches import ConfirmedMatch
     from fabric_fl.workspace.folder import Workspace
     from hlf.profile import ConnectionProfile
@@ -110,7 +110,8 @@ def with_confirmed(
     return completed
 
 
-def _shown(path: Path) -> str:
+def _display_path(path: Path) -> str:
+    """Return a path relative to the working directory if it is inside it, and otherwise unchanged."""
     here = Path.cwd()
     return str(path.relative_to(here)) if path.is_relative_to(here) else str(path)
 

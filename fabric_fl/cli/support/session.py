@@ -75,12 +75,14 @@ class _ConnectedSession(Session):
 
     @cached_property
     def store(self) -> BlobStore:
+        """The organisation's own blob store for models and updates, opened on first use."""
         from fabric_fl.jobs.stores import own_store
 
         return own_store(self._settings)
 
     @cached_property
     def reader(self) -> BlobReader:
+        """The `BlobReader` that fetches blobs from this and other organisations' stores, created on first use."""
         from fabric_fl.blobs import BlobReader
         from fabric_fl.jobs.stores import NamedStores
 
@@ -88,6 +90,7 @@ class _ConnectedSession(Session):
 
     @cached_property
     def spending(self) -> Spending:
+        """The organisation's privacy budgets, backed by the ledger and by its local file of what was spent."""
         from fabric_fl.jobs.privacy_budget import Spending, SpentFile
 
         return Spending(self.msp_id, self.ledger, SpentFile.of(self._profile), partial(click.echo, err=True))
@@ -95,7 +98,7 @@ class _ConnectedSession(Session):
 
 @contextmanager
 def open_session(profile: Path) -> Iterator[Session]:
-    """Connect as the organisation whose folder `profile` is.
+    """Connect to the ledger as the organisation in the folder `profile`, and yield a `Session`.
 
     Raises:
         ProfileError: The folder lacks something.
@@ -118,6 +121,7 @@ class _Folder(click.Path):
     """The type of `--profile`, with a helpful message when the option is missing."""
 
     def get_missing_message(self, param: click.Parameter, ctx: click.Context | None = None) -> str:
+        """Return the hint that click prints when `--profile` is missing."""
         return "Which organisation is this for? Pass its folder, such as `--profile .network/org1`."
 
 

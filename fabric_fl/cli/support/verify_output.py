@@ -15,24 +15,24 @@ Row = tuple[object, object, object, object]
 
 
 def verified_rows(verification: Verification, *, compare: bool) -> Iterator[Row]:
-    """Yield the table's rows, with the verdict last. Control characters from the export are escaped.
+    """Yield the table rows of `audit verify`, with the verdict last. Control characters in the export are escaped.
 
     Args:
         verification: The result of verifying an export.
         compare: Whether the reader must still compare the root certificates, because none were given.
     """
-    for row in _rows(verification):
-        yield tuple(_escape_controls(cell) if isinstance(cell, str) else cell for cell in row)  # type: ignore[misc]
+    for row in _detail_rows(verification):
+        yield tuple(_escape_control_characters(cell) if isinstance(cell, str) else cell for cell in row)  # type: ignore[misc]
     yield (
-        _verdict(verification),
+        _verdict_label(verification),
         f"{verification.blocks} blocks",
         f"{verification.transactions} tx",
-        _extent(verification, compare),
+        _verdict_scope(verification, compare),
     )
 
 
 def verified_value(verification: Verification) -> dict[str, Any]:
-    """Return the verification's result as a dict for JSON output."""
+    """Return the result of verifying an audit export as a dict for JSON output."""
     return {
         "holds": verification.holds,
         "recomputed": bool(verification.tip) and not verification.unchecked,
@@ -53,10 +53,12 @@ def verified_value(verification: Verification) -> dict[str, Any]:
 
 
 def rounds_phrase(rounds: Sequence[int]) -> str:
+    """Format round numbers as a phrase, such as "round 3" or "rounds 3, 4"."""
     return f"round{'s' if len(rounds) > 1 else ''} {', '.join(map(str, rounds))}"
 
 
-def _rows(verification: Verification) -> Iterator[Row]:
+def _detail_rows(verification: Verification) -> Iterator[Row]:
+    """Yield the table rows for an audit export's findings, rounds, missing blobs, last block and root certificates."""
     for finding in verification.findings:
         yield "finding", finding.where, finding.organisation, finding.message
     for round_ in verification.rounds:
@@ -80,22 +82,23 @@ def _rows(verification: Verification) -> Iterator[Row]:
 
 
 def _dissent_row(finding: Finding) -> Row:
-    """Return the line of an attestation that differs from what was committed."""
+    """Return the table row for a validator's attestation that differs from the committed result."""
     return finding.what, finding.where, finding.organisation, finding.message
 
 
-def _escape_controls(text: str) -> str:
+def _escape_control_characters(text: str) -> str:
     return "".join(character if character.isprintable() else repr(character)[1:-1] for character in text)
 
 
-def _verdict(verification: Verification) -> str:
+def _verdict_label(verification: Verification) -> str:
+    """Return an audit's verdict: "holds", "DOES NOT HOLD", or "the chain holds" if rounds were not recomputed."""
     if not verification.holds:
         return "DOES NOT HOLD"
     return "the chain holds" if verification.unchecked else "holds"
 
 
-def _extent(verification: Verification, compare: bool) -> str:
-    """Return how many rounds the verdict covers, and what the reader must still check."""
+def _verdict_scope(verification: Verification, compare: bool) -> str:
+    """Return a note on how many rounds an audit recomputed, and on what its reader must still check."""
     count = len(verification.rounds) + len(verification.unchecked)
     if not verification.tip or not (verification.holds or count):  # The verification stopped early.
         return ""

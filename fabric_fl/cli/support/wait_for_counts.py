@@ -70,7 +70,7 @@ def missing_lines(ledger: FLLedger, msp_id: str, name: str, profile: Path) -> It
 def commands(
     counting: Task, missing: Collection[str], msp_id: str, profile: Path | None, names: Mapping[str, str]
 ) -> Iterator[str]:
-    """Yield the command that each missing organisation must run; the creator's own includes its folder."""
+    """Yield lines that tell each organisation whose initial counts are missing which command to run."""
     from fabric_fl.ledger.display_names import named
     from fabric_fl.reporting.actions import run_command
     from fabric_fl.tasks.taskgroup import name_of

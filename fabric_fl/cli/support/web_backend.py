@@ -69,7 +69,7 @@ class ConnectedOrganisation:
 
     @property
     def connected(self) -> Session:
-        """Return the ledger session that carries out the users' actions."""
+        """Return the ledger session through which the web interface acts for its users."""
         return self._session
 
     def recompute(self, task: str, number: int | None) -> Iterator[RecomputedRound]:
@@ -77,9 +77,9 @@ class ConnectedOrganisation:
         with tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
             replay = Replay(self._session.ledger, self._session.reader, task, Path(folder))
             if number is not None:
-                yield _recomputed(replay.round(number))
+                yield _to_recomputed_round(replay.round(number))
                 return
-            yield from map(_recomputed, replay.rounds())
+            yield from map(_to_recomputed_round, replay.rounds())
             if replay.task_findings:
                 yield RecomputedRound(0, "", "", "differs", tuple(map(str, replay.task_findings)))
 
@@ -89,7 +89,7 @@ class ConnectedOrganisation:
         export(self._session.network, self._chaincode, task, file, reader, self._session.msp_id)
 
     def initial(self, task: Task) -> bytes:
-        """Return the model that a task started from."""
+        """Return the bytes of a task's initial model file."""
         weights = CommittedModels(self._session.ledger, self._session.reader, task, patience=0).weights(0)
         return weights.path.read_bytes()
 
@@ -104,7 +104,7 @@ class ConnectedOrganisation:
 
     @property
     def has_devices(self) -> bool:
-        """Whether machines take part for the organisation."""
+        """Whether the organisation has a register of devices that train on its behalf."""
         return self._register is not None and (self._register / FILE).exists()
 
     def devices(self) -> Devices:
@@ -133,6 +133,7 @@ class ConnectedOrganisation:
         return counting
 
     def _create_when_counted(self, draft: TaskDraft) -> None:
+        """Poll until all initial counts are in, then create the task. Retry on outages, and record other errors."""
         name, outage = draft.spec["id"], StoreOutage(_PATIENCE_S, logger.warning)
         while True:
             time.sleep(_POLL_S)
@@ -142,13 +143,14 @@ class ConnectedOrganisation:
                 outage.end()
             except GatewayError as error:
                 if not is_outage(error):
-                    self._give_up(name, error)
+                    self._record_creation_failure(name, error)
                     return
             except FabricFLError as error:
-                self._give_up(name, error)
+                self._record_creation_failure(name, error)
                 return
 
-    def _give_up(self, task: str, error: FabricFLError | GatewayError) -> None:
+    def _record_creation_failure(self, task: str, error: FabricFLError | GatewayError) -> None:
+        """Log why a task could not be created, and keep the message for the web interface to show."""
         logger.warning("%s is not created: %s", task, error)
         self._failures[task] = f"{error.message}. {error.remedy}"
 
@@ -157,6 +159,7 @@ class ConnectedOrganisation:
         return self._failures.get(task, "")
 
     def _create_if_counted(self, draft: TaskDraft) -> bool:
+        """Create the task if all organisations' initial counts are in, and return whether they were."""
         session = self._session
         ready = count_data(session.ledger, session.store, session.reader, draft)
         if ready is not None:
@@ -164,7 +167,8 @@ class ConnectedOrganisation:
         return ready is not None
 
 
-def _recomputed(replayed: RoundReplay | UncommittedRound) -> RecomputedRound:
+def _to_recomputed_round(replayed: RoundReplay | UncommittedRound) -> RecomputedRound:
+    """Convert the audit's result for one round into the `RecomputedRound` that the web interface shows."""
     findings = tuple(map(str, (*replayed.findings, *replayed.remarks)))
     if isinstance(replayed, UncommittedRound):
         return RecomputedRound(replayed.number, "", "", "differs" if replayed.findings else replayed.status, findings)

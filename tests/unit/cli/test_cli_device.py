@@ -20,7 +20,7 @@ from fl_device.__main__ import main as device_main
 def call(tmp_path, monkeypatch):
     """Call a command for the organisation whose folder is tmp_path/org1."""
     folder = tmp_path / "org1"
-    monkeypatch.setattr("fabric_fl.cli.device._folder", lambda profile: profile / "devices")
+    monkeypatch.setattr("fabric_fl.cli.device._device_registry_folder", lambda profile: profile / "devices")
 
     def called(*arguments: str) -> str:
         result = CliRunner().invoke(main, ["device", *arguments, "--profile", str(folder)])

@@ -54,7 +54,7 @@ def test_options_that_do_not_go_together_are_refused(words, message):
 def test_a_task_that_learns_from_data_is_refused_without_any(kind, monkeypatch, tmp_path):
     profile = SimpleNamespace(participant=SimpleNamespace(private=tmp_path), folder=tmp_path)
     monkeypatch.setattr(ConnectionProfile, "load", lambda _folder: profile)
-    monkeypatch.setattr("fabric_fl.cli.participant._kind_of", lambda *_task, **_wait: kind)
+    monkeypatch.setattr("fabric_fl.cli.participant._wait_for_model_kind", lambda *_task, **_wait: kind)
 
     result = CliRunner().invoke(main, ["participant", "run", "t", "--profile", "."])
 

@@ -105,5 +105,5 @@ def test_without_the_extra_the_command_says_how_to_install_it(monkeypatch):
     monkeypatch.setattr(coordinator, "_EXTRA", ("no_such_package",))
 
     with pytest.raises(FabricFLError, match="FL-COORDINATOR-EXTRA") as refused:
-        coordinator._require_extra()
+        coordinator._require_web_packages()
     assert "web" in refused.value.remedy

@@ -257,7 +257,7 @@ class OwnCurves:
         end = self._mix.end(known)
         contributes = bool(end and reach[0, end])
         if "events" not in known:
-            return self._by_group_and_time(end) if contributes else {}
+            return self._event_and_at_risk_counts(end) if contributes else {}
         steps = self._mix.steps(known)
         if "curves" in known:
             return self._adjusted_squares(known, steps, fit, contributes=contributes) if fit else {}
@@ -280,7 +280,7 @@ class OwnCurves:
         rounded = [round_curve(row, f"{what} {self._label} {at}", self._chance) for at, row in enumerate(rows)]
         return np.array(rounded, np.float64)
 
-    def _by_group_and_time(self, end: int) -> dict[str, Any]:
+    def _event_and_at_risk_counts(self, end: int) -> dict[str, Any]:
         """Return, for each group and time, how many people have had the event and how many are still observed."""
         events, at_risk = [], []
         for mask in self._all.masks:

@@ -87,7 +87,7 @@ def totals(name, frame):
     known, earlier, own = study.known(model), {}, {}
     for stage in study.stages.stages:
         if study.kind == "survival":
-            added = study._own(table, earlier)
+            added = study._local_totals(table, earlier)
         else:
             course, opened = study.read(model)
             added = study._staged(table, course, earlier, opened)
